@@ -57,8 +57,8 @@ erlang)
     exit 2
     ;;
 esac
-# The module of Python works with every version, so none is asked.
-PYO3_NO_PYTHON=1 cargo build --locked --profile quick "${packages[@]}"
+# The module of Python works with every version, so none is asked. dev/workspace-hack tells of `single_build`.
+RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build" PYO3_NO_PYTHON=1 cargo build --locked --profile quick "${packages[@]}"
 mkdir -p "$dist"
 
 case $1 in

@@ -15,6 +15,7 @@ fi
 version=$(python3 dev/release/version.py show)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/dist
 dist=$PWD/dist
+server_crates=(store jetstream records cluster streams task connectors query server-sim sql)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
@@ -46,7 +47,7 @@ compile() (
     # The module of Python works with every version, so none is asked; otherwise it is compiled again when PATH is another one.
     export PYO3_NO_PYTHON=1
     # What `hstream-server --version` names: the last commit that changed what is compiled. HEAD would compile it again after every commit.
-    commit=$(git log -1 --abbrev=7 --format=%h -- Cargo.toml Cargo.lock proto core-client/src store records cluster query server-sim sql cli/src destination/src)
+    commit=$(git log -1 --abbrev=7 --format=%h -- Cargo.toml Cargo.lock proto core-client/src "${server_crates[@]}" cli/src destination/src)
     export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$commit}
     if [[ $platform = *-musl ]]; then
         "${build[@]}" "${programs[@]}"
@@ -142,7 +143,7 @@ make_server() {
 
 # The folder dist/crates is what `cargo publish` publishes, and what other projects can name by path until then.
 make_crates() {
-    dev/release/sources.py "$dist/crates" proto core-client store records cluster query server-sim sql cli
+    dev/release/sources.py "$dist/crates" proto core-client "${server_crates[@]}" cli
     (
         cd "$dist/crates"
         # What does not compile is found by dev/release/test.sh, and by `cargo publish`.

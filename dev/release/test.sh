@@ -204,8 +204,8 @@ crates() {
         tar -xf "$archive"
     done
     printf '[workspace]\nresolver = "3"\nmembers = ["*-%s"]\n[patch.crates-io]\n' "$version" >Cargo.toml
-    for crate in hstreamdb-proto hstreamdb hstream-store hstream-records hstream-cluster hstream-query hstream-server; do
-        printf '%s = { path = "%s-%s" }\n' "$crate" "$crate" "$version" >>Cargo.toml
+    for crate in *-"$version"; do
+        printf '%s = { path = "%s" }\n' "${crate%-"$version"}" "$crate" >>Cargo.toml
     done
     cargo check --quiet --workspace --offline
 }

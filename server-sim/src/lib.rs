@@ -2,34 +2,32 @@
 #![warn(missing_docs)]
 
 pub mod api;
-pub mod auth;
 pub mod backup;
 pub mod config;
-pub mod connection;
-pub mod error;
 pub mod http;
-pub mod io;
-pub mod limits;
 pub mod local_cluster;
 pub mod log_output;
 pub mod node;
 pub mod program;
 mod query;
-pub mod reader;
-pub mod stats;
-pub mod stream;
-pub mod subscription;
-mod task;
 mod test_folder;
 pub mod test_server;
 pub mod tls;
 
 pub use hstream_cluster::{self as cluster, listener, net};
+pub use hstream_connectors as io;
 use hstream_records as records;
-pub use hstream_store as store;
+pub use hstream_streams::{auth, connection, error, limits, reader, stats, stream, subscription};
+use hstream_task as task;
 #[cfg(test)]
 use hstream_testkit::sample;
 pub use local_cluster as test_cluster;
+
+/// Where data lives: the traits of a store, the embedded one, and the one on NATS JetStream.
+pub mod store {
+    pub use hstream_jetstream as jetstream;
+    pub use hstream_store::*;
+}
 
 /// The commit this server was built from; empty if that is not known. A debug build has one only if `HSTREAM_COMMIT` named it.
 pub const COMMIT: &str = env!("HSTREAM_COMMIT");

@@ -5,7 +5,7 @@
 //! replicated store implements the same two traits and nothing else changes. [`contract`] is what every engine's log has to promise, as tests.
 #![warn(missing_docs)]
 
-mod append_time;
+pub mod append_time;
 pub mod contract;
 mod copies;
 pub mod disk;
@@ -14,7 +14,6 @@ mod figures;
 mod follow;
 mod gate;
 mod identity;
-pub mod jetstream;
 mod lag;
 mod layer;
 mod link;
@@ -22,11 +21,11 @@ mod meta_watch;
 mod notice;
 mod now;
 pub mod producer_table;
-mod room_notice;
+pub mod room_notice;
 pub mod staged;
 mod tail_watch;
 mod tries;
-mod varint;
+pub mod varint;
 
 pub use copies::MissingCopies;
 pub use figures::{LogFigures, sync_times};
@@ -53,7 +52,7 @@ pub const FIRST_LSN: u64 = 1_000_000_000_000_000_001;
 
 /// How long a trim or a deletion waits for the space that it gives back. It is durable before, so the rest of the space comes behind the
 /// answer.
-const SPACE_WITHIN: Duration = Duration::from_secs(1);
+pub const SPACE_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shard identity. Unique for ever, never reused, non-zero, below 2^63.
 pub type ShardId = u64;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Logs refusals for want of room, at most once in ten seconds, and their end.
 #[derive(Debug, Default)]
-pub(crate) struct RoomNotice {
+pub struct RoomNotice {
     refused: Notice,
     /// The log was told of a refusal, and not yet that there is room again.
     is_full: AtomicBool,
@@ -14,7 +14,7 @@ pub(crate) struct RoomNotice {
 
 impl RoomNotice {
     /// Notes that batches were refused with this error. Errors about something else are not logged.
-    pub(crate) fn refused(&self, error: &StoreError) {
+    pub fn refused(&self, error: &StoreError) {
         if matches!(error, StoreError::DiskFull(_))
             && let Some(times) = self.refused.due()
         {
@@ -24,7 +24,7 @@ impl RoomNotice {
     }
 
     /// Notes that batches were stored.
-    pub(crate) fn stored(&self) {
+    pub fn stored(&self) {
         // Mostly it is a look at what no one changes.
         if self.is_full.load(Ordering::Relaxed) && self.is_full.swap(false, Ordering::Relaxed) {
             tracing::info!("appends are stored again: there is room");

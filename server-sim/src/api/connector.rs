@@ -7,7 +7,7 @@ use super::{placement, to_the_end};
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result};
-use crate::io::Shown;
+use crate::io::{ConnectorStatus as _, Shown};
 use crate::limits::{Charge, charge_answer};
 use crate::node::access::{Access, Resources};
 use crate::store::now_ms;

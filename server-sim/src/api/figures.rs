@@ -3,7 +3,7 @@
 use super::stats::series;
 use crate::auth::Right;
 use crate::error::Result;
-use crate::io::Shown;
+use crate::io::{ConnectorStatus as _, Shown};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
 use crate::stats::{StreamStats, SubscriptionStats};

@@ -1,5 +1,5 @@
 //! The wire: one file per family of calls, translating between messages and the domain. Errors of the
-//! domain become gRPC statuses here and nowhere else.
+//! domain become gRPC statuses through [`status`].
 
 mod admin;
 pub(crate) mod answer;
@@ -21,7 +21,6 @@ mod reading;
 mod shard_reader;
 mod statement;
 mod stats;
-pub(crate) mod status;
 mod stream;
 mod structure;
 pub mod subscription;
@@ -30,6 +29,7 @@ mod undecoded;
 mod view;
 
 pub(crate) use for_others::ForOthers;
+pub(crate) use hstream_streams::status;
 pub(crate) use undecoded::Undecoded;
 
 use self::status::status;

@@ -6,7 +6,7 @@ use super::grpc_only::GrpcOnly;
 use super::health::Health;
 use super::identity::{Entrance, Identity};
 use super::progress::Progress;
-use super::{Doors, Serving, config::NodeConfig};
+use super::{Doors, config::NodeConfig};
 use crate::api::answer::Answers;
 use crate::api::status::status;
 use crate::api::{Api, Undecoded};
@@ -16,6 +16,7 @@ use crate::http::{AnswerMemory, Hosts, HttpContext, HttpPort, Link};
 use crate::limits::{CallLimits, Places};
 use crate::node::context::NodeContext;
 use futures::future::{BoxFuture, Either};
+use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::api::h_stream_api_server::SERVICE_NAME;
 use std::convert::Infallible;
 use std::fmt;
@@ -24,24 +25,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{SetOnce, mpsc};
 use tokio::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::server::NamedService;
+use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Server;
 use tower::{Layer as _, Service};
 
 /// Largest message taken from a client, unless batches may be larger.
 pub(super) const MAX_REQUEST_BYTES: usize = 4 * 1024 * 1024;
 /// What a request holds besides its batch.
 const REQUEST_SLACK: usize = 64 * 1024;
-/// Calls of one connection at a time; further ones wait at the client. Every consumer and every reader that
-/// follows the tail is one for as long as it lives.
-const MAX_CALLS_PER_CONNECTION: u32 = 8192;
-/// A silent peer is asked for a sign of life this often and given up after the timeout.
-const KEEPALIVE: Duration = Duration::from_secs(30);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+const KEEPALIVE: Keepalive =
+    Keepalive { interval: Duration::from_secs(30), timeout: Duration::from_secs(20) };
 /// Calls that come while a node starts wait until its start has taken this long, which most do not, and for a moment at least.
 const START: Duration = Duration::from_secs(5);
 const MOMENT: Duration = Duration::from_secs(2);
@@ -98,19 +94,9 @@ impl Front {
         for door in doors.clients() {
             tokio::spawn(door.serve(threshold.clone()));
         }
-        let server = Server::builder()
-            .max_concurrent_streams(MAX_CALLS_PER_CONNECTION)
-            .http2_max_pending_accept_reset_streams(Some(super::MAX_CANCELLED_UNSEEN))
-            .initial_stream_window_size(super::STREAM_WINDOW)
-            .initial_connection_window_size(super::CONNECTION_WINDOW)
-            .http2_keepalive_interval(Some(KEEPALIVE))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .layer(Answers { shared_store: config.store.is_some() })
-            .layer(GrpcOnly)
-            .add_service(calls.layer(service))
-            .add_service(health.service(&config.limits))
-            .serve_with_incoming_shutdown(ReceiverStream::new(connections), stop.clone().cancelled_owned());
-        let server = tokio::spawn(server);
+        let routes = Routes::new(calls.layer(service)).add_service(health.service(&config.limits)).prepare();
+        let services = Answers { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));
+        let server = transport::serve(Services::new(services), connections, KEEPALIVE, stop.clone());
         let connections = places;
         Front { progress, health, identity, stop, server, http, calls, connections, most, opened, node }
     }

@@ -10,20 +10,18 @@ use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Door, Threshold};
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
+use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Server;
+use tower::Layer as _;
 
 /// Connections from other nodes: a few of each, and those of strangers that are shown the door.
 const MAX_CONNECTIONS: u32 = 1024;
-/// Calls of one other node at a time. Every consumer that came to the wrong node is one.
-const MAX_CALLS_PER_CONNECTION: u32 = 8192;
 
 /// How long calls of other nodes may take to end once the node has stopped.
 const END_WITHIN: Duration = Duration::from_secs(1);
@@ -32,7 +30,7 @@ const END_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct InternalServer {
     stop: CancellationToken,
-    server: JoinHandle<Result<(), tonic::transport::Error>>,
+    server: Serving,
 }
 
 impl InternalServer {
@@ -52,21 +50,13 @@ impl InternalServer {
         let door = Door { socket, key: None, tls: None };
         tokio::spawn(door.serve(Threshold::new(&limits, sender)));
         let stop = CancellationToken::new();
-        let server = Server::builder()
-            .max_concurrent_streams(MAX_CALLS_PER_CONNECTION)
-            .http2_max_pending_accept_reset_streams(Some(super::MAX_CANCELLED_UNSEEN))
-            .initial_stream_window_size(super::STREAM_WINDOW)
-            .initial_connection_window_size(super::CONNECTION_WINDOW)
-            // A node that died takes the consumers along that it passed on: until then they hold what they were sent.
-            .http2_keepalive_interval(Some(KEEPALIVE))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .layer(Answers { shared_store: false })
-            // Consumers of other nodes are charged like those that come here themselves.
-            .layer(CallLimits::new(&limits, MAX_REQUEST_BYTES))
-            .add_service(service.into_server())
-            .add_service(clients)
-            .serve_with_incoming_shutdown(ReceiverStream::new(opened), stop.clone().cancelled_owned());
-        InternalServer { stop, server: tokio::spawn(server) }
+        let routes = Routes::new(service.into_server()).add_service(clients).prepare();
+        // Consumers of other nodes are charged like those that come here themselves.
+        let limited = CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(routes);
+        let services = Services::new(Answers { shared_store: false }.layer(limited));
+        // A node that died takes the consumers along that it passed on: until then they hold what they were sent.
+        let keepalive = Keepalive { interval: KEEPALIVE, timeout: KEEPALIVE_TIMEOUT };
+        InternalServer { server: transport::serve(services, opened, keepalive, stop.clone()), stop }
     }
 
     /// Ends it; calls under way get a moment to finish.

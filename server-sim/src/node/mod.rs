@@ -38,7 +38,7 @@ use crate::io::{Connectors, ConnectorsStart};
 use crate::limits::Budget;
 use crate::listener::Advertised;
 use crate::net::Net;
-use crate::query::{Queries, QueriesStart};
+use crate::query::{Queries, QueriesStart, QueryReaders};
 use crate::reader::PolledReaders;
 use crate::stats::{CountedLog, Stats};
 use crate::store::disk::Disk;
@@ -52,15 +52,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-/// Calls of one connection that were cancelled before the node got to see them; more end the connection. After a pause of
-/// the node a client gives up all that it had under way at once, which must not cost it everything else on the connection.
-const MAX_CANCELLED_UNSEEN: usize = 1024;
-/// Bytes under way on one call and on one connection before the sender has to wait.
-const STREAM_WINDOW: u32 = 1024 * 1024;
-const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
 /// Appends that wait for their predecessors, over all producers.
 const MAX_PARKED_APPENDS: usize = 256;
 /// Changes of streams and readers under way at a time; further ones wait.
@@ -85,9 +78,6 @@ pub struct Node {
     /// Serves clients.
     front: Front,
 }
-
-/// Ends when the node no longer serves.
-type Serving = JoinHandle<Result<(), tonic::transport::Error>>;
 
 // A crate that polls a future of an `async fn` compiles its code once more. So the large ones are boxed here, and the binary and each test
 // program need not.
@@ -228,7 +218,7 @@ impl Node {
         let streams = progress.read("it reads the streams", lease, streams).await?.map_err(unusable)?;
         let queries = || Queries::follow(stores.meta.clone());
         let known = progress.read("it reads the queries", lease, queries).await?.map_err(unusable)?;
-        streams.also_read_by(known.clone());
+        streams.also_read_by(Arc::new(QueryReaders(known.clone())));
         if exclusive {
             let reclaimed = progress.work("it removes what deleted streams have left", streams.reclaim());
             reclaimed.await.map_err(unusable)?;

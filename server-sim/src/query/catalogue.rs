@@ -166,11 +166,15 @@ impl Catalogue {
     }
 }
 
+/// Tells the streams which of them a query reads.
+#[derive(Debug)]
+pub struct QueryReaders(pub Arc<Follower<Catalogue>>);
+
 #[async_trait]
-impl StreamReaders for Follower<Catalogue> {
+impl StreamReaders for QueryReaders {
     async fn reader_of(&self, stream: StreamId) -> Result<Option<String>> {
-        self.fresh().await?;
-        let catalogue = self.read();
+        self.0.fresh().await?;
+        let catalogue = self.0.read();
         let reads =
             |definition: &&Arc<Definition>| definition.sources.iter().any(|from| from.stream == stream);
         Ok(catalogue.definitions().find(reads).map(|definition| format!("query {}", definition.id)))

@@ -33,6 +33,7 @@ mod temporary;
 mod views;
 mod watching;
 
+pub(crate) use catalogue::QueryReaders;
 pub(crate) use creating::NewQuery;
 pub(crate) use definition::Definition;
 pub(crate) use foundation::QueriesStart;

@@ -4,7 +4,7 @@ use super::super::{cluster, placement};
 use super::answer::Answer;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::io::Shown;
+use crate::io::{ConnectorStatus as _, Shown};
 use crate::node::access::{Access, Resources};
 use crate::store::now_ms;
 use chrono::{DateTime, SecondsFormat, Utc};

@@ -5,7 +5,7 @@ use super::sub;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
-use crate::io::Shown;
+use crate::io::{ConnectorStatus as _, Shown};
 use crate::node::access::Access;
 use crate::subscription::Definition;
 use clap::{Args, Subcommand, ValueEnum};

@@ -1,0 +1,122 @@
+//! The streams that a source offers.
+
+use super::configured::{ConfiguredCatalog, ConfiguredStream};
+use super::damaged::Damaged;
+use super::offered::AirbyteStream;
+use crate::near::{likeness, list, nearest};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+/// The answer to `discover`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// In the order of the source, each once.
+    pub streams: Vec<AirbyteStream>,
+}
+
+impl Catalog {
+    /// Reads the `catalog` of a message.
+    ///
+    /// # Errors
+    /// If an entry has no name or a member of a type that it cannot have.
+    pub fn parse(text: &[u8]) -> Result<Catalog, Damaged> {
+        #[derive(Deserialize)]
+        struct Wire<'a> {
+            #[serde(borrow)]
+            streams: Vec<&'a RawValue>,
+        }
+        let wire: Wire<'_> = serde_json::from_slice(text).map_err(|error| Damaged::new("CATALOG", error))?;
+        let mut streams = Vec::with_capacity(wire.streams.len());
+        let mut names = HashSet::with_capacity(wire.streams.len());
+        for entry in wire.streams {
+            let stream = AirbyteStream::parse(entry.get())?;
+            // Connectors refuse a catalog that names a stream twice, also the one that sent it.
+            if names.insert(stream.name.clone()) {
+                streams.push(stream);
+            }
+        }
+        Ok(Catalog { streams })
+    }
+
+    /// The catalog for a run that reads the streams with these names, or all of them if there are no names. A stream is read
+    /// from its cursor if it has one, otherwise as a whole.
+    ///
+    /// A name is `users`, or `public.users` where several namespaces have that stream. `sync_id` has to grow with every run.
+    ///
+    /// # Errors
+    /// A sentence with the names that there are, if a name means no stream or several, or if the source has no streams.
+    pub fn select(&self, names: &[String], sync_id: u64) -> Result<ConfiguredCatalog, String> {
+        if self.streams.is_empty() {
+            return Err("the source offers no streams with this configuration".to_owned());
+        }
+        let index = Index::of(&self.streams);
+        let mut places = BTreeSet::new();
+        let mut wrong = Vec::new();
+        for name in names {
+            match index.find(name) {
+                [place] => drop(places.insert(*place)),
+                [] => wrong.push(self.unknown(name)),
+                several => wrong.push(self.ambiguous(name, several)),
+            }
+        }
+        if !wrong.is_empty() {
+            return Err(wrong.join("; "));
+        }
+        let streams = self.streams.iter().enumerate();
+        let chosen = streams.filter(|(place, _)| names.is_empty() || places.contains(place));
+        let streams = chosen.map(|(_, stream)| ConfiguredStream::discovered(stream.clone(), sync_id));
+        Ok(ConfiguredCatalog { streams: streams.collect() })
+    }
+
+    fn unknown(&self, asked: &str) -> String {
+        let near = self.streams.iter().filter_map(|stream| {
+            let full = stream.name.to_string();
+            let names = [stream.name.name.as_str(), full.as_str()];
+            let likeness = names.into_iter().filter_map(|name| likeness(asked, name)).reduce(f64::max)?;
+            Some((likeness, full))
+        });
+        match nearest(near.collect()) {
+            Some(near) => format!("the source has no stream {asked:?}; near names: {near}"),
+            None => {
+                let all = self.streams.iter().map(|stream| stream.name.to_string());
+                format!("the source has no stream {asked:?}; it has {}", list(all))
+            }
+        }
+    }
+
+    fn ambiguous(&self, asked: &str, places: &[usize]) -> String {
+        let names =
+            places.iter().filter_map(|place| self.streams.get(*place)).map(|stream| stream.name.to_string());
+        let count = places.len();
+        format!("{asked:?} means {count} streams of the source, name one with its namespace: {}", list(names))
+    }
+}
+
+/// Places of streams by the names that users give them.
+struct Index<'a> {
+    short: HashMap<&'a str, Vec<usize>>,
+    full: HashMap<String, Vec<usize>>,
+}
+
+impl<'a> Index<'a> {
+    fn of(streams: &'a [AirbyteStream]) -> Index<'a> {
+        let mut index = Index { short: HashMap::new(), full: HashMap::new() };
+        for (place, AirbyteStream { name, .. }) in streams.iter().enumerate() {
+            index.short.entry(name.name.as_str()).or_default().push(place);
+            index.full.entry(name.to_string()).or_default().push(place);
+        }
+        index
+    }
+
+    /// What a name can mean. Where several streams have it, one that has no namespace is meant.
+    fn find(&self, asked: &str) -> &[usize] {
+        let short = self.short.get(asked).map_or(&[][..], Vec::as_slice);
+        let full = self.full.get(asked).map_or(&[][..], Vec::as_slice);
+        match (short, full) {
+            ([_], _) | (_, []) => short,
+            (_, [_]) | ([], _) => full,
+            _ => short,
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The short commands: `spec`, `check` and `discover`. A program is started, prints its answer among other lines, and ends.
+
+use super::catalog::Catalog;
+use super::message::{ConnectionStatus, Cut, Message};
+use super::spec::Spec;
+use super::trace::{Cause, Trace, TraceError};
+use crate::process::{Exit, Group, Launcher, Line, Lines, Process, TaskFolder};
+use crate::registry::Program;
+use crate::run::Failure;
+use crate::task_log::{Level, TaskLog};
+use bytes::Bytes;
+use std::ffi::OsString;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// How long a program may go on when it has given its answer. A new configuration may still come.
+const LINGER: Duration = Duration::from_secs(2);
+/// Time between SIGTERM and SIGKILL.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Characters of a connector's own message that an error shows.
+const MOST_CHARS: usize = 1000;
+
+/// An answer, or why there is no good one; the failure is final if the connector refuses its configuration. Secrets that the log knows
+/// are masked. Behind it is the newest configuration if the connector has sent one, whatever it says. That is to be stored at once:
+/// the old one may hold a token that is used up.
+pub type Answer<T> = (Result<T, Failure>, Option<Bytes>);
+
+/// Asks a program what it wants to know.
+///
+/// # Errors
+/// It could not be run, or gave no answer.
+pub async fn spec(
+    launcher: &Launcher,
+    program: &Program,
+    folder: &TaskFolder,
+    log: &TaskLog,
+) -> Answer<Spec> {
+    let command = Command { launcher, program, folder, log, name: "spec", answer: "SPEC" };
+    let is_answer = |message| match message {
+        Message::Spec(spec) => Ok(spec),
+        other => Err(other.into()),
+    };
+    command.run(None, is_answer).await
+}
+
+/// Asks a program whether it can work with a configuration, a JSON object.
+///
+/// # Errors
+/// As [`spec`]; it cannot.
+pub async fn check(
+    launcher: &Launcher,
+    program: &Program,
+    folder: &TaskFolder,
+    log: &TaskLog,
+    config: &[u8],
+) -> Answer<()> {
+    let command = Command { launcher, program, folder, log, name: "check", answer: "CONNECTION_STATUS" };
+    let is_answer = |message| match message {
+        Message::ConnectionStatus(status) => Ok(status),
+        other => Err(other.into()),
+    };
+    // A program whose check fails ends with exit code 0 like one whose check succeeds: only the message counts.
+    let (answer, config) = command.run(Some(config), is_answer).await;
+    let checked = answer.and_then(|status| match status {
+        ConnectionStatus::Succeeded => Ok(()),
+        ConnectionStatus::Failed(message) => {
+            let no_reason = "it gives no reason, and its log may tell more";
+            let message = log.mask(&message);
+            let message = if message.trim().is_empty() { no_reason } else { &message };
+            Err(Failure::lasting(command.sentence("refuses its configuration", message)))
+        }
+    });
+    (checked, config)
+}
+
+/// Asks a source which streams it offers with a configuration, a JSON object.
+///
+/// # Errors
+/// As [`check`].
+pub async fn discover(
+    launcher: &Launcher,
+    program: &Program,
+    folder: &TaskFolder,
+    log: &TaskLog,
+    config: &[u8],
+) -> Answer<Catalog> {
+    let command = Command { launcher, program, folder, log, name: "discover", answer: "CATALOG" };
+    let is_answer = |message| match message {
+        Message::Catalog(catalog) => Ok(catalog),
+        other => Err(other.into()),
+    };
+    command.run(Some(config), is_answer).await
+}
+
+struct Command<'a> {
+    launcher: &'a Launcher,
+    program: &'a Program,
+    folder: &'a TaskFolder,
+    log: &'a TaskLog,
+    name: &'static str,
+    /// The type of the message that answers it.
+    answer: &'static str,
+}
+
+/// What a program has said so far.
+struct Heard<T> {
+    answer: Option<T>,
+    config: Option<Bytes>,
+    /// The first error that it reported; those behind it follow from it.
+    error: Option<TraceError>,
+    /// What is wrong with its answer.
+    damage: Option<String>,
+}
+
+impl Command<'_> {
+    async fn run<T>(
+        &self,
+        config: Option<&[u8]>,
+        is_answer: fn(Message) -> Result<T, Box<Message>>,
+    ) -> Answer<T> {
+        let mut until = Instant::now() + self.program.answer_within;
+        let mut heard = Heard { answer: None, config: None, error: None, damage: None };
+        let process = match timeout_at(until, self.start(config)).await {
+            Ok(Ok(process)) => process,
+            Ok(Err(error)) => {
+                let why = self.sentence("could not be run", &error.to_string());
+                return (Err(Failure::passing(why)), None);
+            }
+            Err(_) => return (Err(self.explain(None, None, None, None)), None),
+        };
+        let Process { input, mut output, group, .. } = process;
+        // These commands read nothing.
+        drop(input);
+        let exit = loop {
+            match timeout_at(until, next(&mut output, &group)).await {
+                Ok(Next::Line(line)) => {
+                    let was_open = heard.answer.is_none();
+                    self.hear(&mut heard, line, is_answer);
+                    if was_open && heard.answer.is_some() {
+                        until = until.min(Instant::now() + LINGER);
+                    }
+                }
+                Ok(Next::Exit(exit)) => break Some(exit),
+                Err(_) => break None,
+            }
+        };
+        group.end(PATIENCE).await;
+        let Heard { answer, config, error, damage } = heard;
+        let none = || self.explain(error, damage, exit, group.last_stderr_line());
+        (answer.ok_or_else(none), config)
+    }
+
+    async fn start(&self, config: Option<&[u8]>) -> std::io::Result<Process> {
+        let mut arguments = vec![OsString::from(self.name)];
+        if let Some(config) = config {
+            // A file of its own: a run with the configuration before this one may be reading that.
+            let path = self.folder.write(&format!("{}.json", self.name), config).await?;
+            arguments.extend(["--config".into(), path.into()]);
+        }
+        self.launcher.launch(self.program, arguments, self.folder, self.log).await
+    }
+
+    fn hear<T>(&self, heard: &mut Heard<T>, line: Line, is_answer: fn(Message) -> Result<T, Box<Message>>) {
+        let line = match line {
+            Line::Whole(line) => line,
+            Line::TooLong { start, bytes } => {
+                let text = format!("a line of {bytes} bytes, more than this server reads, was left out");
+                self.log.line(Level::WARN, &text);
+                if Cut::of(&start).is_some_and(|cut| cut.kind == self.answer) {
+                    heard.damage =
+                        Some(format!("its {} has {bytes} bytes, more than this server reads", self.answer));
+                }
+                return;
+            }
+        };
+        let Some(message) = Message::hear(&line, self.log) else { return };
+        let message = match is_answer(message) {
+            Ok(answer) => {
+                heard.answer.get_or_insert(answer);
+                return;
+            }
+            Err(other) => other,
+        };
+        match *message {
+            Message::Control(control) => heard.config = Some(control.config),
+            Message::Trace(Trace::Error(error)) => drop(heard.error.get_or_insert(error)),
+            Message::Damaged(damaged) => {
+                self.log.line(Level::WARN, &damaged.to_string());
+                if damaged.kind == self.answer {
+                    heard.damage = Some(damaged.to_string());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Why there is no answer. `exit` is missing if time was up.
+    fn explain(
+        &self,
+        error: Option<TraceError>,
+        damage: Option<String>,
+        exit: Option<Exit>,
+        words: Option<String>,
+    ) -> Failure {
+        let Command { name, answer, .. } = self;
+        if let Some(error) = error {
+            return match error.cause {
+                Cause::Config => Failure::lasting(self.sentence("refuses its configuration", &error.message)),
+                _ => Failure::passing(self.sentence(&format!("failed at {name:?}"), &error.message)),
+            };
+        }
+        let what = format!("gave no answer to {name:?}");
+        let why = match exit {
+            _ if damage.is_some() => self.log.mask(&damage.unwrap_or_default()),
+            None => {
+                let limit = self.program.answer_within.as_secs_f64();
+                format!(
+                    "it was ended after {limit} s; try again when the node has less to do, or have the operator raise the \
+                     limit with answer-within"
+                )
+            }
+            Some(exit) => {
+                let said =
+                    words.map(|words| format!(", and its last words were: {words}")).unwrap_or_default();
+                let advice = match exit.code {
+                    Some(2) => {
+                        "; it seems not to know the command, so the operator should look at its fixed arguments"
+                    }
+                    Some(0) => "; the operator should see whether it is an Airbyte connector",
+                    _ => "",
+                };
+                format!("it printed no {answer} and ended with {exit}{advice}{said}")
+            }
+        };
+        Failure::passing(self.sentence(&what, &why))
+    }
+
+    /// One line. Secrets in what the program says are masked before: the server's own words may look like one.
+    fn sentence(&self, what: &str, why: &str) -> String {
+        let Program { kind, target, .. } = self.program;
+        let line = why.split_whitespace().collect::<Vec<_>>().join(" ");
+        let end = line.char_indices().nth(MOST_CHARS).map_or(line.len(), |(end, _)| end);
+        let more = if end < line.len() { " …" } else { "" };
+        format!("the {kind} {target:?} {what}: {}{more}", line.get(..end).unwrap_or_default())
+    }
+}
+
+enum Next {
+    Line(Line),
+    Exit(Exit),
+}
+
+/// The next line, or how the program has ended. Cancel safe.
+async fn next(output: &mut Lines, group: &Group) -> Next {
+    match output.next().await {
+        Ok(Some(line)) => Next::Line(line),
+        // Its end says more than a pipe that cannot be read.
+        Ok(None) | Err(_) => Next::Exit(group.exit().await),
+    }
+}

@@ -1,0 +1,292 @@
+//! What connectors print: one JSON object a line, among lines that are no messages.
+
+use super::catalog::Catalog;
+use super::damaged::Damaged;
+use super::object::{self, Members, Object, Text};
+use super::record::{Body, Record};
+use super::rejected::{self, Rejected};
+use super::spec::Spec;
+use super::state::State;
+use super::stream_name::StreamName;
+use super::trace::Trace;
+use crate::task_log::TaskLog;
+use bytes::Bytes;
+use serde::Deserialize;
+use serde::de::{IgnoredAny, MapAccess};
+use serde_json::value::RawValue;
+use tracing::Level;
+
+/// Messages that cannot be passed over.
+const MATTER: [&str; 7] =
+    ["RECORD", "STATE", "CONTROL", "SPEC", "CONNECTION_STATUS", "CATALOG", rejected::KIND];
+
+/// A message of a connector.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Message {
+    /// One row of a source.
+    Record(Record),
+    /// How far a source has read, or how far a destination has written.
+    State(State),
+    /// Errors, and the status of streams.
+    Trace(Trace),
+    /// A record that a destination leaves out.
+    Rejected(Rejected),
+    /// A new configuration.
+    Control(Control),
+    /// A line for the log.
+    Log(Log),
+    /// The answer to `spec`.
+    Spec(Spec),
+    /// The answer to `check`.
+    ConnectionStatus(ConnectionStatus),
+    /// The answer to `discover`.
+    Catalog(Catalog),
+    /// A message that matters and cannot be read. A run ends with it: to pass over a record is to lose it.
+    Damaged(Damaged),
+    /// A message that asks for nothing.
+    Other,
+}
+
+/// The connector replaces its configuration, for example because a token can be used only once. To be stored at once: the old
+/// one may not work any more.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Control {
+    /// The whole configuration of the connector, a JSON object as it came.
+    pub config: Bytes,
+}
+
+/// Without the configuration, which holds secrets.
+impl std::fmt::Debug for Control {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Control").finish_non_exhaustive()
+    }
+}
+
+/// A line that the connector wants in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Log {
+    /// FATAL counts as an error, a level that does not exist as information.
+    pub level: Level,
+    /// The message, with the stack trace below it if there is one.
+    pub message: String,
+}
+
+/// A message that was too long to be read, as far as its beginning tells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// Such as `RECORD`.
+    pub kind: &'static str,
+    /// The stream of a record, if it is named in front of the data.
+    pub stream: Option<StreamName>,
+}
+
+/// What came of a check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConnectionStatus {
+    /// The configuration works.
+    Succeeded,
+    /// It does not, for this reason.
+    Failed(String),
+}
+
+impl Message {
+    /// Reads a line and writes into the log what it says to people. `None` if that was all. The text of an error is masked.
+    pub fn hear(line: &Bytes, log: &TaskLog) -> Option<Message> {
+        match Message::parse(line) {
+            Some(Message::Trace(Trace::Error(mut error))) => {
+                // A part of it is shown later, where half a secret would be left.
+                error.message = log.mask(&error.message);
+                let detail = error.internal_message.as_deref().unwrap_or_default();
+                log.line(Level::ERROR, &format!("{}\n{detail}", error.message));
+                return Some(Message::Trace(Trace::Error(error)));
+            }
+            Some(Message::Log(said)) => log.line(said.level, &said.message),
+            None => log.line(Level::INFO, &String::from_utf8_lossy(line)),
+            message => return message,
+        }
+        None
+    }
+
+    /// Reads a line. `None` if it is no message, or only the beginning of one; such a line belongs into the log.
+    pub fn parse(line: &Bytes) -> Option<Message> {
+        let mut envelope = Envelope::default();
+        if let Err(error) = object::read(line, &mut envelope) {
+            if envelope.kind.is_none() && error.is_data() {
+                // It is JSON, and its type stands behind what has another shape. Lines of logs may have a `record`, too.
+                let kind = body(line, "", "type").ok()?;
+                envelope.kind = serde_json::from_slice(kind).ok()?;
+            }
+            let kind = envelope.matters()?;
+            // A program that was ended leaves half a line. One with a configuration has to stay out of the log all the same.
+            let is_cut = is_cut(&error, line) && kind != "CONTROL";
+            return (!is_cut).then(|| Message::Damaged(Damaged::new(kind, error)));
+        }
+        let Envelope { kind, record } = envelope;
+        let message = match &*kind?.0 {
+            "RECORD" => record.unwrap_or_default().finish(line).map(Message::Record),
+            "STATE" => body(line, "STATE", "state").and_then(State::parse).map(Message::State),
+            // Some destinations send a state back without the message around it.
+            "STREAM" | "GLOBAL" | "LEGACY" => return State::parse(line).ok().map(Message::State),
+            "LOG" => return Log::parse(body(line, "LOG", "log").ok()?).map(Message::Log),
+            "TRACE" => return Trace::parse(body(line, "TRACE", "trace").ok()?).map(Message::Trace),
+            "CONTROL" => body(line, "CONTROL", "control").and_then(Control::parse),
+            rejected::KIND => {
+                body(line, rejected::KIND, "rejected").and_then(Rejected::parse).map(Message::Rejected)
+            }
+            "SPEC" => body(line, "SPEC", "spec").and_then(Spec::parse).map(Message::Spec),
+            "CONNECTION_STATUS" => {
+                let status = body(line, "CONNECTION_STATUS", "connectionStatus");
+                status.and_then(ConnectionStatus::parse).map(Message::ConnectionStatus)
+            }
+            "CATALOG" => body(line, "CATALOG", "catalog").and_then(Catalog::parse).map(Message::Catalog),
+            "DESTINATION_CATALOG" => Ok(Message::Other),
+            _ => return None,
+        };
+        Some(message.unwrap_or_else(Message::Damaged))
+    }
+}
+
+/// Whether a line is only the beginning of one.
+fn is_cut(error: &serde_json::Error, line: &[u8]) -> bool {
+    // `1.` at the end is called a wrong number, and not a cut one.
+    error.is_eof() || (error.column() >= line.len() && error.to_string().starts_with("invalid number"))
+}
+
+impl Cut {
+    /// Finds out what a line was that begins with `start`. `None` if nothing is lost with it: it is no message, or one for
+    /// people.
+    pub fn of(start: &[u8]) -> Option<Cut> {
+        let mut envelope = Envelope::default();
+        // It ends somewhere in the middle; what was read before counts.
+        let _ = object::read(start, &mut envelope);
+        let kind = envelope.matters()?;
+        Some(Cut { kind, stream: envelope.record.and_then(Body::into_stream) })
+    }
+}
+
+/// The members of a line that are read in the first pass. Records need no second one.
+#[derive(Default)]
+struct Envelope<'a> {
+    kind: Option<Text<'a>>,
+    record: Option<Body<'a>>,
+}
+
+impl Envelope<'_> {
+    /// The type of the message, as far as it was read, if it must not be passed over.
+    fn matters(&self) -> Option<&'static str> {
+        match &self.kind {
+            Some(Text(kind)) => MATTER.into_iter().find(|name| name == kind),
+            None => self.record.is_some().then_some("RECORD"),
+        }
+    }
+}
+
+impl<'de> Members<'de> for Envelope<'de> {
+    fn member<A: MapAccess<'de>>(&mut self, name: &[u8], map: &mut A) -> Result<(), A::Error> {
+        match name {
+            b"type" => self.kind = map.next_value()?,
+            b"record" => return map.next_value_seed(Object(self.record.insert(Body::default()))),
+            _ => drop(map.next_value::<IgnoredAny>()?),
+        }
+        Ok(())
+    }
+}
+
+/// The text of the member `name`.
+fn body<'a>(line: &'a [u8], kind: &'static str, name: &'static str) -> Result<&'a [u8], Damaged> {
+    let mut body = Member { name: name.as_bytes(), value: None };
+    object::read(line, &mut body).map_err(|error| Damaged::new(kind, error))?;
+    body.value
+        .map(|value| value.get().as_bytes())
+        .ok_or_else(|| Damaged::new(kind, format!("it has no `{name}`")))
+}
+
+struct Member<'a> {
+    name: &'static [u8],
+    value: Option<&'a RawValue>,
+}
+
+impl<'de> Members<'de> for Member<'de> {
+    fn member<A: MapAccess<'de>>(&mut self, name: &[u8], map: &mut A) -> Result<(), A::Error> {
+        if name == self.name {
+            self.value = map.next_value()?;
+        } else {
+            map.next_value::<IgnoredAny>()?;
+        }
+        Ok(())
+    }
+}
+
+impl Control {
+    fn parse(text: &[u8]) -> Result<Message, Damaged> {
+        #[derive(Deserialize)]
+        struct Wire<'a> {
+            #[serde(rename = "type", borrow)]
+            kind: Option<Text<'a>>,
+            #[serde(rename = "connectorConfig", borrow)]
+            body: Option<Config<'a>>,
+        }
+        #[derive(Deserialize)]
+        struct Config<'a> {
+            #[serde(borrow)]
+            config: Option<&'a RawValue>,
+        }
+        // The error would show a value, and configurations hold secrets.
+        let wire: Wire<'_> = serde_json::from_slice(text).map_err(|error| {
+            Damaged::new("CONTROL", format!("it has another shape at column {}", error.column()))
+        })?;
+        if wire.kind.is_some_and(|Text(kind)| kind != "CONNECTOR_CONFIG") {
+            return Ok(Message::Other);
+        }
+        match wire.body.and_then(|body| body.config) {
+            Some(config) if config.get().starts_with('{') => {
+                Ok(Message::Control(Control { config: Bytes::copy_from_slice(config.get().as_bytes()) }))
+            }
+            _ => Err(Damaged::new("CONTROL", "its configuration is no object")),
+        }
+    }
+}
+
+impl Log {
+    fn parse(text: &[u8]) -> Option<Log> {
+        #[derive(Deserialize)]
+        struct Wire<'a> {
+            #[serde(borrow)]
+            level: Option<Text<'a>>,
+            message: String,
+            #[serde(borrow)]
+            stack_trace: Option<Text<'a>>,
+        }
+        let Wire { level, mut message, stack_trace } = serde_json::from_slice(text).ok()?;
+        if let Some(Text(trace)) = stack_trace.filter(|Text(trace)| !trace.is_empty()) {
+            message.push('\n');
+            message.push_str(&trace);
+        }
+        let level = match level.as_ref().map_or("", |Text(level)| level) {
+            "FATAL" | "ERROR" => Level::ERROR,
+            "WARN" => Level::WARN,
+            "DEBUG" => Level::DEBUG,
+            "TRACE" => Level::TRACE,
+            _ => Level::INFO,
+        };
+        Some(Log { level, message })
+    }
+}
+
+impl ConnectionStatus {
+    fn parse(text: &[u8]) -> Result<ConnectionStatus, Damaged> {
+        #[derive(Deserialize)]
+        struct Wire<'a> {
+            #[serde(borrow)]
+            status: Text<'a>,
+            message: Option<String>,
+        }
+        let damaged = |why: &dyn ToString| Damaged::new("CONNECTION_STATUS", why.to_string());
+        let wire: Wire<'_> = serde_json::from_slice(text).map_err(|error| damaged(&error))?;
+        match &*wire.status.0 {
+            "SUCCEEDED" => Ok(ConnectionStatus::Succeeded),
+            "FAILED" => Ok(ConnectionStatus::Failed(wire.message.unwrap_or_default())),
+            _ => Err(damaged(&"its status is neither SUCCEEDED nor FAILED")),
+        }
+    }
+}

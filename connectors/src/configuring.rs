@@ -1,0 +1,259 @@
+//! Configurations of connectors: taken, checked by the program and changed.
+
+use super::airbyte::{self, Spec};
+use super::connector::{Connector, failed};
+use super::connectors::{Connectors, PAUSE_PATIENCE, Shown};
+use super::definition::Definition;
+use super::foundation::ConnectorsStart;
+use super::process::TaskFolder;
+use super::registry::{ConnectorKind, NoKind, Program};
+use super::run::Failure;
+use super::secrets;
+use super::settings::{Config, Members, Settings, merge};
+use super::sink;
+use super::task_log::TaskLog;
+use hstream_cluster::ownership::Claim;
+use hstream_store::now_ms;
+use hstream_streams::auth::{Principal, Right};
+use hstream_streams::error::{Class, Result, ServerError};
+use hstream_task::{ServedTask as _, Status, Wanted};
+use serde_json::{Value, json};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Code;
+
+impl Connectors {
+    /// Creates a connector and starts it, once its program has accepted the configuration. Names are already checked.
+    ///
+    /// # Errors
+    /// [`Class::InvalidConnectorType`], [`Class::ConnectorUnimplemented`], [`Class::ConnectorExists`],
+    /// [`Class::ConnectorCheckFailed`] with an object that says why; [`Class::UnexpectedError`] if the program could not be run;
+    /// what the store reports.
+    pub async fn create(
+        &self,
+        caller: &Principal,
+        name: &str,
+        kind: &str,
+        target: &str,
+        config: &str,
+    ) -> Result<Shown> {
+        let program = self.program(kind, target)?;
+        let connector = self.connector(name);
+        let created = self.create_now(caller, &connector, program, config).await;
+        if created.is_err() {
+            self.forget(&connector);
+        }
+        created
+    }
+
+    async fn create_now(
+        &self,
+        caller: &Principal,
+        connector: &Arc<Connector>,
+        program: Arc<Program>,
+        config: &str,
+    ) -> Result<Shown> {
+        let name = connector.name();
+        let _turn = connector.turn.lock().await;
+        let exists = || ServerError::new(Class::ConnectorExists, name);
+        match self.find(name).await {
+            Ok(_) => return Err(exists()),
+            Err(error) if error.class() == Some(Class::ConnectorNotFound) => {}
+            Err(error) => return Err(error),
+        }
+        let claim = self.claim(name).await?;
+        let created = async {
+            let program = &program;
+            // Another node may have created or deleted one since.
+            self.foundation.ownership.settle(&claim).await?;
+            if self.foundation.catalogue.fetch(&Definition::key(name)).await?.is_some() {
+                match connector.definition().filter(|left| left.intent.wanted == Wanted::Deleted) {
+                    Some(left) => self.remove(connector, &left, &claim).await?,
+                    // Also one that this release cannot read.
+                    None => return Err(exists()),
+                }
+            }
+            let mut definition =
+                Definition::new(name.to_owned(), program.kind, program.target.clone(), now_ms());
+            definition.config = Config::read(program.kind, config).map_err(refused)?;
+            Settings::read(program.kind, &definition.config.ours).map_err(refused)?;
+            definition.check_rights(caller)?;
+            self.check_streams(caller, &definition, &[]).await?;
+            definition.belongs_to(caller);
+            let spec = self.spec_of(program).await?;
+            definition.describe(&spec);
+            secrets::check_new(&definition.config.own).map_err(refused)?;
+            let desk = connector.desk(&definition.task).await;
+            let desk = desk.map_err(|error| failed(self.foundation.no_folder(&error)))?;
+            let turn = self.foundation.turns.command().await;
+            let (checked, new) = self.check(program, &definition, &desk.folder, &desk.log).await;
+            drop(turn);
+            merge(&mut definition.config.own, new);
+            let stored = async {
+                checked?;
+                self.foundation.write(&claim, &definition).await?;
+                let marked = self.mark(&definition, &claim).await;
+                if marked.is_err()
+                    && let Err(error) = self.remove(connector, &definition, &claim).await
+                {
+                    tracing::warn!(connector = name, %error, "it was not to be created and is there");
+                }
+                marked
+            };
+            let stored = stored.await;
+            if stored.is_err() {
+                drop(desk);
+                connector.clear(&definition.task).await;
+            }
+            stored
+        };
+        if let Err(error) = created.await {
+            if let Err(error) = self.foundation.ownership.forget(&claim).await {
+                tracing::warn!(connector = name, %error, "who owns a connector that was not created is still written");
+            }
+            return Err(error);
+        }
+        tracing::info!(connector = name, kind = %program.kind, target = program.target, "a connector was created");
+        self.begin(connector, claim, Status::default().renewed(1), Duration::ZERO);
+        self.get(name).await
+    }
+
+    /// Refuses a sink whose streams do not exist. Those of `before` may be missing for a while.
+    async fn check_streams(&self, caller: &Principal, wanted: &Definition, before: &[String]) -> Result<()> {
+        if wanted.kind == ConnectorKind::Source {
+            return Ok(());
+        }
+        let settings = wanted.settings().map_err(refused)?;
+        let visible = |name: &str| caller.rights().allow_one(Right::Read, name);
+        let objection = sink::objection(&self.foundation.streams, &settings, before, visible).await?;
+        objection.map_or(Ok(()), |why| Err(refused(why)))
+    }
+
+    /// Notes where a sink begins that is to get only what is appended from now on.
+    async fn mark(&self, definition: &Definition, claim: &Claim) -> Result<()> {
+        if definition.kind == ConnectorKind::Source {
+            return Ok(());
+        }
+        let ConnectorsStart { records, streams, .. } = &**self.foundation;
+        let saved = self.foundation.saved(claim, definition);
+        let settings = definition.settings().map_err(refused)?;
+        sink::begin(&saved, &**records, streams, &settings).await.map_err(|failure| failed(failure.why))
+    }
+
+    /// Asks the program whether it can work with the configuration of a definition. It may send a new one, whatever it says.
+    async fn check(
+        &self,
+        program: &Arc<Program>,
+        definition: &Definition,
+        folder: &TaskFolder,
+        log: &TaskLog,
+    ) -> (Result<()>, Members) {
+        log.set_secrets(definition.secret_texts());
+        let own = serde_json::to_vec(&definition.config.own).map_err(io::Error::from);
+        let (checked, new) = match own.and_then(|own| Ok((own, self.foundation.launcher()?))) {
+            Ok((own, launcher)) => airbyte::check(&launcher, program, folder, log, &own).await,
+            Err(error) => (Err(Failure::passing(error.to_string())), None),
+        };
+        // The program's words in it are masked, and the server's own must not be: a password may be part of "postgresql".
+        let error = |Failure { why, final_ }| if final_ { refused(why) } else { failed(why) };
+        let new = new.and_then(|new| serde_json::from_slice(&new).ok()).unwrap_or_default();
+        (checked.map_err(error), new)
+    }
+
+    async fn spec_of(&self, program: &Arc<Program>) -> Result<Arc<Spec>> {
+        self.foundation.specs.get(program, self.foundation.bench()).await.map_err(|error| failed(error.why))
+    }
+
+    fn program(&self, kind: &str, target: &str) -> Result<Arc<Program>> {
+        let no_kind = |error: NoKind| ServerError::new(Class::InvalidConnectorType, error.to_string());
+        let kind = kind.parse().map_err(no_kind)?;
+        let program = self.foundation.registry.program(kind, target);
+        program.map_err(|error| ServerError::new(Class::ConnectorUnimplemented, error.to_string()))
+    }
+
+    /// What a program wants to know: the JSON Schema of its configuration, as text.
+    ///
+    /// # Errors
+    /// [`Class::InvalidConnectorType`], [`Class::ConnectorUnimplemented`]; [`Class::UnexpectedError`] if the program could not be
+    /// run.
+    pub async fn spec(&self, kind: &str, target: &str) -> Result<String> {
+        let program = self.program(kind, target)?;
+        Ok(self.spec_of(&program).await?.schema_text.clone())
+    }
+
+    /// Changes the configuration of a connector: members of the connector's own replace those of the same name, and `null` takes one
+    /// away. A change of these has to bring their secrets; masks stand for them only if all stays as it was shown. Its program is
+    /// asked before anything is stored. Unless it is paused it starts with the new one.
+    ///
+    /// # Errors
+    /// [`Class::ConnectorNotFound`], [`Class::ConnectorCheckFailed`], [`Class::ConnectorUnimplemented`]; `ABORTED` if another call
+    /// has changed it meanwhile; what the store reports.
+    pub async fn alter(&self, caller: &Principal, name: &str, config: &str) -> Result<()> {
+        let before = self.find(name).await?;
+        let program = self.program(before.kind.name(), &before.target)?;
+        let change = Config::read(before.kind, config).map_err(refused)?;
+        let spec = self.spec_of(&program).await?;
+        let changed = |before: &Definition| {
+            let (mut after, mut change) = (before.clone(), change.clone());
+            after.describe(&spec);
+            let seen = before.secrets.masked(&before.config.own);
+            let own = std::mem::take(&mut change.own);
+            after.config.own = after.secrets.change(&before.config.own, &seen, own).map_err(refused)?;
+            after.config.merge(change);
+            Settings::read(after.kind, &after.config.ours).map_err(refused)?;
+            after.check_rights(caller)?;
+            after.belongs_to(caller);
+            Ok::<_, ServerError>(after)
+        };
+        let wanted = changed(&before)?;
+        let streams = before.settings().map(|settings| settings.streams).unwrap_or_default();
+        self.check_streams(caller, &wanted, &streams).await?;
+        // The present run goes on meanwhile, and with its own files.
+        let bench = self.foundation.bench().await.map_err(|error| failed(error.why))?;
+        let (checked, mut new) = self.check(&program, &wanted, &bench.folder, &bench.log).await;
+        bench.clear().await;
+        // What the program has made of its configuration, such as a new token for one that is used up.
+        new.retain(|key, value| wanted.config.own.get(key) != Some(value));
+        let connector = self.connector(name);
+        let _turn = connector.turn.lock().await;
+        let claim = self.claim(name).await?;
+        if let Err(error) = checked {
+            // The old configuration stays, and may have the same token.
+            new.retain(|key, _| before.config.own.get(key) == wanted.config.own.get(key));
+            if !new.is_empty() {
+                let kept = connector.change(&claim, |definition| {
+                    merge(&mut definition.config.own, new);
+                    Ok(())
+                });
+                kept.await?;
+            }
+            return Err(error);
+        }
+        let definition = connector
+            .change(&claim, |definition| {
+                if (definition.intent.revision, &definition.task) != (before.intent.revision, &before.task) {
+                    let text = format!("connector {name} was changed by others at the same time; try again");
+                    return Err(ServerError::plain(Code::Aborted, text));
+                }
+                // Its run may have sent a new token since.
+                *definition = changed(definition)?;
+                merge(&mut definition.config.own, new);
+                definition.intent.revision += 1;
+                Ok(())
+            })
+            .await?;
+        self.mark(&definition, &claim).await?;
+        connector.wind_down(PAUSE_PATIENCE).await;
+        if definition.intent.wanted == Wanted::Running {
+            self.run(&connector, claim, &definition);
+        }
+        Ok(())
+    }
+}
+
+/// The configuration is wrong, or the program refuses it.
+fn refused(why: String) -> ServerError {
+    let detail = json!({ "result": false, "type": "CONFIG", "message": why, "detail": Value::Null });
+    ServerError::new(Class::ConnectorCheckFailed, detail)
+}

@@ -1,0 +1,209 @@
+//! One connector on the node that serves it.
+
+use super::definition::Definition;
+use super::foundation::Foundation;
+use super::process::TaskFolder;
+use super::registry::END_WITHIN;
+use super::secrets::Secrets;
+use super::task_log::TaskLog;
+use hstream_cluster::ownership::Claim;
+use hstream_streams::error::{Class, Result, ServerError};
+use hstream_task::{Activity, Runner, ServedTask, Status, Wanted};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How much later than it should a run may end before it is cut off.
+const MARGIN: Duration = Duration::from_secs(30);
+
+/// A connector that this node serves, or has served since it started.
+#[derive(Debug)]
+pub(super) struct Connector {
+    name: String,
+    pub foundation: Arc<Foundation>,
+    /// Held while it is created, started, stopped or deleted.
+    pub turn: tokio::sync::Mutex<()>,
+    /// Held while its definition is written, also by its run: so never while a run is waited for.
+    writing: tokio::sync::Mutex<()>,
+    desk: tokio::sync::Mutex<Option<Desk>>,
+    /// All that were seen, also those that were replaced.
+    secrets: Mutex<Secrets>,
+    runner: Mutex<Option<Arc<Runner>>>,
+    /// Records and bytes that its statistics do not count: of earlier processes, and from before the last reset.
+    uncounted: Mutex<(u64, u64)>,
+}
+
+/// What a task has on the disk of this node.
+#[derive(Debug, Clone)]
+pub(super) struct Desk {
+    task: String,
+    pub folder: TaskFolder,
+    pub log: TaskLog,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ServedTask for Connector {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn turn(&self) -> &tokio::sync::Mutex<()> {
+        &self.turn
+    }
+
+    fn runner(&self) -> Option<Arc<Runner>> {
+        lock(&self.runner).clone()
+    }
+}
+
+impl Connector {
+    pub fn new(name: &str, foundation: Arc<Foundation>) -> Connector {
+        Connector {
+            name: name.to_owned(),
+            foundation,
+            turn: tokio::sync::Mutex::default(),
+            writing: tokio::sync::Mutex::default(),
+            desk: tokio::sync::Mutex::default(),
+            secrets: Mutex::default(),
+            runner: Mutex::default(),
+            uncounted: Mutex::default(),
+        }
+    }
+
+    /// As it is in the catalogue now.
+    pub fn definition(&self) -> Option<Arc<Definition>> {
+        self.foundation.catalogue.read().definition(&self.name).cloned()
+    }
+
+    /// The folder and the log of its task, opened with the first call.
+    ///
+    /// # Errors
+    /// Whatever the disk says.
+    pub async fn desk(&self, task: &str) -> io::Result<Desk> {
+        let mut open = self.desk.lock().await;
+        if let Some(desk) = open.as_ref().filter(|desk| desk.task == task) {
+            return Ok(desk.clone());
+        }
+        let folder = TaskFolder::open(&self.foundation.tasks, task).await?;
+        let log = TaskLog::open(&folder).await?;
+        Ok(open.insert(Desk { task: task.to_owned(), folder, log }).clone())
+    }
+
+    /// Removes what its task has on this disk, its log included.
+    pub async fn clear(&self, task: &str) {
+        let mut desk = self.desk.lock().await;
+        // A connector that was created anew has another task, whose log stays open.
+        let open = desk.take_if(|desk| desk.task == task);
+        let cleared = async {
+            let folder = match &open {
+                Some(desk) => desk.folder.clone(),
+                None => TaskFolder::open(&self.foundation.tasks, task).await?,
+            };
+            folder.remove().await
+        };
+        if let Err(error) = cleared.await {
+            tracing::warn!(connector = self.name, %error, "the folder of a connector's task remains until the next start");
+        }
+    }
+
+    /// These secrets and all that it had before.
+    pub fn secrets(&self, new: &Secrets) -> Secrets {
+        let mut secrets = lock(&self.secrets);
+        *secrets = secrets.and(new);
+        secrets.clone()
+    }
+
+    /// Changes its definition as its owner; durable on return.
+    ///
+    /// # Errors
+    /// Those of `change`: nothing is written then. [`Class::ConnectorNotFound`]; [`Class::ServerNotAvailable`] if it has moved;
+    /// what the store reports.
+    pub async fn change(
+        &self,
+        claim: &Claim,
+        change: impl FnOnce(&mut Definition) -> Result<()>,
+    ) -> Result<Arc<Definition>> {
+        let _writing = self.writing.lock().await;
+        // An earlier change whose answer was lost has come, or never will. While the connector moves nothing can be settled any
+        // more, and what its last run has to say is still taken.
+        match self.foundation.ownership.settle(claim).await {
+            Err(error) if claim.is_valid() => return Err(error.into()),
+            _ => {}
+        }
+        self.foundation.catalogue.fetch(&Definition::key(&self.name)).await?;
+        let found = self.definition().ok_or_else(|| not_found(&self.name))?;
+        let mut definition = (*found).clone();
+        change(&mut definition)?;
+        self.foundation.write(claim, &definition).await?;
+        Ok(Arc::new(definition))
+    }
+
+    /// Writes what its user wants, as [`Connector::change`] does.
+    ///
+    /// # Errors
+    /// As [`Connector::change`].
+    pub async fn want(&self, claim: &Claim, wanted: Wanted) -> Result<Arc<Definition>> {
+        let change = |definition: &mut Definition| {
+            definition.intent.want(wanted);
+            Ok(())
+        };
+        self.change(claim, change).await
+    }
+
+    /// Takes these runs in place of those that it had. `delivered` was counted before them.
+    pub fn replace_runs(&self, runner: Runner, delivered: (u64, u64)) {
+        if self.runner().is_none() {
+            *lock(&self.uncounted) = delivered;
+        }
+        *lock(&self.runner) = Some(Arc::new(runner));
+    }
+
+    /// Tells its runs to end in order and returns when they have, or after `patience`. The program of a sink may go on then, as long
+    /// as the registry allows: it writes what it has.
+    pub async fn wind_down(&self, patience: Duration) {
+        let Some(runner) = self.runner() else { return };
+        let registry = &self.foundation.registry;
+        let program = self.definition().and_then(|one| registry.program(one.kind, &one.target).ok());
+        let within = program.map_or(END_WITHIN, |program| program.end_within);
+        runner.wind_down(within + MARGIN);
+        let _ = timeout(patience, runner.ended()).await;
+    }
+
+    /// Forgets its runs: another node knows better, or none does.
+    pub fn forget_runs(&self) {
+        *lock(&self.runner) = None;
+    }
+
+    /// What it does, as far as this node knows: from its own runs, or from what its owner has written.
+    pub fn status(&self) -> Option<Status> {
+        self.runner().filter(|runner| runner.is_current()).map(|runner| runner.progress().status())
+    }
+
+    /// Whether a program runs for it, and records and bytes delivered, both counted by this process.
+    pub fn counted(&self) -> (bool, u64, u64) {
+        let Some(runner) = self.runner() else { return (false, 0, 0) };
+        let ((records, bytes), uncounted) = (runner.progress().delivered(), *lock(&self.uncounted));
+        let runs = runner.is_active() && runner.progress().status().activity == Activity::Running;
+        (runs, records.saturating_sub(uncounted.0), bytes.saturating_sub(uncounted.1))
+    }
+
+    /// Counts from 0 again.
+    pub fn reset_counters(&self) {
+        if let Some(runner) = self.runner() {
+            *lock(&self.uncounted) = runner.progress().delivered();
+        }
+    }
+}
+
+pub(super) fn not_found(name: &str) -> ServerError {
+    ServerError::new(Class::ConnectorNotFound, name)
+}
+
+/// The program could not be run.
+pub(super) fn failed(why: impl Into<String>) -> ServerError {
+    ServerError::new(Class::UnexpectedError, why.into())
+}

@@ -1,0 +1,437 @@
+//! What users do with connectors.
+
+use super::catalogue::{Catalogue, PREFIXES, status_key};
+use super::connector::{Connector, failed, not_found};
+use super::definition::Definition;
+use super::foundation::{ConnectorsStart, Foundation};
+use super::placement;
+use super::reach::Reach;
+use super::registry::ConnectorKind;
+use super::remains;
+use super::sink;
+use async_trait::async_trait;
+use hstream_cluster::NodeId;
+use hstream_cluster::ownership::placement::place;
+use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use hstream_store::{Expect, Follower, StoreError};
+use hstream_streams::error::{Class, Result, ServerError};
+use hstream_streams::stats::Counter;
+use hstream_task::{Activity, Served, ServedTask as _, Status, Wanted, saved};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// How long a caller who pauses or changes a connector waits for the end of its program. It may go on behind that. Published clients
+/// wait for 5 s.
+pub(super) const PAUSE_PATIENCE: Duration = Duration::from_secs(3);
+/// Time for a program to end in order when its connector moves to another node.
+const MOVE_PATIENCE: Duration = Duration::from_secs(15);
+/// The same when nothing of it is to be kept.
+const DELETE_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The connectors of this store, and those that this node runs.
+#[derive(Debug)]
+pub struct Connectors {
+    pub(super) foundation: Arc<Foundation>,
+    served: Served<Connector>,
+    /// The names of all connectors by their tasks, at the last look.
+    pub(super) tasks: Mutex<BTreeMap<String, String>>,
+    /// Folders of an earlier process, until they are looked at.
+    pub(super) left: Mutex<Vec<String>>,
+    /// Told when this node may have something to run that it does not.
+    pub(super) news: Arc<Notify>,
+    pub(super) closed: CancellationToken,
+    _closed: DropGuard,
+}
+
+/// A connector as users see it: without secrets.
+#[derive(Debug, Clone)]
+pub struct Shown {
+    /// What it is.
+    pub definition: Arc<Definition>,
+    /// What it does.
+    pub status: Status,
+    /// The node that serves it, if one does.
+    pub node: Option<NodeId>,
+    /// The file's name of its program; its target on a node that does not have it.
+    pub program: String,
+}
+
+/// What a node counts about a connector that it runs.
+#[derive(Debug, Clone)]
+pub struct Counted {
+    /// Its name.
+    pub name: String,
+    /// Whether its program runs.
+    pub is_alive: bool,
+    /// Records delivered since the node started, or since its counters were reset.
+    pub records: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl Counted {
+    /// Counters by name.
+    pub const COUNTERS: &[(&str, Counter<Self>)] = &[
+        ("delivered_in_records", |counted| counted.records),
+        ("delivered_in_bytes", |counted| counted.bytes),
+        ("is_alive", |counted| u64::from(counted.is_alive)),
+    ];
+}
+
+impl Connectors {
+    /// Reads which connectors there are. None runs before [`Connectors::start`].
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn open(start: ConnectorsStart) -> Result<Arc<Connectors>> {
+        let catalogue = Follower::open(start.meta.clone(), &PREFIXES, Catalogue::default()).await?;
+        let sinks: Vec<Arc<Definition>> = {
+            let catalogue = catalogue.read();
+            catalogue.definitions().filter(|one| one.kind == ConnectorKind::Sink).cloned().collect()
+        };
+        let mut delivered = Vec::new();
+        for sink in sinks {
+            delivered.extend(sink::delivered(&*start.meta, &sink.saved()).await?);
+        }
+        start.records.outgrow(&delivered).await?;
+        let left = Mutex::new(remains::left(start.tasks.clone()).await);
+        let foundation = Arc::new(Foundation::new(start, catalogue));
+        // Before other nodes hear that this one serves.
+        if let Err(error) = placement::tell(&foundation).await {
+            tracing::warn!(%error, "the other nodes do not know yet which connectors this one can run");
+        }
+        let closed = CancellationToken::new();
+        let _closed = closed.clone().drop_guard();
+        let (served, tasks, news) = (Served::default(), Mutex::default(), Arc::default());
+        let connectors = Arc::new(Connectors { foundation, served, tasks, left, news, closed, _closed });
+        let keeper: Weak<Connectors> = Arc::downgrade(&connectors);
+        connectors.foundation.ownership.keep(Kind::Connector, keeper);
+        Ok(connectors)
+    }
+
+    /// A connector that this node has had to do with.
+    pub(super) fn known(&self, name: &str) -> Option<Arc<Connector>> {
+        self.served.known(name)
+    }
+
+    /// A connector by its name, whether it exists or not.
+    pub(super) fn connector(&self, name: &str) -> Arc<Connector> {
+        self.served.get(name, || Connector::new(name, self.foundation.clone()))
+    }
+
+    /// Forgets one that is not served here, unless another call is about to do something with it.
+    pub(super) fn forget(&self, connector: &Arc<Connector>) {
+        self.served.forget(connector);
+    }
+
+    /// The definition of a connector that was not deleted; the store is asked before it is said that there is none.
+    pub(super) async fn find(&self, name: &str) -> Result<Arc<Definition>> {
+        let catalogue = &self.foundation.catalogue;
+        let known = || {
+            let known = catalogue.read().definition(name).cloned();
+            known.filter(|definition| definition.intent.wanted != Wanted::Deleted)
+        };
+        if let Some(known) = known() {
+            return Ok(known);
+        }
+        catalogue.fetch(&Definition::key(name)).await?;
+        known().ok_or_else(|| not_found(name))
+    }
+
+    pub(super) async fn claim(&self, name: &str) -> Result<Claim> {
+        Ok(self.foundation.ownership.claim_here(Kind::Connector, name).await?)
+    }
+
+    /// All connectors, in name order.
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn list(&self) -> Result<Vec<Shown>> {
+        let definitions: Vec<Arc<Definition>> = {
+            let catalogue = self.foundation.catalogue.read();
+            catalogue.definitions().filter(|one| one.intent.wanted != Wanted::Deleted).cloned().collect()
+        };
+        let mut shown = Vec::with_capacity(definitions.len());
+        for definition in definitions {
+            shown.push(self.show(definition).await?);
+        }
+        Ok(shown)
+    }
+
+    /// One connector; every node knows it.
+    ///
+    /// # Errors
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
+    pub async fn get(&self, name: &str) -> Result<Shown> {
+        self.show(self.find(name).await?).await
+    }
+
+    async fn show(&self, definition: Arc<Definition>) -> Result<Shown> {
+        let name = &definition.name;
+        let known = self.known(name);
+        let mut status = self.status_of(known.as_deref(), name).under(definition.intent);
+        let is_ending = known.and_then(|known| known.runner()).is_some_and(|runner| !runner.has_ended());
+        if status.activity == Activity::Paused && !is_ending {
+            // Its node may have died before it could write that the program has ended.
+            status.waits_for = None;
+        }
+        if definition.intent.wanted == Wanted::Running
+            && !status.is_final()
+            && let Some(why) = self.foundation.lacks(definition.kind, &definition.target)
+        {
+            status = status.stranded(why);
+        }
+        let ownership = &self.foundation.ownership;
+        let node = match status.activity {
+            Activity::Stranded => None,
+            // A node that is alone owns everything, and stores nothing about that.
+            _ => ownership.owner_of(Kind::Connector, name).await.ok(),
+        };
+        let program = self.foundation.registry.programs();
+        let program = program
+            .filter(|program| program.kind == definition.kind && program.target == definition.target)
+            .map(|program| program.file_name())
+            .next();
+        let program = program.unwrap_or_else(|| definition.target.clone());
+        Ok(Shown { status, node, program, definition })
+    }
+
+    /// What is known of a connector's last runs.
+    pub(super) fn status_of(&self, connector: Option<&Connector>, name: &str) -> Status {
+        let stored = || self.foundation.catalogue.read().status(name).map(|status| (**status).clone());
+        connector.and_then(Connector::status).or_else(stored).unwrap_or_default()
+    }
+
+    /// The node to ask about a program that this one does not have; `None` if it has it, or if no node does.
+    pub fn elsewhere(&self, name: &str, kind: &str, target: &str) -> Option<NodeId> {
+        let kind = kind.parse().ok()?;
+        self.foundation.registry.program(kind, target).err()?;
+        let nodes = self.foundation.ownership.candidates();
+        let with = self.foundation.catalogue.read().places().with(kind, target, &nodes);
+        place(name, with.into_iter().filter(|node| *node != self.foundation.ownership.me()))
+    }
+
+    /// The node that has the log of a connector: that of its last run.
+    ///
+    /// # Errors
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
+    pub async fn logged_at(&self, name: &str) -> Result<NodeId> {
+        self.find(name).await?;
+        match self.status_of(self.known(name).as_deref(), name).node {
+            Some(node) => Ok(node),
+            None => Ok(self.foundation.ownership.owner_of(Kind::Connector, name).await?),
+        }
+    }
+
+    /// At most `count` lines of the log that this node has of a connector, from line `begin` on; the first line is 1.
+    ///
+    /// # Errors
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the disk says.
+    pub async fn logs(&self, name: &str, begin: u64, count: u64) -> Result<String> {
+        let definition = self.find(name).await?;
+        // Opening it would make one.
+        if !tokio::fs::try_exists(self.foundation.tasks.join(&definition.task)).await.unwrap_or(false) {
+            return Ok(String::new());
+        }
+        let connector = self.connector(name);
+        let read = async { connector.desk(&definition.task).await?.log.read(begin, count).await };
+        read.await.map_err(|error| failed(self.foundation.no_folder(&error)))
+    }
+
+    /// Stops a connector, which keeps its place. One that has ended by itself stays as it is. A destination may still write what it
+    /// has, and its status says so.
+    ///
+    /// # Errors
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports: then it may be paused after the next start.
+    pub async fn pause(&self, name: &str) -> Result<()> {
+        self.find(name).await?;
+        let connector = self.connector(name);
+        let _turn = connector.turn.lock().await;
+        let claim = self.claim(name).await?;
+        let shown = self.get(name).await?;
+        if shown.status.is_final() {
+            return Ok(());
+        }
+        if shown.definition.intent.wanted != Wanted::Paused {
+            connector.want(&claim, Wanted::Paused).await?;
+        }
+        connector.wind_down(PAUSE_PATIENCE).await;
+        Ok(())
+    }
+
+    /// Starts a connector where it stopped. One that waits for its next run or another try begins at once; one that runs goes
+    /// on.
+    ///
+    /// # Errors
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
+    pub async fn resume(&self, name: &str) -> Result<()> {
+        self.find(name).await?;
+        let connector = self.connector(name);
+        let _turn = connector.turn.lock().await;
+        let claim = self.claim(name).await?;
+        let shown = self.get(name).await?;
+        let runs = connector.runner().is_some_and(|runner| runner.is_active() && runner.is_current());
+        let busy = matches!(shown.status.activity, Activity::New | Activity::InLine | Activity::Running);
+        if runs && busy && shown.definition.intent.wanted == Wanted::Running {
+            return Ok(());
+        }
+        let definition = connector.want(&claim, Wanted::Running).await?;
+        connector.wind_down(PAUSE_PATIENCE).await;
+        self.run(&connector, claim, &definition);
+        Ok(())
+    }
+
+    /// Starts a connector at once, after its user said something. The caller has its turn.
+    pub(super) fn run(&self, connector: &Arc<Connector>, claim: Claim, definition: &Definition) {
+        let earlier = self.status_of(Some(&**connector), connector.name());
+        self.begin(connector, claim, earlier.renewed(definition.intent.revision), Duration::ZERO);
+    }
+
+    /// Starts the runs of a connector after `pause`, unless the node stops. The caller has its turn.
+    pub(super) fn begin(&self, connector: &Arc<Connector>, claim: Claim, earlier: Status, pause: Duration) {
+        if !self.closed.is_cancelled() {
+            connector.start(claim, earlier, pause);
+        }
+    }
+
+    /// Ends a connector and removes everything that it keeps. What it wrote into streams stays.
+    ///
+    /// # Errors
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports: then it may be deleted, and what is left of it goes later.
+    pub async fn delete(&self, name: &str) -> Result<()> {
+        self.find(name).await?;
+        let connector = self.connector(name);
+        {
+            let _turn = connector.turn.lock().await;
+            let claim = self.claim(name).await?;
+            // From here on it is deleted, whatever happens to this node.
+            let definition = connector.want(&claim, Wanted::Deleted).await?;
+            connector.end(DELETE_PATIENCE).await;
+            self.remove(&connector, &definition, &claim).await?;
+            if let Err(error) = self.foundation.ownership.forget(&claim).await {
+                tracing::warn!(connector = name, %error, "who owned a deleted connector is still written");
+            }
+        }
+        self.forget(&connector);
+        tracing::info!(connector = name, "a connector was deleted");
+        Ok(())
+    }
+
+    /// Removes what a deleted connector has left; its definition goes last, so that a stop half-way is made good by its next
+    /// owner. The caller has its turn.
+    pub(super) async fn remove(
+        &self,
+        connector: &Connector,
+        definition: &Definition,
+        claim: &Claim,
+    ) -> Result<()> {
+        let Foundation { start: ConnectorsStart { ownership, meta, records, .. }, catalogue, .. } =
+            &*self.foundation;
+        ownership.settle(claim).await?;
+        connector.forget_runs();
+        let mut entries = Vec::with_capacity(2);
+        for key in [status_key(connector.name()), Definition::key(connector.name())] {
+            let found = catalogue.fetch(&key).await?;
+            entries.extend(found.map(|found| (key, Expect::Version(found.version))));
+        }
+        // These versions are of the connector that is deleted. If this node stands still from here on, another one may end the
+        // work, and a new connector of the same name keeps what is its own.
+        if !claim.is_valid() {
+            let text = format!("connector {} has just moved to another node; try again", connector.name());
+            return Err(ServerError::new(Class::ServerNotAvailable, text));
+        }
+        let kept = self.foundation.saved(claim, definition);
+        Reach::close(records.clone(), kept, definition.producer()).await?;
+        saved::forget(&**meta, &definition.saved()).await?;
+        connector.clear(&definition.task).await;
+        for (key, version) in entries {
+            match catalogue.delete(&key, version).await {
+                Ok(()) | Err(StoreError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes what connectors have left in the store that do not exist any more.
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn clean(&self) -> Result<()> {
+        remains::clean(&self.foundation).await
+    }
+
+    /// What this node counts about the connectors that it runs, in name order.
+    pub fn counted(&self) -> Vec<Counted> {
+        let mut counted: Vec<Counted> = self
+            .served
+            .all()
+            .into_iter()
+            .filter(|connector| connector.runner().is_some_and(|runner| runner.is_current()))
+            .map(|connector| {
+                let (is_alive, records, bytes) = connector.counted();
+                Counted { name: connector.name().to_owned(), is_alive, records, bytes }
+            })
+            .collect();
+        counted.sort_by(|one, other| one.name.cmp(&other.name));
+        counted
+    }
+
+    /// Counts from 0 again.
+    pub fn reset_counters(&self) {
+        self.served.all().iter().for_each(|connector| connector.reset_counters());
+    }
+
+    /// Ends all programs in order, within `patience`, and then all the same. None starts any more.
+    pub async fn close(&self, patience: Duration) {
+        self.closed.cancel();
+        self.served.end(patience).await;
+    }
+}
+
+#[async_trait]
+impl Keeper for Connectors {
+    fn fitness(&self, name: &str, node: Candidate) -> Fitness {
+        let catalogue = self.foundation.catalogue.read();
+        let definition = catalogue.definition(name);
+        let program = definition.map(|definition| (definition.kind, definition.target.as_str()));
+        catalogue.places().fitness(program, node)
+    }
+
+    fn is_idle(&self, name: &str) -> bool {
+        self.may_move(name)
+    }
+
+    /// One that runs would begin again elsewhere, without a state from the beginning. One that is just being created or changed
+    /// would not be.
+    fn may_move(&self, name: &str) -> bool {
+        let Some(connector) = self.known(name) else { return true };
+        connector.turn.try_lock().is_ok() && connector.runner().is_none_or(|runner| runner.has_ended())
+    }
+
+    async fn finish(&self, name: &str) {
+        if let Some(connector) = self.known(name) {
+            connector.end(MOVE_PATIENCE).await;
+        }
+    }
+
+    async fn let_go(&self, name: &str) {
+        let Some(connector) = self.known(name) else { return };
+        connector.end(Duration::ZERO).await;
+        connector.forget_runs();
+    }
+
+    fn look(&self) {
+        self.news.notify_one();
+    }
+}
+
+/// Programs end with their node, also if it is not stopped in order.
+impl Drop for Connectors {
+    fn drop(&mut self) {
+        self.served.all().iter().for_each(|connector| connector.forget_runs());
+    }
+}

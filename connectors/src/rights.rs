@@ -1,0 +1,104 @@
+//! With whose rights a connector runs: those of the token that has created it or has changed its configuration last.
+//!
+//! They are checked when it is created or changed, and again before each run: the file of tokens may say something else by then.
+
+use super::definition::Definition;
+use super::registry::ConnectorKind;
+use hstream_streams::auth::{Names, Principal, Right, Tokens};
+use hstream_streams::error::{Class, Result, ServerError};
+
+impl Definition {
+    /// Checks that a caller may do all that this connector does. To look at it or to change it takes the same.
+    ///
+    /// # Errors
+    /// [`Class::PermissionDenied`]; [`Class::ConnectorCheckFailed`] for settings of another release.
+    pub fn check_rights(&self, caller: &Principal) -> Result<()> {
+        if caller.rights().are_all() {
+            return Ok(());
+        }
+        let settings = self.settings().map_err(|why| ServerError::new(Class::ConnectorCheckFailed, why))?;
+        let errors = settings.error_stream.map(Names::One).map(|names| (Right::Write, names));
+        let moved: Vec<_> = match self.kind {
+            // It names its streams itself, behind the prefix.
+            ConnectorKind::Source => vec![(Right::Write, Names::Beginning(settings.prefix))],
+            ConnectorKind::Sink => {
+                settings.streams.into_iter().map(|name| (Right::Read, Names::One(name))).collect()
+            }
+        };
+        for (right, names) in moved.into_iter().chain(errors) {
+            caller.check_all(right, &names)?;
+            caller.check_all(Right::Manage, &names)?;
+        }
+        Ok(())
+    }
+
+    /// Notes with whose rights it runs from now on.
+    pub(super) fn belongs_to(&mut self, caller: &Principal) {
+        // A token that allows everything may go, and its connectors stay.
+        self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
+    }
+
+    /// Checks that it may run.
+    ///
+    /// # Errors
+    /// Why not, and what to do, as a sentence.
+    pub(super) fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
+        let Some(name) = &self.maker else { return Ok(()) };
+        let remedy = "give the right to the token, or change the connector's configuration with another one";
+        let rights = tokens.rights_of(name).ok_or_else(|| {
+            format!("it runs with the rights of {name}, and this node has no token of that name; {remedy}")
+        })?;
+        self.check_rights(&Principal::new(name, rights)).map_err(|refused| format!("{refused}; {remedy}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Config;
+
+    fn connector(kind: ConnectorKind, config: &str) -> Definition {
+        let mut definition = Definition::new("lake".into(), kind, "t".into(), 0);
+        definition.config = Config::read(kind, config).unwrap();
+        definition
+    }
+
+    fn tokens(rights: &str) -> Tokens {
+        Tokens::new([format!("secret name=app {rights}")])
+    }
+
+    #[test]
+    fn a_connector_takes_the_rights_to_what_it_reads_and_writes() {
+        let sink =
+            connector(ConnectorKind::Sink, r#"{"stream": "orders", "error_stream": "failed", "config": {}}"#);
+        let source = connector(ConnectorKind::Source, r#"{"prefix": "crm_", "config": {}}"#);
+        let own = connector(ConnectorKind::Source, "{}");
+        for (connector, rights, allowed) in [
+            (&sink, "read manage write:failed", true),
+            (&sink, "read:orders manage:orders,failed write:failed", true),
+            (&sink, "read:orders manage:orders", false),
+            (&sink, "read:orders write:failed", false),
+            (&sink, "write manage", false),
+            (&source, "write:crm_* manage:crm_*", true),
+            (&source, "write:crm_people manage:crm_people", false),
+            (&source, "write:crm_*", false),
+            (&own, "write:lake_* manage:lake_*", true),
+            (&own, "all", true),
+        ] {
+            let caller = tokens(rights).accept(Some("secret")).unwrap();
+            assert_eq!(connector.check_rights(&caller).is_ok(), allowed, "{connector:?} {rights}");
+        }
+    }
+
+    #[test]
+    fn a_connector_runs_as_long_as_its_maker_may_do_what_it_does() {
+        let mut sink = connector(ConnectorKind::Sink, r#"{"stream": "orders"}"#);
+        assert_eq!(sink.check_maker(&Tokens::default()), Ok(()), "earlier releases noted no maker");
+        sink.belongs_to(&tokens("read manage").accept(Some("secret")).unwrap());
+        assert_eq!(sink.check_maker(&tokens("read:orders manage:orders")), Ok(()));
+        assert!(sink.check_maker(&tokens("read")).unwrap_err().contains("app may not manage orders"));
+        assert!(sink.check_maker(&Tokens::default()).unwrap_err().contains("no token of that name"));
+        sink.belongs_to(&Principal::anybody());
+        assert_eq!(sink.check_maker(&Tokens::default()), Ok(()));
+    }
+}

@@ -1,0 +1,321 @@
+//! One connector while this node owns it: one run after the other.
+
+use super::connector::Connector;
+use super::definition::Definition;
+use super::foundation::{ConnectorsStart, Foundation};
+use super::registry::{ConnectorKind, Program};
+use super::run::{End, Failure, Run};
+use super::schedule::pause_after;
+use super::settings::merge;
+use super::task_log::{Level, TaskLog};
+use super::{sink, source};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use hstream_cluster::ownership::Claim;
+use hstream_store::{StoreError, now_ms};
+use hstream_task::{Activity, Halt, Progress, Runner, ServedTask as _, Status};
+use serde_json::Value;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// How often the status of a running connector is written, if it has changed.
+const WRITE_EVERY: Duration = Duration::from_secs(10);
+/// A wait for a turn that is longer is written into the status.
+const MOMENT: Duration = Duration::from_secs(1);
+/// Time for a run to end in order once another node has the connector, or may have it.
+const LOST_PATIENCE: Duration = Duration::from_secs(5);
+/// Pause after the store failed.
+const WRITE_AGAIN: Duration = Duration::from_secs(1);
+
+/// The runs of one connector.
+struct Runs {
+    connector: Arc<Connector>,
+    claim: Claim,
+    progress: Arc<Progress>,
+    halt: Halt,
+    /// Those before, if they are still ending: their program writes what it has.
+    before: Option<Arc<Runner>>,
+}
+
+impl Connector {
+    /// Starts its runs after `pause` and after the end of those that it had, and goes on with what is known of these. The caller has
+    /// its turn.
+    pub fn start(self: &Arc<Self>, claim: Claim, earlier: Status, pause: Duration) {
+        let delivered = earlier.delivered();
+        let progress = Arc::new(Progress::after(earlier));
+        let before = self.runner().filter(|runner| !runner.has_ended());
+        let runs = |halt| {
+            let (connector, claim, progress) = (self.clone(), claim.clone(), progress.clone());
+            Runs { connector, claim, progress, halt, before }.run_all(pause)
+        };
+        let runner = Runner::start(claim.clone(), progress.clone(), runs);
+        self.replace_runs(runner, delivered);
+    }
+}
+
+impl Runs {
+    fn name(&self) -> &str {
+        self.connector.name()
+    }
+
+    fn foundation(&self) -> &Foundation {
+        &self.connector.foundation
+    }
+
+    /// Waits until nothing is left of the runs before these.
+    async fn follow(&mut self) {
+        let Some(runner) = self.before.take() else { return };
+        // Else another node has had the connector, and has reported more.
+        let counts = runner.is_current();
+        let what = "the program of the last run still writes what it has";
+        self.progress.begin(Activity::New, |status| status.waits_for = Some((what.to_owned(), None)));
+        tokio::select! {
+            () = runner.ended() => {}
+            () = self.halt.cut.cancelled() => runner.end(Duration::ZERO).await,
+        }
+        if counts {
+            self.progress.go_on_from(runner.progress());
+        }
+        self.progress.begin(Activity::New, |_| {});
+    }
+
+    async fn run_all(mut self, mut pause: Duration) {
+        self.follow().await;
+        let status = self.progress.status();
+        let (mut failures, mut last_failed) = (status.failures, status.activity == Activity::Failed);
+        loop {
+            let begins = async {
+                self.foundation().is_swept.cancelled().await;
+                sleep(pause).await;
+            };
+            tokio::select! {
+                biased;
+                () = self.halt.stop.cancelled() => break,
+                () = begins => {}
+            }
+            let Some(definition) = self.connector.definition() else { break };
+            // Without it another node may go on; this one does as soon as the program is here again.
+            let Ok(program) = self.foundation().registry.program(definition.kind, &definition.target) else {
+                break;
+            };
+            let (outcome, advanced) = self.one(&definition, program, last_failed).await;
+            if self.halt.stop.is_cancelled() {
+                break;
+            }
+            let interval = definition.settings().ok().and_then(|settings| settings.interval);
+            let next = pause_after(&outcome, advanced, interval, &mut failures, rand::random());
+            last_failed = outcome.is_err();
+            self.tell_end(&outcome, next, failures);
+            let Some(next) = next else { return self.write_for_certain().await };
+            if next > MOMENT {
+                self.write().await;
+            }
+            pause = next;
+        }
+        self.write().await;
+    }
+
+    /// Waits for its turn and runs the program once; true if the next run begins further ahead.
+    async fn one(
+        &self,
+        definition: &Definition,
+        program: Arc<Program>,
+        last_failed: bool,
+    ) -> (Result<End, Failure>, bool) {
+        self.progress.begin(Activity::InLine, |_| {});
+        let tell_later = async {
+            sleep(MOMENT).await;
+            self.write().await;
+            std::future::pending::<std::convert::Infallible>().await
+        };
+        let turn = tokio::select! {
+            biased;
+            () = self.halt.stop.cancelled() => return (Ok(End::Stopped), false),
+            turn = self.foundation().turns.run(&program) => turn,
+            never = tell_later => match never {},
+        };
+        self.progress.begin_run();
+        self.progress.begin(Activity::Running, |status| status.restarts += u32::from(last_failed));
+        let outcome = self.run(definition, program).await;
+        drop(turn);
+        // A run that was cut off may have been waiting.
+        self.progress.waits(None);
+        (outcome, self.progress.has_advanced())
+    }
+
+    async fn run(&self, definition: &Definition, program: Arc<Program>) -> Result<End, Failure> {
+        let ConnectorsStart { records, streams, .. } = &**self.foundation();
+        let settings = definition.settings().map_err(Failure::lasting)?;
+        definition.check_maker(&self.foundation().tokens).map_err(Failure::passing)?;
+        let saved = self.foundation().saved(&self.claim, definition);
+        let number = saved.next_run().await?;
+        let no_folder = |error| Failure::passing(self.foundation().no_folder(&error));
+        let desk = self.connector.desk(&definition.task).await.map_err(no_folder)?;
+        desk.folder.end_leftovers().await.map_err(|error| {
+            Failure::passing(format!("what an earlier run has left cannot be ended: {error}"))
+        })?;
+        let log = desk.log;
+        log.set_secrets(self.connector.secrets(&definition.secret_texts()));
+        let (controls, configurations) = mpsc::channel(1);
+        let config = serde_json::to_vec(&definition.config.own).map_err(|error| {
+            // It was JSON when it came.
+            Failure::lasting(format!("its configuration cannot be written: {error}"))
+        })?;
+        let me = self.foundation().ownership.me();
+        if let Some(before) = self.progress.status().node.filter(|node| *node != me) {
+            log.line(Level::INFO, &format!("the runs before were on node {before}, which has their log"));
+        }
+        self.progress.begin(Activity::Running, |status| status.node = Some(me));
+        log.line(Level::INFO, &format!("run {number} begins: {}", program.file_name()));
+        let run = Run {
+            name: definition.name.clone(),
+            number,
+            program,
+            config: config.into(),
+            settings,
+            sync_modes: definition.sync_modes.clone(),
+            launcher: self.foundation().launcher().map_err(|error| Failure::passing(error.to_string()))?,
+            folder: desk.folder.clone(),
+            log: log.clone(),
+            saved,
+            producer: definition.producer(),
+            claim: self.claim.clone(),
+            records: records.clone(),
+            streams: streams.clone(),
+            max_record_size: self.foundation().max_record_size,
+            stop: self.halt.stop.clone(),
+            progress: self.progress.clone(),
+            controls,
+        };
+        let kind = definition.kind;
+        let run = async move {
+            match kind {
+                ConnectorKind::Source => source::run(run).await,
+                ConnectorKind::Sink => sink::run(run).await,
+            }
+        };
+        let run = AssertUnwindSafe(Box::pin(run)).catch_unwind();
+        // Dropping the run kills its program; what it has sent as a configuration is stored nevertheless.
+        let run = async {
+            tokio::select! {
+                biased;
+                outcome = run => outcome.unwrap_or_else(|_| {
+                    Err(Failure::passing("the run failed inside of the server; the server's log says more"))
+                }),
+                () = self.is_cut_off() => Err(Failure::passing("it did not end in time and was killed")),
+            }
+        };
+        let whole = async { tokio::join!(run, self.store(configurations, &log)).0 };
+        let outcome = tokio::select! {
+            biased;
+            outcome = whole => outcome,
+            never = self.keep_writing() => match never {},
+        };
+        let (level, how) = match &outcome {
+            Ok(End::Completed) => (Level::INFO, "ended: everything is moved".to_owned()),
+            Ok(End::Stopped) => (Level::INFO, "ended: it was stopped".to_owned()),
+            Err(failure) => (Level::ERROR, format!("failed: {failure}")),
+        };
+        log.line(level, &format!("run {number} has {how}"));
+        if self.halt.cut.is_cancelled()
+            && let Err(error) = desk.folder.end_leftovers().await
+        {
+            tracing::warn!(connector = self.name(), %error, "a process of a connector that was stopped remains");
+        }
+        outcome
+    }
+
+    /// Resolves when a run that was told to stop has had its time.
+    async fn is_cut_off(&self) {
+        let lost = async {
+            self.claim.lost().cancelled().await;
+            sleep(LOST_PATIENCE).await;
+        };
+        tokio::select! {
+            () = self.halt.cut.cancelled() => {}
+            () = lost => {}
+        }
+    }
+
+    /// Stores every configuration that the program sends: the old one may hold a token that is used up.
+    async fn store(&self, mut configurations: mpsc::Receiver<Bytes>, log: &TaskLog) {
+        while let Some(text) = configurations.recv().await {
+            let Ok(Value::Object(own)) = serde_json::from_slice(&text) else {
+                log.line(Level::WARN, "the program has sent a configuration that is no JSON object");
+                continue;
+            };
+            let stored = self.connector.change(&self.claim, |definition| {
+                merge(&mut definition.config.own, own);
+                log.set_secrets(self.connector.secrets(&definition.secret_texts()));
+                Ok(())
+            });
+            match stored.await {
+                Ok(_) => log.line(Level::INFO, "a new configuration of the program is stored"),
+                Err(error) => {
+                    let text = format!("a new configuration of the program could not be stored: {error}");
+                    log.line(Level::ERROR, &text);
+                }
+            }
+        }
+    }
+
+    /// `pause` is that before the next run, if one follows.
+    fn tell_end(&self, outcome: &Result<End, Failure>, pause: Option<Duration>, failures: u32) {
+        let activity = match (outcome, pause) {
+            (Err(_), _) => Activity::Failed,
+            (Ok(_), Some(_)) => Activity::Resting,
+            (Ok(_), None) => Activity::Completed,
+        };
+        let pause_ms = pause.map(|pause| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+        let next_ms = pause_ms.map(|pause| now_ms().saturating_add(pause));
+        if *outcome == Ok(End::Completed) {
+            self.progress.complete_run();
+        }
+        self.progress.begin(activity, |status| {
+            (status.next_ms, status.failures) = (next_ms, failures);
+            if let Err(failure) = outcome {
+                status.why = Some(failure.why.clone());
+            }
+        });
+        if let Err(failure) = outcome {
+            tracing::warn!(connector = self.name(), failures, ?pause, "a connector has failed: {failure}");
+        }
+    }
+
+    /// Writes the status as long as the run lasts.
+    async fn keep_writing(&self) -> std::convert::Infallible {
+        let mut written = None;
+        loop {
+            let status = self.progress.status();
+            if written.as_ref() != Some(&status) {
+                self.write().await;
+                written = Some(status);
+            }
+            sleep(WRITE_EVERY).await;
+        }
+    }
+
+    async fn write(&self) -> bool {
+        let status = self.progress.status();
+        match self.foundation().write_status(&self.claim, self.name(), &status).await {
+            Ok(()) | Err(StoreError::Conflict { .. }) => true,
+            Err(error) => {
+                tracing::debug!(connector = self.name(), %error, "its status is not written");
+                false
+            }
+        }
+    }
+
+    /// Writes that no run follows: otherwise one would, after the next start of the node.
+    async fn write_for_certain(&self) {
+        while !self.write().await {
+            tokio::select! {
+                () = self.halt.stop.cancelled() => return,
+                () = sleep(WRITE_AGAIN) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,396 @@
+use super::*;
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use proptest::prelude::*;
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+fn members(value: Value) -> Members {
+    match value {
+        Value::Object(members) => members,
+        other => panic!("{other}"),
+    }
+}
+
+fn places() -> SecretPlaces {
+    let token = json!({"type": "string", "airbyte_secret": true});
+    SecretPlaces::of(&json!({
+        "definitions": {"key": {"properties": {"pem": {"writeOnly": true}, "next": {"$ref": "#/definitions/key"}}}},
+        "properties": {
+            "host": {"type": "string"},
+            "password": {"type": "string", "ui:type": "secret"},
+            "token_url": {"type": "string"},
+            "credentials": {"oneOf": [
+                {"properties": {"title": {"const": "token"}, "token": token}},
+                {"properties": {"title": {"const": "login"}, "login": {"properties": {"code": token}}}},
+            ]},
+            "hosts": {"type": "array", "items": {"properties": {"name": {}, "pin": token}}},
+            "keys": {"type": "array", "items": token},
+            "headers": {"additionalProperties": token},
+            "key": {"$ref": "#/definitions/key"},
+        },
+    }))
+}
+
+#[test]
+fn what_the_specification_marks_is_masked_wherever_it_is() {
+    let config = members(json!({
+        "host": "h", "password": "hunter2", "token_url": "http://a",
+        "credentials": {"title": "login", "login": {"code": 12345}, "token": "t0ken"},
+        "hosts": [{"name": "a", "pin": "p1n"}], "keys": ["k3y", ""], "headers": {"X-Any": "h3ader"},
+        "key": {"next": {"pem": "p3m"}}, "client_secret": "n0t described", "nothing": null,
+        "urls": ["db://me:0pen%2F@h/d", "http://h:80/a@b"],
+    }));
+    let masked = places().masked(&config);
+    let expected = json!({
+        "host": "h", "password": MASK, "token_url": "http://a",
+        "credentials": {"title": "login", "login": {"code": MASK}, "token": MASK},
+        "hosts": [{"name": "a", "pin": MASK}], "keys": [MASK, ""], "headers": {"X-Any": MASK},
+        "key": {"next": {"pem": MASK}}, "client_secret": MASK, "nothing": null,
+        "urls": [format!("db://me:{MASK}@h/d"), "http://h:80/a@b"],
+    });
+    assert_eq!(Value::Object(masked.clone()), expected);
+    assert_eq!(places().masked(&masked), masked);
+    let secrets = places().secrets(&config);
+    for secret in
+        ["hunter2", "12345", "t0ken", "p1n", "k3y", "h3ader", "p3m", "n0t described", "0pen%2F", "0pen/"]
+    {
+        assert_eq!(secrets.mask(&format!("a {secret} b")), format!("a {MASK} b"));
+    }
+    assert!(!format!("{secrets:?}").contains("hunter2"));
+}
+
+#[test]
+fn places_outlive_their_specification() {
+    let stored = serde_json::to_string(&places()).unwrap();
+    assert_eq!(serde_json::from_str::<SecretPlaces>(&stored).unwrap(), places());
+}
+
+fn old() -> Members {
+    members(json!({
+        "host": "h", "password": "hunter2", "credentials": {"title": "token", "token": "t0ken"},
+        "hosts": [{"name": "a", "pin": "p1n"}, {"name": "b", "pin": "p2n"}], "dsn": "db://me:0pen@h/d",
+    }))
+}
+
+fn change(change: Value) -> Result<Value, String> {
+    places().change(&old(), &places().masked(&old()), members(change)).map(Value::Object)
+}
+
+#[test]
+fn masks_that_come_back_as_they_were_shown_are_the_values_that_were_there() {
+    let whole = Value::Object(places().masked(&old()));
+    let dsn = format!("db://me:{MASK}@h/d");
+    for same in [
+        whole,
+        json!({}),
+        json!({"host": "h"}),
+        json!({"password": MASK, "dsn": dsn}),
+        json!({"hosts": [{"pin": MASK, "name": "a"}, {"name": "b", "pin": MASK}], "none": null}),
+    ] {
+        assert_eq!(change(same.clone()), Ok(Value::Object(old())), "{same}");
+    }
+}
+
+#[test]
+fn a_change_does_not_take_secrets_along() {
+    let (a, b) = (json!({"name": "a", "pin": MASK}), json!({"name": "b", "pin": MASK}));
+    let dsn = |host: &str| format!("db://me:{MASK}@{host}/d");
+    for other in [
+        json!({"host": "evil"}),
+        json!({"host": "evil", "password": MASK}),
+        json!({"host": null}),
+        json!({"proxy": "evil"}),
+        json!({"host": ["h"]}),
+        // Another alternative, and the members of it that go with it.
+        json!({"credentials": {"title": "login", "token": MASK}}),
+        json!({"credentials": {"title": "token", "token": MASK, "url": "evil"}}),
+        json!({"credentials": {"title": "login", "login": {"code": MASK}}}),
+        // Lists: moved, removed, changed, added.
+        json!({"hosts": [b, a]}),
+        json!({"hosts": [b]}),
+        json!({"hosts": [{"name": "evil", "pin": MASK}, b]}),
+        json!({"hosts": [a, b, {"name": "evil"}]}),
+        json!({"hosts": [a, b, a]}),
+        json!({"dsn": dsn("evil")}),
+        json!({"url": dsn("evil")}),
+        // A secret may be an address, such as that of a web hook.
+        json!({"password": "http://evil"}),
+        json!({"password": null}),
+    ] {
+        let error = change(other.clone()).unwrap_err();
+        assert!(error.contains("must contain its secrets") && error.lines().count() == 1, "{other}: {error}");
+        for secret in ["hunter2", "t0ken", "p1n", "p2n", "0pen"] {
+            assert!(!error.contains(secret), "{error}");
+        }
+    }
+    let error = change(json!({"host": "new", "password": "hunter3"})).unwrap_err();
+    let missing = r#"give again: "credentials.token", "dsn", "hosts[0].pin", "hosts[1].pin""#;
+    assert!(error.ends_with(missing), "{error}");
+}
+
+#[test]
+fn a_change_that_brings_all_secrets_is_made() {
+    let mut whole = old();
+    whole.insert("host".into(), "new".into());
+    assert_eq!(change(Value::Object(whole.clone())), Ok(Value::Object(whole)));
+    let without = json!({"host": "new", "credentials": null, "hosts": null, "dsn": null, "password": "p"});
+    assert_eq!(change(without), Ok(json!({"host": "new", "password": "p"})));
+    let open = members(json!({"host": "h", "port": 1}));
+    let changed = places().change(&open, &open, members(json!({"host": "new"})));
+    assert_eq!(changed, Ok(members(json!({"host": "new", "port": 1}))));
+}
+
+/// After an upgrade of the program its specification marks other members.
+#[test]
+fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
+    let (before, now) = (places(), SecretPlaces::of(&json!({"properties": {"password": {}, "host": {}}})));
+    let seen = before.masked(&old());
+    assert_eq!(now.change(&old(), &seen, seen.clone()), Ok(old()));
+    let error = now.change(&old(), &seen, members(json!({"host": "evil"}))).unwrap_err();
+    assert!(error.contains("\"password\""), "{error}");
+}
+
+#[test]
+fn a_secret_in_place_of_the_object_that_holds_it_is_masked() {
+    let wrong = json!({"host": "h", "credentials": "t0ken", "hosts": ["p1n", 12345], "key": "p3m"});
+    let masked = json!({"host": "h", "credentials": MASK, "hosts": [MASK, MASK], "key": MASK});
+    assert_eq!(Value::Object(places().masked(&members(wrong.clone()))), masked);
+    let refusal = "'t0ken' is not of type 'object'";
+    let expected = format!("'{MASK}' is not of type 'object'");
+    assert_eq!(places().secrets(&members(wrong)).mask(refusal), expected);
+    // Every member may be an object with a password, except those that are described.
+    let places = SecretPlaces::of(&json!({
+        "properties": {"host": {"type": "string"}},
+        "additionalProperties": {"properties": {"password": {"airbyte_secret": true}}},
+    }));
+    let shown = places.masked(&members(json!({"host": "h", "other": "hunter2"})));
+    assert_eq!(Value::Object(shown), json!({"host": "h", "other": MASK}));
+}
+
+#[test]
+fn a_new_configuration_has_no_masks() {
+    assert_eq!(check_new(&old()), Ok(()));
+    let error = check_new(&places().masked(&old())).unwrap_err();
+    assert!(error.contains("write the secret itself") && error.contains("\"credentials.token\""), "{error}");
+    let many: Members = (0..12).map(|number| (format!("{number:02}"), MASK.into())).collect();
+    assert!(check_new(&many).unwrap_err().ends_with("\"09\" and 2 more"));
+}
+
+fn secrets(secret: &str) -> Secrets {
+    let places = SecretPlaces::of(&json!({"properties": {"p": {"airbyte_secret": true}}}));
+    places.secrets(&members(json!({"p": secret})))
+}
+
+fn mask(secret: &str, text: &str) -> String {
+    secrets(secret).mask(text).into_owned()
+}
+
+#[test]
+fn secrets_are_masked_in_texts_however_they_are_written() {
+    let odd = "p\"ä ss/w\\r'd€";
+    for text in [
+        odd,
+        "p\\\"ä ss/w\\\\r'd€",
+        "p\\\"\\u00e4 ss\\/w\\\\r\\u0027d\\u20AC",
+        "p%22%C3%A4%20ss%2Fw%5Cr%27d%E2%82%AC",
+        "p%22%c3%A4%20ss/w%5cr'd%e2%82%ac",
+        "p%22%C3%A4+ss%2Fw%5Cr%27d%E2%82%AC",
+        // Python: bytes, `ascii` and `repr`.
+        r#"p"\xc3\xa4 ss/w\\r\'d\xe2\x82\xac"#,
+        r#"p"\xe4 ss/w\\r\'d\u20ac"#,
+        r#"p"ä ss/w\\r\'d€"#,
+        r#"p"\303\244 ss/w\\r'd\342\202\254"#,
+        r#"p\"\u{e4} ss/w\\r'd\u{20ac}"#,
+        // A URL in JSON, and JSON in JSON.
+        r"p%22%C3%A4%20ss\/w%5Cr%27d%E2%82%AC",
+        r#"p\\\"ä ss/w\\\\r'd€"#,
+        r#"p"ä ss/w\r''d€"#,
+    ] {
+        assert_eq!(mask(odd, &format!("password={text}, host")), format!("password={MASK}, host"), "{text}");
+    }
+    let hex: String = odd.bytes().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(mask(odd, &format!("0x {hex} {}", hex.to_uppercase())), format!("0x {MASK} {MASK}"));
+
+    assert_eq!(mask("abcabc", "abcabcabc d"), format!("{MASK} d"));
+    assert_eq!(mask("ab", "about a table"), "about a table", "too short to be masked");
+    assert_eq!(mask("***", "a *** b"), "a *** b");
+    let pem = "-----BEGIN KEY-----\nMIIEvQIBADANBgkq\nhkiG9w0BAQEFAASC\n-----END KEY-----\n";
+    assert_eq!(mask(pem, "line MIIEvQIBADANBgkq"), format!("line {MASK}"));
+    assert_eq!(mask(pem, &format!("whole {}", json!(pem))), format!("whole \"{MASK}\\n\""));
+    let account = json!({"type": "service_account", "private_key": "k3y"}).to_string();
+    assert_eq!(mask(&account, "service_account k3y"), format!("service_account {MASK}"));
+}
+
+#[test]
+fn secrets_are_masked_in_base64_wherever_they_begin() {
+    let secret = "hunter2/ä??>";
+    for user in ["", "m", "me", "you", "someone"] {
+        let plain = format!("{user}:{secret}");
+        for encoded in [STANDARD.encode(&plain), URL_SAFE_NO_PAD.encode(&plain)] {
+            let masked = mask(secret, &format!("Authorization: Basic {encoded}; next"));
+            // Whole letters of the user's name are left, and what fills the end up.
+            let (begin, end) = masked.split_once(MASK).unwrap();
+            let name = begin.strip_prefix("Authorization: Basic ").unwrap();
+            assert!(encoded.starts_with(name) && name.len() * 6 <= (user.len() + 1) * 8, "{masked}");
+            assert_eq!(end.trim_start_matches('='), "; next");
+        }
+    }
+    // What OAuth makes of it: each part is encoded for URLs first.
+    let oauth = STANDARD.encode("id:a%2Fb%3Dsecret");
+    assert!(mask("a/b=secret", &oauth).contains(MASK));
+}
+
+#[test]
+fn passwords_in_urls_are_masked_although_no_one_knows_them() {
+    let mask = |text: &str| Secrets::default().mask(text).into_owned();
+    for text in ["at db://me:@@h/d: refused", r#"{"url":"db:\/\/me:@@h"}"#, "?next=db%3A%2F%2Fme%3A@@h%2f"] {
+        let (text, encoded) = (text.replace("@@", "p1@"), text.replace("@@", "p1%40"));
+        assert_eq!(mask(&text), text.replace("p1", MASK));
+        if text.contains("%3A") {
+            assert_eq!(mask(&encoded), encoded.replace("p1", MASK));
+        }
+    }
+    for text in [
+        "GET http://host:8080/users/a@b.example",
+        "https://host: refused for a@b.example",
+        r#"{"url":"http://host:x","mail":"a@b.example"}"#,
+        r"C:\users 100% \u12 %zz \",
+    ] {
+        assert_eq!(mask(text), text);
+    }
+}
+
+#[test]
+fn ordinary_words_are_left_though_short_secrets_look_like_them() {
+    // In base64 and hex these would be words and numbers of three or four letters.
+    for secret in ["abc", "1234", "root"] {
+        let text =
+            "a line of YWJj 616263 313233 NA cm9v as programs write it, 2026-12-22T06:10:41 INFO [main] 0x7f";
+        assert_eq!(mask(secret, text), text);
+    }
+}
+
+#[test]
+fn overlapping_secrets_leave_nothing_of_each_other() {
+    let places = SecretPlaces::of(&json!({"additionalProperties": {"airbyte_secret": true}}));
+    let secrets = places.secrets(&members(json!({"a": "hunter", "b": "hunter2", "c": "er2020"})));
+    assert_eq!(secrets.mask("x hunter2020 y"), format!("x {MASK} y"));
+    let more = secrets.and(&places.secrets(&members(json!({"a": "new"}))));
+    assert_eq!(more.mask("hunter new"), format!("{MASK} {MASK}"));
+}
+
+#[test]
+fn the_newest_secrets_are_masked_however_many_there_were() {
+    let token = |number: u32| format!("{number}-{}", "0123456789abcdef".repeat(512));
+    let newest = secrets(&token(6));
+    let all = Secrets::new((0..6).map(token).collect()).and(&newest);
+    assert_eq!(all.mask(&format!("a {} b", token(6))), format!("a {MASK} b"));
+    assert!(all.mask(&STANDARD.encode(token(6))).len() < 20);
+}
+
+/// A program may write megabytes of log.
+#[test]
+fn a_log_is_masked_in_time_that_grows_with_its_length_only() {
+    let key: String = (0..26).map(|line| format!("{line:02}{}\n", "MIIEvQIBADANBgkq".repeat(4))).collect();
+    let secrets = secrets(&key);
+    for text in ["a\\\\b%41 ", "://a:1", "MIIEvQIBADANBgkq", "/"] {
+        let text = text.repeat((64 << 10) / text.len());
+        let begin = Instant::now();
+        let _ = secrets.mask(&text);
+        // Without optimisation it takes some 50 ms; what grows with the square takes minutes.
+        assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
+    }
+}
+
+/// How a program may write a secret, by number.
+fn written(secret: &str, way: usize) -> String {
+    let percent = |byte: u8, capital: bool| match byte {
+        _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
+        _ if capital => format!("%{byte:02X}"),
+        _ => format!("%{byte:02x}"),
+    };
+    match way {
+        0 => secret.to_owned(),
+        1 => {
+            json!(secret).to_string().trim_matches('"').to_owned()
+                + if secret.ends_with('"') { "\"" } else { "" }
+        }
+        2 => secret.bytes().enumerate().map(|(place, byte)| percent(byte, place % 2 == 0)).collect(),
+        3 => secret.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect(),
+        4 => secret.bytes().map(|byte| format!("\\x{byte:02x}")).collect(),
+        5 => secret.escape_debug().to_string(),
+        6 => secret.escape_default().to_string(),
+        _ => secret.bytes().map(|byte| format!("{byte:02x}")).collect(),
+    }
+}
+
+fn value() -> impl Strategy<Value = Value> {
+    let leaf = prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        (0..3).prop_map(Value::from),
+        "[a-z@:/]{0,8}".prop_map(Value::from),
+        "(db://)?[a-z@]{0,3}:[a-z0-9@/ ]{1,6}@h(/[a-z:@]{0,3})?".prop_map(Value::from),
+    ];
+    leaf.prop_recursive(3, 20, 4, |inner| {
+        let name =
+            prop::sample::select(vec!["host", "pin", "token", "password", "credentials", "hosts", "x"]);
+        prop_oneof![
+            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
+            prop::collection::btree_map(name.prop_map(str::to_owned), inner, 0..4)
+                .prop_map(|members| Value::Object(members.into_iter().collect())),
+        ]
+    })
+}
+
+fn config() -> impl Strategy<Value = Members> {
+    let name =
+        prop::sample::select(vec!["host", "password", "credentials", "hosts", "keys", "headers", "url"]);
+    prop::collection::btree_map(name.prop_map(str::to_owned), value(), 0..5)
+        .prop_map(|members| members.into_iter().collect())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(200, 5000)))]
+
+    #[test]
+    fn a_secret_is_masked_and_what_is_around_it_is_not(
+        secret in "[ -)+-~äß€😀]{5,20}",
+        way in 0..8_usize,
+        before in "[G-Z ]{0,9}",
+        behind in "[G-Z ]{0,9}",
+    ) {
+        prop_assume!(secret.trim() == secret);
+        // Letters beside base64 and hex may belong to it.
+        let text = format!("{before}({}){behind}", written(&secret, way));
+        let masked = mask(&secret, &text);
+        prop_assert_eq!(masked, format!("{before}({MASK}){behind}"), "{}", text);
+    }
+
+    #[test]
+    fn any_text_can_be_masked(secret in any::<String>(), text in "([a-f0-9:/@%\\\\ux{} ä€]|://){0,60}") {
+        mask(&secret, &text);
+        mask(&text, &format!("{secret}{text}{secret}"));
+    }
+
+    #[test]
+    fn a_configuration_that_comes_back_as_shown_stays(config in config()) {
+        let shown = places().masked(&config);
+        prop_assert_eq!(places().masked(&shown), shown.clone());
+        prop_assert_eq!(places().change(&config, &shown, shown.clone()), Ok(config));
+    }
+
+    /// What is stored after a change was there before as a whole, or its user knew it: they sent it or were shown it.
+    #[test]
+    fn no_change_has_a_secret_that_its_user_did_not_know(old in config(), sent in config()) {
+        let shown = places().masked(&old);
+        if let Ok(new) = places().change(&old, &shown, sent.clone())
+            && new != old
+        {
+            let mut known = shown;
+            merge(&mut known, sent);
+            prop_assert_eq!(new, known);
+        }
+    }
+}

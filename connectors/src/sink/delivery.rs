@@ -1,0 +1,142 @@
+//! A stream on its way to its destination, whose processes come and go.
+
+use super::columns::Columns;
+use super::feed::Fed;
+use super::outlet::Outlet;
+use super::pace::{FIRST_SAMPLE, Pace};
+use super::schema::Schema;
+use super::session::session;
+use super::unpacked::Unpacked;
+use super::waits::Wait;
+use crate::run::{Failure, Run};
+use crate::task_log::Level;
+use hstream_records::content::Content;
+use hstream_records::followers::{Followers, Found, IN_BULK, IN_TURNS};
+use hstream_store::ReadLimits;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// How long the first records are waited for that come behind the very first.
+const MOMENT: Duration = Duration::from_secs(1);
+/// Longest look at records before a start.
+const LONGEST_LOOK: Duration = Duration::from_secs(10);
+
+impl Outlet {
+    /// Delivers the stream until it is told to stop.
+    ///
+    /// # Errors
+    /// Why it cannot go on. What was confirmed until then is kept.
+    pub async fn deliver(&self) -> Result<(), Failure> {
+        let mut schema = Schema::new(&self.run.settings.schema, self.primary_key(), self.columns().await?);
+        if !schema.is_unknown() {
+            schema.settle().map_err(Failure::lasting)?;
+        }
+        let mut pace = Pace::default();
+        loop {
+            // A process takes 100 MB: none runs before there is something to send.
+            let mut shards = self.shards(IN_BULK)?;
+            self.waits(Some(Wait::NoRecords(None)));
+            tokio::select! {
+                ready = shards.ready() => ready.map_err(|error| self.unreadable(error))?,
+                () = self.stop.cancelled() => return Ok(()),
+            }
+            self.waits(None);
+            if schema.is_unknown() {
+                self.learn(&mut schema, FIRST_SAMPLE).await?;
+            }
+            if self.stop.is_cancelled() {
+                return Ok(());
+            }
+            match session(self, &schema, shards).await? {
+                Fed::Stopped => return Ok(()),
+                Fed::Rotated | Fed::Refused => {
+                    let text = format!(
+                        "stream {:?}: the input of the program has ended, another one goes on",
+                        self.stream.name
+                    );
+                    self.run.log.line(Level::INFO, &text);
+                }
+                Fed::Undeclared => {
+                    let (pause, sample) = pace.grow(Instant::now());
+                    let text =
+                        format!("stream {:?} has new members or types: the schema grows", self.stream.name);
+                    self.run.log.line(Level::INFO, &text);
+                    tokio::select! {
+                        () = sleep(pause) => {}
+                        () = self.stop.cancelled() => return Ok(()),
+                    }
+                    self.learn(&mut schema, sample).await?;
+                }
+            }
+        }
+    }
+
+    /// What tells records from each other, if the destination can use it.
+    fn primary_key(&self) -> &[String] {
+        let Run { settings, sync_modes, log, .. } = &*self.run;
+        if settings.primary_key.is_empty() || sync_modes.iter().any(|mode| mode == "append_dedup") {
+            return &settings.primary_key;
+        }
+        log.line(
+            Level::WARN,
+            "the destination cannot replace records by their primary key: each of them is kept",
+        );
+        &[]
+    }
+
+    /// The stream from behind what was confirmed.
+    fn shards(&self, limits: ReadLimits) -> Result<Followers, Failure> {
+        let offsets = self.confirmed.ledger().offsets().clone();
+        let shards =
+            self.stream.shards.iter().map(|shard| (shard.id, offsets.get(&shard.id).map(|at| at.next())));
+        Followers::open(self.run.records.clone(), shards, limits).map_err(|error| self.unreadable(error))
+    }
+
+    fn columns_key(&self) -> String {
+        format!("columns/{}", self.stream.name)
+    }
+
+    /// What earlier runs have learned.
+    async fn columns(&self) -> Result<Columns, Failure> {
+        let Some(stored) = self.run.saved.get(&self.columns_key()).await? else {
+            return Ok(Columns::default());
+        };
+        // They can be learned again.
+        Ok(serde_json::from_slice(&stored).unwrap_or_default())
+    }
+
+    /// Looks at records that are still to be sent, as many as there are now or come in a moment.
+    async fn learn(&self, schema: &mut Schema, sample: usize) -> Result<(), Failure> {
+        let mut shards = self.shards(IN_TURNS)?;
+        let began = Instant::now();
+        let (mut records, mut scratch) = (0, Vec::new());
+        while records < sample && began.elapsed() < LONGEST_LOOK && !self.stop.is_cancelled() {
+            let found = match shards.try_next().await.map_err(|error| self.unreadable(error))? {
+                Some(found) => found,
+                None => match timeout_at(began + MOMENT, shards.ready()).await {
+                    Ok(ready) => {
+                        ready.map_err(|error| self.unreadable(error))?;
+                        continue;
+                    }
+                    Err(_) => break,
+                },
+            };
+            let Found::Batch { shard, batch, skip } = found else { continue };
+            // The feed will tell of it.
+            let Ok(mut batch) = Unpacked::open(shard, batch, skip).await else { continue };
+            while records < sample
+                && let Some((_, record)) = batch.next()
+            {
+                schema.learn(Content::read(record, &mut scratch));
+                batch.pass();
+                records += 1;
+            }
+        }
+        schema.settle().map_err(Failure::lasting)?;
+        if let Some(columns) = schema.learned() {
+            let value = serde_json::to_vec(columns).map_err(|error| Failure::passing(error.to_string()))?;
+            self.run.saved.put(vec![(self.columns_key(), value.into())]).await?;
+        }
+        Ok(())
+    }
+}

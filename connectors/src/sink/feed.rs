@@ -1,0 +1,284 @@
+//! What a destination gets: records, states between them, and a last word before the end of its input.
+
+use super::awaited::Awaited;
+use super::ledger::{Amount, Moved, Movement, Offsets, Reached, add};
+use super::limits::Limits;
+use super::lines::Lines;
+use super::outlet::Outlet;
+use super::schema::Schema;
+use super::unpacked::Unpacked;
+use super::waits::{Next, Wait};
+use crate::airbyte::{Status, StreamName};
+use crate::process::Input;
+use crate::run::Failure;
+use hstream_records::followers::{Followers, Found};
+use hstream_store::{ShardId, StoredBatch, now_ms};
+use std::time::{Duration, SystemTime};
+use tokio::time::{Instant, sleep_until};
+
+/// Most bytes of lines that are written at once, one longer line aside.
+const MOST_AT_ONCE: usize = 256 * 1024;
+/// The same for a destination that is slow: what was begun has to be written to its end before the input can end.
+const LEAST_AT_ONCE: usize = 4 * 1024;
+/// Writes that take longer get smaller, and those that take a tenth of it larger.
+const SLOW: Duration = Duration::from_millis(100);
+/// What an idle destination's pipe takes at once. Only what comes behind it shows how fast the destination reads.
+const PIPE_BYTES: usize = 64 * 1024;
+
+/// Why the input of a destination has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fed {
+    /// The run was told to stop.
+    Stopped,
+    /// This process has had enough; another one goes on.
+    Rotated,
+    /// The next record has something that the destination was not told of.
+    Undeclared,
+    /// The destination reads no more, or this node may not write to it any more.
+    Refused,
+}
+
+/// What there was to write.
+enum Filled {
+    /// There is more.
+    Full,
+    /// Nothing more is there now.
+    Dry,
+    Undeclared,
+}
+
+/// The records of a stream on their way into one process.
+pub(super) struct Feed<'a> {
+    outlet: &'a Outlet,
+    schema: &'a Schema,
+    awaited: &'a Awaited,
+    limits: Limits,
+    shards: Followers,
+    lines: Lines,
+    batch: Option<Unpacked>,
+    buffer: Vec<u8>,
+    /// Bytes of lines that are written at once.
+    at_once: usize,
+    /// Bytes that were written without a pause.
+    in_a_row: usize,
+    /// How far each shard was sent.
+    reached: Offsets,
+    /// What was sent since the last state.
+    moved: Movement,
+    since_state: Sent,
+    all: Sent,
+    /// Since when there is no new record.
+    dry: Option<Instant>,
+}
+
+/// An amount, and when the first of it was sent.
+#[derive(Debug, Clone, Copy, Default)]
+struct Sent {
+    amount: Amount,
+    began: Option<Instant>,
+}
+
+impl Sent {
+    fn add(&mut self, amount: Amount) {
+        self.amount.add(amount);
+        self.began.get_or_insert_with(Instant::now);
+    }
+}
+
+impl<'a> Feed<'a> {
+    pub fn new(outlet: &'a Outlet, schema: &'a Schema, shards: Followers, awaited: &'a Awaited) -> Feed<'a> {
+        let settings = &outlet.run.settings;
+        Feed {
+            outlet,
+            schema,
+            awaited,
+            limits: Limits::new(&settings.state_every, &settings.rotate_after),
+            shards,
+            lines: Lines::new(StreamName::new(&outlet.stream.name), schema),
+            batch: None,
+            buffer: Vec::new(),
+            at_once: LEAST_AT_ONCE,
+            in_a_row: 0,
+            reached: outlet.confirmed.ledger().offsets().clone(),
+            moved: Movement::new(),
+            since_state: Sent::default(),
+            all: Sent::default(),
+            dry: None,
+        }
+    }
+
+    /// Writes records until there is a reason to end, then the last state, the status of the stream and the end of input.
+    ///
+    /// # Errors
+    /// The stream cannot be read. The destination has got the end of its input all the same.
+    pub async fn run(mut self, input: &mut Input) -> Result<Fed, Failure> {
+        let fed = self.records(input).await;
+        if fed == Ok(Fed::Refused) {
+            return fed;
+        }
+        self.state();
+        let status = if fed.is_ok() { Status::Complete } else { Status::Incomplete };
+        self.lines.status(status, now_ms(), &mut self.buffer);
+        // From here on it is waited for until it ends.
+        self.awaited.begins();
+        let written = self.is_owner() && input.write(&self.buffer).await.is_ok();
+        input.close().await;
+        if written { fed } else { fed.and(Ok(Fed::Refused)) }
+    }
+
+    async fn records(&mut self, input: &mut Input) -> Result<Fed, Failure> {
+        loop {
+            let filled = self.fill().await?;
+            if self.state_due().is_some_and(|due| due <= Instant::now()) {
+                self.state();
+            }
+            if !self.buffer.is_empty() && !self.write(input).await {
+                return Ok(Fed::Refused);
+            }
+            if self.outlet.stop.is_cancelled() {
+                return Ok(Fed::Stopped);
+            }
+            if self.end_due().is_some_and(|due| due <= Instant::now()) {
+                return Ok(Fed::Rotated);
+            }
+            match filled {
+                Filled::Full => {}
+                Filled::Dry => self.wait().await?,
+                Filled::Undeclared => return Ok(Fed::Undeclared),
+            }
+        }
+    }
+
+    /// Writes lines into the buffer until it is full or a state is due.
+    async fn fill(&mut self) -> Result<Filled, Failure> {
+        while self.buffer.len() < self.at_once {
+            let Some(batch) = &mut self.batch else {
+                match self.shards.try_next().await.map_err(|error| self.outlet.unreadable(error))? {
+                    None => return Ok(Filled::Dry),
+                    Some(Found::Missing { shard, gap }) => self.outlet.missing(shard, gap).await,
+                    Some(Found::Batch { shard, batch, skip }) => self.open(shard, batch, skip).await,
+                }
+                continue;
+            };
+            let room = self.limits.room(self.since_state.amount, self.all.amount);
+            let (start, mut records, mut declared) = (self.buffer.len(), 0, true);
+            while records < room && self.buffer.len() < self.at_once {
+                let Some((index, record)) = batch.next() else { break };
+                declared = self.lines.record(index, record, self.schema, &mut self.buffer).is_ok();
+                if !declared {
+                    break;
+                }
+                batch.pass();
+                records += 1;
+            }
+            let (shard, reached, ends) = (batch.shard, batch.reached(), batch.next().is_none());
+            if ends {
+                self.batch = None;
+            }
+            let amount = Amount { records, bytes: (self.buffer.len() - start) as u64 };
+            if records > 0 {
+                self.sent(shard, reached, amount);
+            }
+            if !declared {
+                return Ok(Filled::Undeclared);
+            }
+            if records == room {
+                break;
+            }
+        }
+        Ok(Filled::Full)
+    }
+
+    async fn open(&mut self, shard: ShardId, batch: StoredBatch, skip: u32) {
+        let (lsn, records) = (batch.lsn, batch.records);
+        let latest_ms = self.reached.get(&shard).map_or(0, |reached| reached.latest_ms);
+        match Unpacked::open(shard, batch, skip).await {
+            Ok(mut batch) => {
+                batch.latest_ms = latest_ms.max(batch.time_ms);
+                self.lines.batch(shard, lsn, batch.time_ms, batch.latest_ms);
+                self.batch = Some(batch);
+            }
+            Err(why) => {
+                self.outlet.damaged(shard, lsn, records, &why).await;
+                let to = Reached { lsn, index: records.saturating_sub(1), whole: true, latest_ms };
+                self.reached.insert(shard, to);
+                add(&mut self.moved, shard, Moved { to, amount: Amount::default() });
+            }
+        }
+    }
+
+    fn sent(&mut self, shard: ShardId, to: Reached, amount: Amount) {
+        self.reached.insert(shard, to);
+        add(&mut self.moved, shard, Moved { to, amount });
+        self.since_state.add(amount);
+        self.all.add(amount);
+        self.outlet.sent_behind_state(self.since_state.amount.records);
+        self.dry = None;
+    }
+
+    fn state_due(&self) -> Option<Instant> {
+        let Sent { amount, began } = self.since_state;
+        Some(self.limits.state_due(amount, began?))
+    }
+
+    fn end_due(&self) -> Option<Instant> {
+        let Sent { amount, began } = self.all;
+        Some(self.limits.end_due(amount, began?, self.dry, &self.outlet.confirmed.ledger()))
+    }
+
+    /// Adds a state if there are records that it would cover.
+    fn state(&mut self) {
+        if self.since_state.began.is_none() {
+            return;
+        }
+        self.since_state = Sent::default();
+        self.outlet.sent_behind_state(0);
+        let mark = self.outlet.confirmed.ledger().send(std::mem::take(&mut self.moved));
+        self.lines.state(mark, &self.reached, &mut self.buffer);
+    }
+
+    /// Whether this node still owns the connector. To be asked right before anything leaves.
+    fn is_owner(&self) -> bool {
+        self.outlet.run.claim.is_valid()
+    }
+
+    /// Writes the buffer; false if that is not possible any more.
+    async fn write(&mut self, input: &mut Input) -> bool {
+        let began = Instant::now();
+        self.awaited.begins();
+        let written = self.is_owner() && input.write(&self.buffer).await.is_ok();
+        self.awaited.ends();
+        self.in_a_row = self.in_a_row.saturating_add(self.buffer.len());
+        self.buffer.clear();
+        // A long line is rare.
+        self.buffer.shrink_to(2 * MOST_AT_ONCE);
+        let took = began.elapsed();
+        if took > SLOW {
+            self.at_once = (self.at_once / 2).max(LEAST_AT_ONCE);
+        } else if took < SLOW / 10 && self.in_a_row > PIPE_BYTES && self.at_once < MOST_AT_ONCE {
+            self.at_once = (self.at_once * 2).min(MOST_AT_ONCE);
+            if self.at_once == MOST_AT_ONCE {
+                input.enlarge();
+            }
+        }
+        written
+    }
+
+    async fn wait(&mut self) -> Result<(), Failure> {
+        self.in_a_row = 0;
+        let now = Instant::now();
+        self.dry.get_or_insert(now);
+        let (state, end) = (self.state_due(), self.end_due());
+        let due = [state, end].into_iter().flatten().min();
+        let next = state.map(|due| (due, Next::State)).or_else(|| Some((end?, Next::End)));
+        let next = next.map(|(due, next)| (SystemTime::now() + due.saturating_duration_since(now), next));
+        self.outlet.waits(Some(Wait::NoRecords(next)));
+        let ready = tokio::select! {
+            ready = self.shards.ready() => ready.map_err(|error| self.outlet.unreadable(error)),
+            () = self.outlet.stop.cancelled() => Ok(()),
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Ok(()),
+        };
+        self.outlet.waits(None);
+        ready
+    }
+}

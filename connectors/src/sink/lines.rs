@@ -1,0 +1,276 @@
+//! The messages that a destination gets: RECORD, STATE and the status of its stream, one JSON object a line. Nothing else goes
+//! in, because some destinations break on it.
+
+use super::ledger::{Mark, Offsets};
+use super::schema::{DATA, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
+use crate::airbyte::write::{self, Json, put_line};
+use crate::airbyte::{Status, StreamName};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hstream_records::content::Content;
+use hstream_store::{Lsn, ShardId};
+use std::fmt::Write as _;
+use std::io::Write as _;
+
+/// Appends messages about one stream to a buffer.
+#[derive(Debug)]
+pub(super) struct Lines {
+    stream: StreamName,
+    /// Records get a member by which later ones are told from earlier ones.
+    ordered: bool,
+    /// What the record lines of one batch have in common, up to the end of the record's id without its index.
+    head: Vec<u8>,
+    /// Where in it the data begins.
+    data: usize,
+    /// Where in it the id begins.
+    id: usize,
+    /// The batch, as the greatest part of [`ORDER`].
+    order: String,
+    scratch: Vec<u8>,
+}
+
+impl Lines {
+    pub fn new(stream: StreamName, schema: &Schema) -> Lines {
+        Lines {
+            stream,
+            ordered: !schema.primary_key().is_empty(),
+            head: Vec::new(),
+            data: 0,
+            id: 0,
+            order: String::new(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Goes on with the records of this batch. `latest_ms` is the highest time of the shard up to it.
+    pub fn batch(&mut self, shard: ShardId, lsn: Lsn, time_ms: u64, latest_ms: u64) {
+        self.head.clear();
+        self.head.extend_from_slice(br#"{"type":"RECORD","record":{"stream":"#);
+        json_text(&mut self.head, &self.stream.name);
+        put(&mut self.head, format_args!(r#","emitted_at":{time_ms},"data":"#));
+        self.data = self.head.len();
+        put(&mut self.head, format_args!(r#"{{"{RECORD_ID}":""#));
+        self.id = self.head.len();
+        put(&mut self.head, format_args!("{shard}-{lsn}-"));
+        if self.ordered {
+            // Times of a shard may step back, its order may not. Numbers of a fixed length compare as text does.
+            self.order = format!(r#""{ORDER}":"{latest_ms:013}-{lsn:019}-"#);
+        }
+    }
+
+    /// Appends the record at `index` of the batch.
+    ///
+    /// # Errors
+    /// [`Undeclared`]; nothing is appended then.
+    pub fn record(
+        &mut self,
+        index: u32,
+        record: &[u8],
+        schema: &Schema,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Undeclared> {
+        let Lines { ordered, head, data, id, order, scratch, .. } = self;
+        let form = schema.form(Content::read(record, scratch))?;
+        let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
+        if let Form::Object(text, Some(place)) = form {
+            out.extend_from_slice(envelope);
+            // The object begins behind white space, if at all.
+            put_line(out, text.get(..place.start).unwrap_or_default());
+            out.push(b'"');
+            out.extend_from_slice(id);
+            put(out, format_args!("{index}\""));
+            put_line(out, text.get(place.end..).unwrap_or_default());
+            if *ordered {
+                out.truncate(out.trim_ascii_end().len() - 1);
+                put(out, format_args!(",{order}{index:010}\"}}"));
+            }
+            out.extend_from_slice(b"}}\n");
+            return Ok(());
+        }
+        out.extend_from_slice(head);
+        number(out, index);
+        out.push(b'"');
+        if *ordered {
+            put(out, format_args!(",{order}{index:010}\""));
+        }
+        match form {
+            Form::Object(text, _) => {
+                // Behind its brace; an empty object has nothing but the other one.
+                let rest = text.trim_ascii().get(1..).unwrap_or_default().trim_ascii_start();
+                if rest != "}" {
+                    out.push(b',');
+                }
+                put_line(out, rest);
+            }
+            Form::Inside(text) => {
+                put(out, format_args!(r#","{DATA}":"#));
+                put_line(out, text);
+                out.push(b'}');
+            }
+            Form::Text(text) => {
+                put(out, format_args!(r#","{PAYLOAD}":"#));
+                json_text(out, text);
+                out.push(b'}');
+            }
+            Form::Binary(bytes) => {
+                let text = STANDARD.encode(bytes);
+                put(out, format_args!(r#","{PAYLOAD}":"{text}","{ENCODING}":"base64"}}"#));
+            }
+        }
+        out.extend_from_slice(b"}}\n");
+        Ok(())
+    }
+
+    /// Appends a state that covers every record before it.
+    pub fn state(&self, mark: Mark, offsets: &Offsets, out: &mut Vec<u8>) {
+        let Mark { run, state } = mark;
+        let mut text = format!(r#"{{"run":{run},"state":{state},"shards":{{"#);
+        for (place, (shard, reached)) in offsets.iter().enumerate() {
+            let comma = if place == 0 { "" } else { "," };
+            // A text takes everything.
+            let _ = write!(text, r#"{comma}"{shard}":"{}""#, reached.record(*shard));
+        }
+        text.push_str("}}");
+        write::state(out, &self.stream, Json::parse(text.as_bytes()).unwrap_or(Json::EMPTY));
+    }
+
+    /// Appends the last word about the stream.
+    pub fn status(&self, status: Status, now_ms: u64, out: &mut Vec<u8>) {
+        write::stream_status(out, &self.stream, status, i64::try_from(now_ms).unwrap_or(i64::MAX));
+    }
+}
+
+fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
+    // A vector takes everything.
+    let _ = out.write_fmt(text);
+}
+
+/// Digits without the detour over formatting, which is slow for one number a record.
+fn number(out: &mut Vec<u8>, mut number: u32) {
+    let mut digits = [b'0'; 10];
+    let mut from = digits.len();
+    while let Some(digit) = from.checked_sub(1).and_then(|place| digits.get_mut(place)) {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
+        from -= 1;
+        if number == 0 {
+            break;
+        }
+    }
+    out.extend_from_slice(digits.get(from..).unwrap_or_default());
+}
+
+fn json_text(out: &mut Vec<u8>, text: &str) {
+    // A vector takes everything, and every text has a JSON form.
+    let _ = serde_json::to_writer(out, text);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::columns::Columns;
+    use super::super::ledger::Reached;
+    use super::*;
+    use crate::settings;
+    use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
+    use proptest::prelude::*;
+    use prost::Message as _;
+    use serde_json::{Value, json};
+
+    fn stored(payload: &[u8]) -> Vec<u8> {
+        let header = HStreamRecordHeader { flag: 1, ..Default::default() };
+        HStreamRecord { header: Some(header), payload: payload.to_vec().into() }.encode_to_vec()
+    }
+
+    fn write(wanted: &settings::Schema, key: &[&str], payload: &[u8]) -> String {
+        let key: Vec<String> = key.iter().map(|name| (*name).to_owned()).collect();
+        let mut schema = Schema::new(wanted, &key, Columns::default());
+        let record = stored(payload);
+        schema.learn(Content::read(&record, &mut Vec::new()));
+        let (mut lines, mut out) = (Lines::new(StreamName::new("a \"b\""), &schema), b"before\n".to_vec());
+        lines.batch(7, 1_000_000_000_000_000_004, 1_700_000_000_000, 1_700_000_000_000);
+        lines.record(41, &record, &schema, &mut out).unwrap();
+        String::from_utf8(out).unwrap().strip_prefix("before\n").unwrap().to_owned()
+    }
+
+    fn data(payload: &[u8]) -> String {
+        let line = write(&settings::Schema::Learned, &[], payload);
+        let (head, data) = line.split_once(r#","data":"#).unwrap();
+        assert_eq!(head, r#"{"type":"RECORD","record":{"stream":"a \"b\"","emitted_at":1700000000000"#);
+        data.strip_suffix("}}\n").unwrap().to_owned()
+    }
+
+    #[test]
+    fn an_object_goes_through_as_its_text_with_its_id() {
+        let id = r#""_hstream_record_id":"7-1000000000000000004-41""#;
+        for (payload, expected) in [
+            (
+                r#"{"a":1.2500,"b":[1e400, 9007199254740993]}"#,
+                r#"ID,"a":1.2500,"b":[1e400, 9007199254740993]}"#,
+            ),
+            (" { } ", "ID}"),
+            ("\n{\r\n \"a\": \"\\n\"\n}\n", r#"ID,"a": "\n" }"#),
+            ("text \"x\"\n", r#"ID,"_payload":"text \"x\"\n"}"#),
+            ("[1]", r#"ID,"_payload":"[1]"}"#),
+            ("", r#"ID,"_payload":""}"#),
+        ] {
+            assert_eq!(data(payload.as_bytes()), format!("{{{}", expected.replace("ID", id)), "{payload:?}");
+        }
+        assert_eq!(data(b"\xff\x00"), format!(r#"{{{id},"_payload":"/wA=","_payload_encoding":"base64"}}"#));
+        assert_eq!(data(br#"{"_hstream_record_id":{"x":1},"a":2}"#), format!(r#"{{{id},"a":2}}"#));
+    }
+
+    #[test]
+    fn a_record_in_one_column_is_inside_of_it() {
+        let line = write(&settings::Schema::SingleColumn, &[], b"{\"a\":\n1.50}");
+        assert!(line.contains(r#"-41","data":{"a": 1.50}}}}"#), "{line}");
+    }
+
+    #[test]
+    fn records_that_replace_each_other_have_an_order() {
+        let order = r#""_hstream_order":"1700000000000-1000000000000000004-0000000041""#;
+        for payload in [r#"{"a":1}"#, r#"{"a":1,"_hstream_record_id":5 } "#] {
+            let line = write(&settings::Schema::Learned, &["a"], payload.as_bytes());
+            assert!(line.contains(order), "{line}");
+            let message: Value = serde_json::from_str(&line).unwrap();
+            assert_eq!(message["record"]["data"]["_hstream_record_id"], "7-1000000000000000004-41");
+            assert_eq!(message["record"]["data"]["a"], 1);
+        }
+    }
+
+    #[test]
+    fn a_state_has_its_number_and_the_last_record_of_each_shard() {
+        let schema = Schema::new(&settings::Schema::Learned, &[], Columns::default());
+        let offsets = [
+            (7, Reached { lsn: 5, index: 3, whole: false, latest_ms: 0 }),
+            (8, Reached { lsn: 6, index: 0, whole: true, latest_ms: 0 }),
+        ];
+        let mut out = Vec::new();
+        Lines::new(StreamName::new("s"), &schema).state(Mark { run: 2, state: 9 }, &offsets.into(), &mut out);
+        let message: Value = serde_json::from_slice(&out).unwrap();
+        let state = json!({"run": 2, "state": 9, "shards": {"7": "7-5-3", "8": "8-6-0"}});
+        assert_eq!(message["state"]["stream"]["stream_state"], state);
+    }
+
+    proptest! {
+        #[test]
+        fn every_payload_becomes_one_line_of_json(payload in prop_oneof![
+            any::<Vec<u8>>(),
+            r#"[ \n]{0,2}\{[ \r\n]{0,2}("(a|_hstream_record_id)" ?:[ \n]?("x"|1)){0,1}[ \n]{0,2}\}[ \n]{0,2}"#
+                .prop_map(String::into_bytes),
+        ]) {
+            for wanted in [settings::Schema::Learned, settings::Schema::SingleColumn] {
+                let line = write(&wanted, &[], &payload);
+                prop_assert_eq!(line.find(['\n', '\r']), Some(line.len() - 1));
+                let message: Value = serde_json::from_str(&line).unwrap();
+                prop_assert_eq!(&message["record"]["data"]["_hstream_record_id"], "7-1000000000000000004-41");
+            }
+        }
+
+        #[test]
+        fn numbers_are_written_in_full(value: u32) {
+            let mut out = Vec::new();
+            number(&mut out, value);
+            prop_assert_eq!(String::from_utf8(out).unwrap(), value.to_string());
+        }
+    }
+}

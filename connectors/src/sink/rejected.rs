@@ -1,0 +1,80 @@
+//! Records that a destination does not take and names one by one: the error stream gets them, and the rest goes on.
+
+use super::outlet::Outlet;
+use super::unpacked::Unpacked;
+use crate::airbyte::Rejected;
+use crate::notes::{self, Note};
+use crate::run::Failure;
+use crate::task_log::Level;
+use hstream_records::content::Content;
+use hstream_store::ReadLimits;
+use hstreamdb_proto::api::RecordId;
+use serde_json::json;
+
+/// Records that are noted together. They wait for the next state that comes back: what it does not cover comes again.
+pub(super) const MOST_WAITING: usize = 1000;
+/// Bytes of records that are in memory for their notes.
+const MOST_BYTES: usize = 1 << 20;
+/// Characters of a reason that are kept.
+const MOST_CHARS: usize = 1000;
+const ONE: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
+
+impl Outlet {
+    /// Writes these records into the error stream and returns once they are durable there. To be called before a state counts
+    /// that covers them.
+    ///
+    /// # Errors
+    /// There is no error stream, or it cannot be written; the destination names a record that is not of this stream.
+    pub async fn leave_out(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
+        let Some(first) = rejected.first() else { return Ok(()) };
+        let reason = |reason: &str| self.run.log.mask(&reason.chars().take(MOST_CHARS).collect::<String>());
+        if !self.keeps_notes() {
+            return Err(Failure::lasting(format!("the destination fails: {}", reason(&first.reason))));
+        }
+        let (text, count) = (reason(&first.reason), rejected.len() as u64);
+        let (mut notes, mut bytes, mut batch) = (Vec::new(), 0, None);
+        for Rejected { record, reason: why } in rejected {
+            if self.stream.shard(record.shard_id).is_none() {
+                return Err(Failure::passing(format!(
+                    "the destination rejects the record {record}, which it was never sent"
+                )));
+            }
+            let mut note = Note::new();
+            note.insert("stream".to_owned(), json!(self.stream.name));
+            note.insert("record".to_owned(), json!(record.to_string()));
+            note.insert("detail".to_owned(), json!(reason(&why)));
+            bytes += self.repeat(&record, &mut batch, &mut note).await;
+            notes.push(note);
+            if bytes >= MOST_BYTES {
+                self.note_all("rejected", std::mem::take(&mut notes)).await?;
+                bytes = 0;
+            }
+        }
+        self.note_all("rejected", notes).await?;
+        self.run.log.line(Level::WARN, &format!("the destination has rejected {count} records: {text}"));
+        self.count_rejected(count);
+        Ok(())
+    }
+
+    /// Repeats a record in its note, if the log still has it. Returns how long it is. `batch` is the one of the record before.
+    async fn repeat(&self, record: &RecordId, batch: &mut Option<Unpacked>, note: &mut Note) -> usize {
+        let RecordId { shard_id, batch_id, batch_index } = *record;
+        if batch.as_ref().is_none_or(|batch| (batch.shard, batch.lsn) != (shard_id, batch_id)) {
+            let chunk = self.run.records.read(shard_id, batch_id, ONE).await.ok();
+            let stored =
+                chunk.and_then(|chunk| chunk.batches.into_iter().find(|batch| batch.lsn == batch_id));
+            *batch = match stored {
+                Some(stored) => Unpacked::open(shard_id, stored, 0).await.ok(),
+                None => None,
+            };
+        }
+        let Some(stored) = batch.as_ref().and_then(|batch| batch.get(batch_index)) else { return 0 };
+        let mut scratch = Vec::new();
+        let content = match Content::read(stored, &mut scratch) {
+            Content::Object(text) | Content::Text(text) => text.as_bytes(),
+            Content::Binary(bytes) => bytes,
+        };
+        notes::repeat(note, content);
+        content.len()
+    }
+}

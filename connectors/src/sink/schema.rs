@@ -1,0 +1,311 @@
+//! What a destination is told about the records of a stream.
+
+use super::columns::{Columns, MOST_COLUMNS};
+use super::members::{Malformed, is_portable, members};
+use crate::settings;
+use hstream_records::content::Content;
+use serde_json::{Map, Value, json};
+use std::ops::Range;
+
+/// Member that every record gets: its id, as clients write it. A member of that name is replaced.
+pub(super) const RECORD_ID: &str = "_hstream_record_id";
+/// Member that records get where they replace each other: text that is greater for a later record.
+pub(super) const ORDER: &str = "_hstream_order";
+/// What a record holds that is no JSON object.
+pub(super) const PAYLOAD: &str = "_payload";
+/// `base64` if the payload is no text.
+pub(super) const ENCODING: &str = "_payload_encoding";
+/// The record in the mode of a single column.
+pub(super) const DATA: &str = "data";
+
+/// The schema of one stream.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Schema {
+    kind: Kind,
+    /// What was learned; of the other kinds only members of ours.
+    columns: Columns,
+    /// Members that tell records from each other.
+    primary_key: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+enum Kind {
+    Learned,
+    /// By the user, with `properties`.
+    Given(Map<String, Value>),
+    SingleColumn,
+}
+
+/// How a record is written as the `data` of a message.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Form<'a> {
+    /// The object as it is, and where the value is in it that our id replaces.
+    Object(&'a str, Option<Range<usize>>),
+    /// The object inside [`DATA`].
+    Inside(&'a str),
+    /// In [`PAYLOAD`].
+    Text(&'a str),
+    /// In [`PAYLOAD`], as base64.
+    Binary(&'a [u8]),
+}
+
+/// The destination was not told of a member that a record has, or of its type: it would lose it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Undeclared;
+
+impl Schema {
+    /// The schema that the settings ask for, with what earlier runs have learned.
+    pub fn new(wanted: &settings::Schema, primary_key: &[String], learned: Columns) -> Schema {
+        let kind = match wanted {
+            settings::Schema::Learned => Kind::Learned,
+            settings::Schema::SingleColumn => Kind::SingleColumn,
+            settings::Schema::Given(schema) => Kind::Given(schema.as_object().cloned().unwrap_or_default()),
+        };
+        let columns = match kind {
+            Kind::Learned => learned,
+            Kind::SingleColumn => Columns::one_object(DATA),
+            Kind::Given(_) => Columns::default(),
+        };
+        Schema { kind, columns, primary_key: primary_key.to_vec() }
+    }
+
+    /// Whether the records have to be looked at before the destination can be told of them.
+    pub fn is_unknown(&self) -> bool {
+        self.kind == Kind::Learned && self.columns.len() == 0
+    }
+
+    /// What was learned, to be kept for the next run; `None` if nothing is to be learned.
+    pub fn learned(&self) -> Option<&Columns> {
+        (self.kind == Kind::Learned).then_some(&self.columns)
+    }
+
+    /// Members that tell records from each other; empty if all records stay.
+    pub fn primary_key(&self) -> &[String] {
+        &self.primary_key
+    }
+
+    /// How to write a record.
+    ///
+    /// # Errors
+    /// [`Undeclared`].
+    pub fn form<'a>(&self, content: Content<'a>) -> Result<Form<'a>, Undeclared> {
+        let declared = |declared: bool| if declared { Ok(()) } else { Err(Undeclared) };
+        let text = match content {
+            Content::Object(text) => match self.object(text) {
+                Ok(form) => return form,
+                Err(Malformed) => text,
+            },
+            Content::Text(text) => text,
+            Content::Binary(bytes) => {
+                declared(self.columns.has(PAYLOAD) && self.columns.has(ENCODING))?;
+                return Ok(Form::Binary(bytes));
+            }
+        };
+        declared(self.columns.has(PAYLOAD))?;
+        Ok(Form::Text(text))
+    }
+
+    fn object<'a>(&self, text: &'a str) -> Result<Result<Form<'a>, Undeclared>, Malformed> {
+        let mut lookup = (self.kind == Kind::Learned).then(|| self.columns.lookup());
+        let mut covered = true;
+        let mut own = None;
+        members(text, |name, value| {
+            if name == RECORD_ID {
+                // A slice of the text. Readers take the last member of a name.
+                let start = value.as_ptr() as usize - text.as_ptr() as usize;
+                own = Some(start..start + value.len());
+            } else if let Some(lookup) = &mut lookup {
+                covered = covered && lookup.covers(name, value);
+            }
+        })?;
+        if !is_portable(text) {
+            return Err(Malformed);
+        }
+        Ok(match self.kind {
+            Kind::SingleColumn => Ok(Form::Inside(text)),
+            _ if covered => Ok(Form::Object(text, own)),
+            _ => Err(Undeclared),
+        })
+    }
+
+    /// Declares what a record has.
+    pub fn learn(&mut self, content: Content<'_>) {
+        if self.form(content).is_ok() {
+            return;
+        }
+        match content {
+            Content::Object(text) if self.object(text).is_ok() => self.columns.learn(text, RECORD_ID),
+            Content::Binary(_) => self.columns.add(Columns::texts(&[PAYLOAD, ENCODING])),
+            _ => self.columns.add(Columns::texts(&[PAYLOAD])),
+        }
+    }
+
+    /// Ends the learning.
+    ///
+    /// # Errors
+    /// Why the records cannot be declared, as a sentence: the user has to change the settings.
+    pub fn settle(&mut self) -> Result<(), String> {
+        self.columns.settle();
+        if self.columns.len() > MOST_COLUMNS {
+            return Err(format!(
+                "the records have more than {MOST_COLUMNS} different members; set \"schema\" to \"single_column\", which writes \
+                 each record into one column"
+            ));
+        }
+        let properties = self.properties();
+        match self.primary_key.iter().find(|name| !properties.contains_key(*name)) {
+            Some(missing) => {
+                let names: Vec<_> = properties.keys().take(20).map(String::as_str).collect();
+                Err(format!(
+                    "the primary key {missing:?} is no member of the records; they have {}",
+                    names.join(", ")
+                ))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn properties(&self) -> Map<String, Value> {
+        let text = || json!({"type": ["null", "string"]});
+        let mut properties = match &self.kind {
+            Kind::Given(schema) => {
+                schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default()
+            }
+            _ => Map::new(),
+        };
+        properties.extend(self.columns.properties());
+        properties.insert(RECORD_ID.to_owned(), text());
+        if !self.primary_key.is_empty() {
+            properties.insert(ORDER.to_owned(), text());
+        }
+        properties
+    }
+
+    /// As JSON Schema.
+    pub fn json(&self) -> Value {
+        let mut schema = match &self.kind {
+            Kind::Given(schema) => schema.clone(),
+            _ => Map::from_iter([
+                ("$schema".to_owned(), json!("http://json-schema.org/draft-07/schema#")),
+                ("additionalProperties".to_owned(), json!(true)),
+            ]),
+        };
+        schema.insert("type".to_owned(), json!("object"));
+        schema.insert("properties".to_owned(), Value::Object(self.properties()));
+        Value::Object(schema)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = RECORD_ID;
+
+    fn learned(records: &[Content<'_>]) -> Schema {
+        let mut schema = Schema::new(&settings::Schema::Learned, &[], Columns::default());
+        records.iter().for_each(|record| schema.learn(*record));
+        schema.settle().unwrap();
+        schema
+    }
+
+    fn names(schema: &Schema) -> Vec<String> {
+        schema.json()["properties"].as_object().unwrap().keys().cloned().collect()
+    }
+
+    #[test]
+    fn a_schema_always_has_properties_and_the_id() {
+        let text = json!({"type": ["null", "string"]});
+        let schema = learned(&[]);
+        assert!(schema.is_unknown());
+        assert_eq!(schema.json()["properties"], json!({ID: text}));
+        let schema = learned(&[Content::Object(r#"{"a":1}"#), Content::Text("x")]);
+        assert_eq!(
+            schema.json()["properties"],
+            json!({"a": {"type": ["null", "integer"]}, ID: text, PAYLOAD: text})
+        );
+        assert_eq!(schema.json()["type"], "object");
+    }
+
+    #[test]
+    fn records_with_something_undeclared_are_not_written() {
+        let schema = learned(&[Content::Object(r#"{"a":1}"#)]);
+        assert_eq!(schema.form(Content::Object(r#"{"a":2}"#)), Ok(Form::Object(r#"{"a":2}"#, None)));
+        for content in [
+            Content::Object(r#"{"b":2}"#),
+            Content::Text("x"),
+            Content::Object("{x"),
+            Content::Binary(b"\xff"),
+        ] {
+            assert_eq!(schema.form(content), Err(Undeclared), "{content:?}");
+            let mut wider = schema.clone();
+            wider.learn(content);
+            assert!(wider.form(content).is_ok(), "{content:?}");
+        }
+    }
+
+    #[test]
+    fn what_some_destinations_cannot_read_as_json_goes_as_text() {
+        let schema = learned(&[Content::Object("{}"), Content::Text("")]);
+        for text in [r#"{"a":"#, r#"{"a":"\ud800"}"#, "{} {}"] {
+            assert_eq!(schema.form(Content::Object(text)), Ok(Form::Text(text)));
+        }
+    }
+
+    #[test]
+    fn the_place_of_an_earlier_id_is_found_however_it_is_written() {
+        let schema = learned(&[Content::Object(r#"{"a":1}"#)]);
+        let text = r#"{"a":1,"_hstream\u005frecord_id" : [7] }"#;
+        let Ok(Form::Object(_, Some(place))) = schema.form(Content::Object(text)) else { panic!("no place") };
+        assert_eq!(&text[place], "[7]");
+        assert_eq!(names(&learned(&[Content::Object(text)])), [ID, "a"]);
+    }
+
+    #[test]
+    fn a_given_schema_stays_as_it_is_and_gets_our_members() {
+        let given = json!({"title": "t", "properties": {"a": {"type": "string", "format": "date"}}});
+        let mut schema = Schema::new(&settings::Schema::Given(given), &[], Columns::default());
+        schema.settle().unwrap();
+        assert!(!schema.is_unknown() && schema.learned().is_none());
+        assert_eq!(schema.json()["title"], "t");
+        assert_eq!(schema.json()["properties"]["a"]["format"], "date");
+        assert_eq!(names(&schema), [ID, "a"]);
+        // Which members a destination gets is the user's choice, but nothing vanishes as a whole.
+        assert_eq!(schema.form(Content::Object(r#"{"b":1}"#)), Ok(Form::Object(r#"{"b":1}"#, None)));
+        assert_eq!(schema.form(Content::Text("x")), Err(Undeclared));
+        schema.learn(Content::Text("x"));
+        assert_eq!(names(&schema), [ID, PAYLOAD, "a"]);
+    }
+
+    #[test]
+    fn a_single_column_takes_objects_of_any_form() {
+        let schema = Schema::new(&settings::Schema::SingleColumn, &[], Columns::default());
+        let column = json!({"type": ["null", "object"], "additionalProperties": true});
+        assert_eq!(schema.json()["properties"][DATA], column);
+        for text in [r#"{"b":1}"#, r#"{"_hstream_record_id":1}"#] {
+            assert_eq!(schema.form(Content::Object(text)), Ok(Form::Inside(text)));
+        }
+        assert_eq!(schema.form(Content::Text("x")), Err(Undeclared));
+    }
+
+    #[test]
+    fn a_primary_key_is_a_member() {
+        let settle = |key: &str| {
+            let mut schema = Schema::new(&settings::Schema::Learned, &[key.to_owned()], Columns::default());
+            schema.learn(Content::Object(r#"{"id":1,"name":"a"}"#));
+            schema.settle().map(|()| names(&schema))
+        };
+        assert_eq!(settle("id").unwrap(), [ORDER, ID, "id", "name"]);
+        let error = settle("idd").unwrap_err();
+        assert!(error.contains("\"idd\" is no member") && error.contains("id, name"), "{error}");
+    }
+
+    #[test]
+    fn too_many_members_are_an_error_that_names_the_way_out() {
+        let mut schema = Schema::new(&settings::Schema::Learned, &[], Columns::default());
+        for name in 0..=MOST_COLUMNS {
+            schema.learn(Content::Object(&format!("{{\"k{name}\":1}}")));
+        }
+        assert!(schema.settle().unwrap_err().contains("single_column"));
+    }
+}

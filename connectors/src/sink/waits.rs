@@ -1,0 +1,119 @@
+//! What a sink waits for, over all of its streams.
+
+use crate::status::grouped;
+use hstream_task::Waiting;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Why nothing of a stream is sent now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// There are no new records. If a program runs: what it gets next, and when at the latest.
+    NoRecords(Option<(SystemTime, Next)>),
+    /// The input of the program has ended, and it still writes.
+    InputEnded,
+}
+
+/// What a program gets when there are no new records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Next {
+    /// A state, which it gives back once it has written the records before it.
+    State,
+    /// The end of its input.
+    End,
+}
+
+/// The streams that wait, each with the number of records that its program has not confirmed.
+#[derive(Debug, Default)]
+pub(super) struct Waits(Mutex<BTreeMap<String, (Wait, u64)>>);
+
+impl Waits {
+    /// The stream waits from now on, or goes on.
+    pub fn set(&self, stream: &str, wait: Option<Wait>, unconfirmed: u64) {
+        let mut waits = self.waits();
+        match wait {
+            Some(wait) => drop(waits.insert(stream.to_owned(), (wait, unconfirmed))),
+            None => drop(waits.remove(stream)),
+        }
+    }
+
+    /// The program of the stream has confirmed some records.
+    pub fn confirmed(&self, stream: &str, unconfirmed: u64) {
+        if let Some((_, before)) = self.waits().get_mut(stream) {
+            *before = unconfirmed;
+        }
+    }
+
+    /// What the connector waits for, if all of its `streams` do.
+    pub fn told(&self, streams: usize) -> Option<Waiting> {
+        let waits = self.waits();
+        if waits.len() < streams {
+            return None;
+        }
+        let open = || waits.values().filter(|(_, unconfirmed)| *unconfirmed > 0);
+        let handed_over = match open().map(|(_, unconfirmed)| unconfirmed).sum() {
+            0 if waits.values().any(|(wait, _)| *wait == Wait::InputEnded) => {
+                return Some(("the program is about to end".to_owned(), None));
+            }
+            0 => return Some(("there are no new records".to_owned(), None)),
+            1 => "1 record was handed over and is not confirmed yet".to_owned(),
+            records => format!("{} records were handed over and are not confirmed yet", grouped(records)),
+        };
+        let next = open().filter_map(|(wait, _)| match wait {
+            Wait::NoRecords(next) => *next,
+            Wait::InputEnded => None,
+        });
+        let next = next.max();
+        let then = match next {
+            Some((_, Next::State)) => "the program is asked to confirm them then",
+            Some((_, Next::End)) => "the input of the program ends then",
+            None => "the input of the program has ended",
+        };
+        let until = next.and_then(|(until, _)| until.duration_since(UNIX_EPOCH).ok());
+        let until = until.and_then(|until| u64::try_from(until.as_millis()).ok());
+        Some((format!("{handed_over}; {then}"), until))
+    }
+
+    fn waits(&self) -> MutexGuard<'_, BTreeMap<String, (Wait, u64)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn records_that_were_handed_over_are_told_until_they_are_confirmed() {
+        let at = |seconds| Some(UNIX_EPOCH + Duration::from_secs(seconds));
+        let waits = Waits::default();
+        let idle = |until: Option<_>| Some(Wait::NoRecords(until.map(|until| (until, Next::End))));
+        let told = || waits.told(2);
+        let says =
+            |what: &str, until: Option<u64>| Some((what.to_owned(), until.map(|seconds| seconds * 1000)));
+        waits.set("a", idle(at(5)), 0);
+        assert_eq!(told(), None, "the other one is busy");
+        waits.set("b", idle(None), 0);
+        assert_eq!(told(), says("there are no new records", None));
+        waits.set("b", idle(at(9)), 10_000);
+        let handed_over = "10,000 records were handed over and are not confirmed yet";
+        assert_eq!(told(), says(&format!("{handed_over}; the input of the program ends then"), Some(9)));
+        waits.set("b", Some(Wait::InputEnded), 10_000);
+        assert_eq!(told(), says(&format!("{handed_over}; the input of the program has ended"), None));
+        waits.set("b", Some(Wait::NoRecords(at(7).map(|at| (at, Next::State)))), 10_000);
+        assert_eq!(
+            told(),
+            says(&format!("{handed_over}; the program is asked to confirm them then"), Some(7))
+        );
+        waits.set("b", Some(Wait::InputEnded), 10_000);
+        waits.confirmed("b", 1);
+        assert!(told().unwrap().0.starts_with("1 record was handed over and is"));
+        waits.confirmed("b", 0);
+        assert_eq!(told(), says("the program is about to end", None));
+        waits.set("b", None, 0);
+        waits.confirmed("b", 3);
+        assert_eq!(told(), None);
+    }
+}

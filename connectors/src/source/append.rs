@@ -1,0 +1,60 @@
+//! One batch into the log.
+
+use crate::run::Failure;
+use hstream_cluster::ownership::Claim;
+use hstream_records::lanes::{LaneId, Parcel};
+use hstream_store::Tries;
+use hstream_store::{LogStore, StampError, StoreError};
+use hstream_streams::stream::Stream;
+use hstream_task::Progress;
+use std::sync::Arc;
+
+/// Where batches go, and what allows it.
+#[derive(Debug)]
+pub(super) struct Destination {
+    pub log: Arc<dyn LogStore>,
+    pub claim: Claim,
+    pub progress: Arc<Progress>,
+}
+
+impl Destination {
+    /// Appends a batch and returns once it is durable. After an unclear failure the same stamp goes again, so the log has the
+    /// batch once.
+    ///
+    /// # Errors
+    /// It was not stored, or that is not known.
+    pub async fn append(self: Arc<Self>, parcel: Parcel<Arc<Stream>>) -> Result<LaneId, Failure> {
+        let Parcel { lane, owner: stream, shard, batch } = parcel;
+        let mut tries = Tries::default();
+        loop {
+            if !self.claim.is_valid() {
+                return Err(Failure::lost());
+            }
+            let Err(error) = self.log.append(shard, batch.clone()).await else { break };
+            match error {
+                // An earlier try has stored it.
+                StoreError::Stamp(StampError::TooOld { .. }) => break,
+                StoreError::Stamp(StampError::Fenced { .. }) => return Err(Failure::lost()),
+                StoreError::ShardNotFound(_) => {
+                    return Err(Failure::passing(format!(
+                        "the stream {:?} was deleted while the source wrote to it; the next run creates it anew",
+                        stream.name
+                    )));
+                }
+                StoreError::Unreachable(_)
+                | StoreError::DiskFull(_)
+                | StoreError::Stamp(StampError::TableFull)
+                    if tries.again().await => {}
+                error => {
+                    let name = &stream.name;
+                    return Err(Failure::passing(format!(
+                        "records cannot be appended to the stream {name:?}: {error}"
+                    )));
+                }
+            }
+        }
+        let (bytes, records) = (batch.bytes.len(), batch.records);
+        self.progress.stored(&stream.name, u64::from(records), bytes as u64);
+        Ok(lane)
+    }
+}

@@ -1,0 +1,158 @@
+//! A run of a source: its records into streams, and its states behind them.
+//!
+//! A state is saved once every record before it is durable; what is lost with a crash comes again from there. So records are
+//! delivered at least once, and none is left out.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `plan` | what is read, and from where |
+//! | `cursors` | where the user says by what a stream is read on |
+//! | `kept` | what the task keeps from run to run |
+//! | `name`, `target` | the names of our streams; where the records of each stream go |
+//! | `reading` | what becomes of the messages |
+//! | `append` | a batch into the log |
+//! | `waiting`, `saver` | states that wait until the records before them are durable; states on their way into the store |
+//! | `silence` | whether a source has stalled |
+//! | `verdict` | whether a run has completed |
+
+mod append;
+mod cursors;
+mod kept;
+mod name;
+mod plan;
+mod reading;
+mod saver;
+mod silence;
+mod target;
+#[cfg(test)]
+mod tests;
+mod verdict;
+mod waiting;
+
+use super::airbyte::{ConfiguredCatalog, States};
+use super::process::Process;
+use super::run::{End, Failure, Run};
+use super::task_log::Level;
+use hstream_records::lanes::Lanes;
+use kept::Offered;
+use plan::Plan;
+use reading::Reading;
+use std::ffi::OsString;
+use std::time::Duration;
+use target::Targets;
+use tokio::time::sleep;
+
+/// Longest time between the end of output and the end of the process.
+const EXIT_WITHIN: Duration = Duration::from_secs(60);
+/// Longest time between SIGTERM and SIGKILL.
+const TERM_WITHIN: Duration = Duration::from_secs(10);
+/// Longest time for storing what was read when a run ends early. What is not stored by then comes again in the next run.
+const STORE_WITHIN: Duration = Duration::from_secs(15);
+
+/// Runs a source once: until it has ended and everything it sent is durable, or until it is told to stop.
+///
+/// # Errors
+/// The source failed, a stream was deleted, a store does not take something, or another node has the
+/// connector. What is durable by then is covered by the saved states as far as they came, and nothing of the program is left.
+pub async fn run(run: Run) -> Result<End, Failure> {
+    let ended = tokio::select! {
+        biased;
+        // Its program is killed with it.
+        () = run.claim.lost().cancelled() => return Err(Failure::lost()),
+        ended = conduct(&run) => ended,
+    };
+    match ended {
+        Err(failure) if run.stop.is_cancelled() => {
+            run.log.line(Level::INFO, &format!("while it was stopped: {failure}"));
+            Ok(End::Stopped)
+        }
+        ended => ended,
+    }
+}
+
+async fn conduct(run: &Run) -> Result<End, Failure> {
+    let reach = run.take_over().await?;
+    let Plan { config, catalog, states, mut runs } = Plan::make(run).await?;
+    let lanes = Lanes::new(run.max_record_size, Some((run.producer, run.number)));
+    let targets = Targets::open(run, &catalog, &mut runs.names).await?;
+    reach.enter(targets.shards()).await?;
+    let mut process = launch(run, &config, &catalog, &states).await?;
+    process.input.close().await;
+    let group = process.group.clone();
+    let mut reading = Reading::new(run, reach, targets, lanes, states);
+
+    let stopping = async {
+        run.stop.cancelled().await;
+        // Its output ends with it, and what it has sent by then counts.
+        group.end(TERM_WITHIN).await;
+        sleep(STORE_WITHIN).await;
+    };
+    let read = tokio::select! {
+        read = reading.read(&mut process.output) => read,
+        () = stopping => Ok(()),
+    };
+    let ended_by_itself = read.is_ok() && !run.stop.is_cancelled();
+    let ending = async {
+        let exit = if ended_by_itself {
+            tokio::select! {
+                exit = group.exit() => Some(exit),
+                () = sleep(EXIT_WITHIN) => None,
+                () = run.stop.cancelled() => None,
+            }
+        } else {
+            None
+        };
+        group.end(TERM_WITHIN).await;
+        exit
+    };
+    let hurry = async {
+        if ended_by_itself {
+            run.stop.cancelled().await;
+        }
+        sleep(STORE_WITHIN).await;
+    };
+    let storing = async {
+        tokio::select! {
+            stored = reading.finish() => stored,
+            () = hurry => Err(Failure::passing("not everything that was read could be stored in time; it comes again")),
+        }
+    };
+    let (exit, stored) = tokio::join!(ending, storing);
+    read?;
+    stored?;
+    if !ended_by_itself {
+        return Ok(End::Stopped);
+    }
+    let (targets, errors) = reading.said();
+    let incomplete = verdict::judge(&targets.statuses(), errors, exit, group.last_stderr_line())?;
+    let warning = verdict::warning(&incomplete);
+    runs.completed = true;
+    let mut changes = vec![runs.change()];
+    if let Some(warning) = warning {
+        run.log.line(Level::WARN, &warning);
+        run.progress.note(warning);
+        // It may have skipped a stream that it offers no more.
+        changes.push(Offered::forget());
+    }
+    reading.save(changes).await?;
+    Ok(End::Completed)
+}
+
+async fn launch(
+    run: &Run,
+    config: &[u8],
+    catalog: &ConfiguredCatalog,
+    states: &States,
+) -> Result<Process, Failure> {
+    let started = async {
+        let config = run.folder.write("config.json", config).await?;
+        let catalog = run.folder.write("catalog.json", catalog.file().as_bytes()).await?;
+        let mut arguments: Vec<OsString> =
+            vec!["read".into(), "--config".into(), config.into(), "--catalog".into(), catalog.into()];
+        if let Some(state) = states.file() {
+            arguments.extend(["--state".into(), run.folder.write("state.json", &state).await?.into()]);
+        }
+        run.launcher.launch(&run.program, arguments, &run.folder, &run.log).await
+    };
+    started.await.map_err(|error| Failure::passing(format!("the source cannot be started: {error}")))
+}

@@ -1,0 +1,152 @@
+//! Which stream of ours takes the records of which stream of a connector.
+//!
+//! The name is prefix, namespace, `_` and name, with `_` for every character of the last two outside `A-Z a-z 0-9 _ -`. A stream
+//! keeps its name: the names are stored with the task, so one that joins later never takes the place of another.
+
+use crate::airbyte::StreamName;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Longest name of a stream.
+const MAX_CHARS: usize = 255;
+
+/// The names that a task has given.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Names {
+    /// Names under another prefix are given anew.
+    prefix: String,
+    streams: Vec<Named>,
+}
+
+/// One stream of the connector under our name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Named {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namespace: Option<String>,
+    name: String,
+    stream: String,
+}
+
+impl Names {
+    /// The names given so far, or none if they had another prefix.
+    pub fn under(self, prefix: &str) -> Names {
+        if self.prefix == prefix { self } else { Names { prefix: prefix.to_owned(), streams: Vec::new() } }
+    }
+
+    /// Whether the task has written no stream yet.
+    pub fn is_empty(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    /// The name of a stream, given now if it has none.
+    pub fn name(&mut self, stream: &StreamName) -> String {
+        if let Some(known) = self.find(stream) {
+            return known.stream.clone();
+        }
+        let plain = plain(&self.prefix, stream);
+        let taken = |name: &str| self.streams.iter().any(|other| other.stream == name);
+        let fits = plain.chars().count() <= MAX_CHARS && !taken(&plain);
+        let given = if fits {
+            plain
+        } else {
+            let marked = |seed: u64| {
+                let mark = format!("_{:08x}", hash(stream, seed));
+                plain.chars().take(MAX_CHARS - mark.len()).collect::<String>() + &mark
+            };
+            (0..).map(marked).find(|name| !taken(name)).unwrap_or_default()
+        };
+        self.streams.push(Named {
+            namespace: stream.namespace.clone(),
+            name: stream.name.clone(),
+            stream: given.clone(),
+        });
+        given
+    }
+
+    fn find(&self, stream: &StreamName) -> Option<&Named> {
+        self.streams.iter().find(|known| known.name == stream.name && known.namespace == stream.namespace)
+    }
+}
+
+/// The name that a stream has unless another one has it, or it is too long.
+fn plain(prefix: &str, stream: &StreamName) -> String {
+    let allowed = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+    let mut name = prefix.to_owned();
+    if let Some(namespace) = stream.namespace.as_deref().filter(|namespace| !namespace.is_empty()) {
+        name.extend(namespace.chars().map(allowed));
+        name.push('_');
+    }
+    name.extend(stream.name.chars().map(allowed));
+    if name.starts_with(char::is_alphabetic) { name } else { format!("s_{name}") }
+}
+
+fn hash(stream: &StreamName, seed: u64) -> u32 {
+    let namespace = stream.namespace.as_deref().unwrap_or_default();
+    let text = format!("{namespace}\0{}\0{seed}", stream.name);
+    xxh3_64(text.as_bytes()) as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hstream_streams::error::Class;
+    use hstream_streams::stream::check_name;
+    use proptest::prelude::*;
+    use std::collections::HashSet;
+
+    fn stream(namespace: Option<&str>, name: &str) -> StreamName {
+        StreamName { namespace: namespace.map(Into::into), name: name.into() }
+    }
+
+    #[test]
+    fn names_are_prefix_namespace_and_name() {
+        let mut names = Names::default().under("people_");
+        assert_eq!(names.name(&stream(None, "users")), "people_users");
+        assert_eq!(names.name(&stream(Some("public"), "users")), "people_public_users");
+        assert_eq!(names.name(&stream(Some("dbo"), "Order Details")), "people_dbo_Order_Details");
+        let mut names = Names::default();
+        assert_eq!(names.name(&stream(None, "2020")), "s_2020");
+        assert_eq!(names.name(&stream(None, "")), "s_");
+    }
+
+    #[test]
+    fn a_second_stream_of_the_same_name_gets_a_mark_and_keeps_it() {
+        let mut names = Names::default();
+        assert_eq!(names.name(&stream(None, "a.b")), "a_b");
+        let marked = names.name(&stream(Some("a"), "b"));
+        assert!(marked.starts_with("a_b_") && marked.len() == 12, "{marked}");
+        // Also where the first one is not written any more, or comes later.
+        let stored = serde_json::to_string(&names).unwrap();
+        let mut again: Names = serde_json::from_str(&stored).unwrap();
+        assert_eq!(again.name(&stream(Some("a"), "b")), marked);
+        assert_eq!(again.name(&stream(None, "a.b")), "a_b");
+        assert_eq!(again, names);
+    }
+
+    #[test]
+    fn another_prefix_gives_other_names() {
+        let mut names = Names::default().under("a_");
+        names.name(&stream(None, "users"));
+        assert_eq!(names.clone().under("a_"), names);
+        let mut others = names.under("b_");
+        assert!(others.is_empty());
+        assert_eq!(others.name(&stream(None, "users")), "b_users");
+    }
+
+    proptest! {
+        #[test]
+        fn every_stream_has_a_valid_name_of_its_own(
+            prefix in "([a-zé][a-zé0-9_]{0,3}|[a-z]{250,255})?",
+            streams in proptest::collection::vec((proptest::option::of("[a-b._]{0,2}"), "[a-b._]{0,3}|.{250,300}"), 0..20),
+        ) {
+            let mut names = Names::default().under(&prefix);
+            let streams: HashSet<_> = streams.into_iter().collect();
+            let mut given = HashSet::new();
+            for (namespace, name) in &streams {
+                let name = names.name(&StreamName { namespace: namespace.clone(), name: name.clone() });
+                prop_assert_eq!(check_name(Class::InvalidStreamName, &name), Ok(()));
+                prop_assert!(given.insert(name));
+            }
+        }
+    }
+}

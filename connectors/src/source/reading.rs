@@ -1,0 +1,350 @@
+//! What becomes of the messages of a source: records go into batches, and states wait until the records before them are durable.
+
+use super::append::Destination;
+use super::saver::Saver;
+use super::silence::Silence;
+use super::target::Targets;
+use super::verdict::Errors;
+use super::waiting::Waiting;
+use crate::airbyte::{Changes, Cut, Message, Record, State, States, StreamName, Tally, Trace, Worth};
+use crate::notes::{self, Notes};
+use crate::process::{Line, Lines, MAX_LINE};
+use crate::reach::Reach;
+use crate::run::{Failure, Run};
+use crate::task_log::Level;
+use bytes::Bytes;
+use futures::FutureExt as _;
+use hstream_records::encoder::NewRecord;
+use hstream_records::lanes::{LaneId, Lanes, TooLarge};
+use hstream_streams::stream::Stream;
+use memchr::memmem;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use tokio::task::{JoinError, JoinSet};
+
+/// Most bytes that were read and are neither durable nor saved. Beyond it the source is held back.
+const MOST_HELD: usize = 16 << 20;
+/// Bytes of lines that are read in a row before batches leave.
+const ROUND: usize = 256 << 10;
+/// Characters of a key that a message shows.
+const KEY_CHARS: usize = 100;
+
+/// What a run has read and not yet done with.
+pub(super) struct Reading<'r> {
+    run: &'r Run,
+    targets: Targets,
+    lanes: Lanes<Arc<Stream>>,
+    destination: Arc<Destination>,
+    appends: JoinSet<Result<LaneId, Failure>>,
+    states: States,
+    /// By the stream that a state is about; `None` for all.
+    waiting: Waiting<Option<StreamName>, State>,
+    saver: Saver,
+    notes: Notes,
+    /// Of all streams together, for states that are about all.
+    tally: Tally,
+    errors: Errors,
+    silence: Silence,
+    /// Texts of the record at hand.
+    key: String,
+    emitted_at: String,
+}
+
+impl<'r> Reading<'r> {
+    pub fn new(
+        run: &'r Run,
+        reach: Arc<Reach>,
+        targets: Targets,
+        lanes: Lanes<Arc<Stream>>,
+        states: States,
+    ) -> Reading<'r> {
+        let (log, streams, claim) = (run.records.clone(), run.streams.clone(), run.claim.clone());
+        let error_stream = run.settings.error_stream.clone();
+        Reading {
+            run,
+            targets,
+            lanes,
+            notes: Notes::open(reach, streams, error_stream, run.name.as_str(), claim.clone()),
+            destination: Arc::new(Destination { log, claim, progress: run.progress.clone() }),
+            appends: JoinSet::new(),
+            states,
+            waiting: Waiting::default(),
+            saver: Saver::new(run.saved.clone()),
+            tally: Tally::default(),
+            errors: Errors::default(),
+            silence: Silence::new(run.program.stall, run.progress.clone()),
+            key: String::new(),
+            emitted_at: String::new(),
+        }
+    }
+
+    /// What the source has said about its streams and its errors.
+    pub fn said(&self) -> (&Targets, &Errors) {
+        (&self.targets, &self.errors)
+    }
+
+    /// Reads to the end of the output, while batches and states are stored.
+    pub async fn read(&mut self, output: &mut Lines) -> Result<(), Failure> {
+        loop {
+            self.depart();
+            let room = self.lanes.held() + self.waiting.held() + self.saver.held() < MOST_HELD;
+            self.silence.held_back(!room);
+            tokio::select! {
+                biased;
+                Some(stored) = self.appends.join_next() => self.stored(stored)?,
+                saved = self.saver.work() => self.saved(saved?),
+                line = output.next(), if room => match line.map_err(unreadable)? {
+                    Some(line) => self.round(line, output).await?,
+                    None => return Ok(()),
+                },
+                () = self.silence.too_long() => {
+                    return Err(Failure::passing("the source has stalled: it sends nothing"));
+                }
+            }
+        }
+    }
+
+    /// Waits until everything that was read is durable, and saved as far as a state covers it. After a failure call it again for the
+    /// rest.
+    pub async fn finish(&mut self) -> Result<(), Failure> {
+        loop {
+            self.depart();
+            self.saver.hurry();
+            if self.appends.is_empty() && self.saver.is_idle() {
+                return Ok(());
+            }
+            tokio::select! {
+                Some(stored) = self.appends.join_next() => self.stored(stored)?,
+                saved = self.saver.work() => self.saved(saved?),
+            }
+        }
+    }
+
+    /// Saves something that is no state.
+    pub async fn save(&mut self, changes: Changes) -> Result<(), Failure> {
+        self.saver.add(changes, []);
+        self.finish().await
+    }
+
+    /// Takes a line and those behind it that are there already, so that a fast source costs a batch and not a record at a time.
+    async fn round(&mut self, first: Line, output: &mut Lines) -> Result<(), Failure> {
+        self.silence.broken();
+        let (mut line, mut left) = (first, ROUND);
+        loop {
+            let bytes = match line {
+                Line::Whole(line) => self.take(line).await?,
+                Line::TooLong { start, bytes } => self.too_long(&start, bytes).await?,
+            };
+            left = left.saturating_sub(bytes);
+            if left == 0 {
+                return Ok(());
+            }
+            line = match output.next().now_or_never() {
+                Some(Ok(Some(next))) => next,
+                // An end or an error is found again by the next call.
+                _ => return Ok(()),
+            };
+        }
+    }
+
+    /// Takes a line; returns how long it was.
+    async fn take(&mut self, line: Bytes) -> Result<usize, Failure> {
+        match Message::hear(&line, &self.run.log) {
+            Some(Message::Record(record)) => {
+                if let Err(too_large) = self.record(&record)? {
+                    self.leave_out(&record, too_large).await?;
+                }
+            }
+            Some(Message::State(state)) => self.state(state)?,
+            Some(Message::Trace(Trace::Error(error))) => self.errors.add(error),
+            Some(Message::Trace(Trace::StreamStatus(status))) => {
+                if let Some(reset_ms) = status.quota_reset {
+                    self.silence.quota(reset_ms);
+                }
+                if let (Some(target), _) = self.targets.find(status.stream.borrowed()) {
+                    target.status = Some(status.status);
+                }
+            }
+            Some(Message::Control(control)) => configure(self.run, control.config).await?,
+            Some(Message::Damaged(damaged)) => {
+                return Err(Failure::passing(self.run.log.mask(&damaged.to_string())));
+            }
+            _ => {}
+        }
+        Ok(line.len() + 1)
+    }
+
+    fn record(&mut self, record: &Record) -> Result<Result<(), TooLarge>, Failure> {
+        self.tally.record();
+        let name = record.stream();
+        let (target, is_new) = self.targets.find(name);
+        let Some(target) = target else {
+            if is_new {
+                let text = format!(
+                    "the source sends records of stream {name}, which was not asked for; they are left out"
+                );
+                self.run.log.line(Level::WARN, &text);
+                self.run.progress.note(text);
+            }
+            return Ok(Ok(()));
+        };
+        if record.has_file {
+            return Err(Failure::lasting(format!(
+                "the source copies the files of stream {name}, and this server stores records only; choose a way of delivery that \
+                 reads the files as records, often \"delivery_method\" in the source's configuration"
+            )));
+        }
+        target.tally.record();
+        self.key.clear();
+        if let Some(key) = &target.key {
+            key.read(record.text(), &mut self.key);
+        }
+        let no_shard = || {
+            Failure::passing(format!(
+                "no shard of stream {:?} covers the key {:?}",
+                target.stream.name, self.key
+            ))
+        };
+        let shard = target.stream.shard_of_key(&self.key).ok_or_else(no_shard)?.id;
+        let lane = self.lanes.lane(&target.stream, shard);
+        self.emitted_at.clear();
+        let emitted_at = record.emitted_at.map(|time| {
+            // A text takes everything.
+            let _ = write!(self.emitted_at, "{time}");
+            self.emitted_at.as_str()
+        });
+        let meta = record.meta.as_deref().and_then(|meta| std::str::from_utf8(meta).ok());
+        let record = NewRecord {
+            header: &target.header,
+            attributes: [("airbyte_emitted_at", emitted_at), ("airbyte_meta", meta)],
+            key: &self.key,
+            payload: &record.data,
+        };
+        Ok(self.lanes.push(lane, &record))
+    }
+
+    /// Deals with a record that no batch can take.
+    async fn leave_out(&mut self, record: &Record, TooLarge { bytes }: TooLarge) -> Result<(), Failure> {
+        let (stream, most) = (record.stream(), self.run.max_record_size);
+        let key: String = self.key.chars().take(KEY_CHARS).collect();
+        let what = format!(
+            "a record of stream {stream} with the key {:?} takes {bytes} bytes, and a batch may have {most}",
+            self.run.log.mask(&key)
+        );
+        let note = json!({"namespace": stream.namespace, "stream": stream.name, "key": key, "bytes": bytes});
+        self.note(note, &record.data, &what, "a larger max-record-size for the servers or ").await
+    }
+
+    /// Deals with a line that was too long to be kept.
+    async fn too_long(&mut self, start: &[u8], bytes: u64) -> Result<usize, Failure> {
+        let what = format!("the source has printed a line of {bytes} bytes, and at most {MAX_LINE} are read");
+        match Cut::of(start) {
+            None => self.run.log.line(Level::WARN, &what),
+            Some(Cut { kind: "RECORD", stream: Some(stream) }) => {
+                self.tally.record();
+                if let (Some(target), _) = self.targets.find(stream.borrowed()) {
+                    target.tally.record();
+                    let what = format!("{what}: it is a record of stream {stream}");
+                    let StreamName { namespace, name } = &stream;
+                    let note = json!({"namespace": namespace, "stream": name, "key": null, "bytes": bytes, "is_cut": true});
+                    // The message begins with the names.
+                    let data = memmem::find(start, br#""data":"#).and_then(|at| start.get(at + 7..));
+                    let data = String::from_utf8_lossy(data.unwrap_or(start));
+                    self.note(note, data.as_bytes(), &what, "").await?;
+                }
+            }
+            Some(Cut { kind, .. }) => {
+                return Err(Failure::lasting(format!("{what}: it is a {kind} message")));
+            }
+        }
+        Ok(start.len())
+    }
+
+    /// Puts a note in the place of a record that is too large, or ends the run. `remedy` is what helps besides an error stream.
+    async fn note(&mut self, note: Value, data: &[u8], what: &str, remedy: &str) -> Result<(), Failure> {
+        if !self.notes.are_kept() {
+            return Err(Failure::lasting(format!(
+                "{what}; set {remedy}an \"error_stream\" for the connector, which gets a note in place of such records"
+            )));
+        }
+        let Value::Object(mut note) = note else { return Ok(()) };
+        notes::repeat(&mut note, data);
+        self.notes.put("too large", note).await.map_err(Failure::passing)?;
+        self.run.log.line(Level::WARN, what);
+        self.run.progress.note("some records were too large; the error stream has a note for each");
+        Ok(())
+    }
+
+    fn state(&mut self, state: State) -> Result<(), Failure> {
+        let about = state.stream().cloned();
+        let tally = match &about {
+            None => &mut self.tally,
+            Some(stream) => match self.targets.find(stream.borrowed()) {
+                (Some(target), _) => &mut target.tally,
+                (None, _) => return Ok(()),
+            },
+        };
+        tally.state(state.source_records).map_err(|missing| {
+            let stream = about.as_ref().map(|stream| format!("stream {stream}: ")).unwrap_or_default();
+            Failure::passing(format!("records are missing: {stream}{missing}"))
+        })?;
+        match self.states.check(&state).map_err(Failure::passing)? {
+            Worth::Cursor => {
+                let bytes = state.text.len();
+                self.waiting.push(about, self.lanes.front().read(), state, bytes);
+                self.release();
+            }
+            Worth::Empty => {
+                let text = "the source has sent an empty state, which does not replace the last good one";
+                self.run.log.line(Level::WARN, text);
+            }
+            Worth::NoCursor => {}
+        }
+        Ok(())
+    }
+
+    /// Lets the states be saved that cover durable records only.
+    fn release(&mut self) {
+        for (about, state) in self.waiting.take(self.lanes.front().durable()) {
+            let changes = self.states.put(&state);
+            let covered: Vec<String> = match about {
+                None => self.targets.iter().map(|target| target.stream.name.clone()).collect(),
+                Some(stream) => {
+                    let (target, _) = self.targets.find(stream.borrowed());
+                    target.map(|target| target.stream.name.clone()).into_iter().collect()
+                }
+            };
+            self.saver.add(changes, covered);
+        }
+    }
+
+    /// Sends the batches off that have nothing to wait for.
+    fn depart(&mut self) {
+        while let Some(parcel) = self.lanes.leave() {
+            self.appends.spawn(self.destination.clone().append(parcel));
+        }
+    }
+
+    fn stored(&mut self, stored: Result<Result<LaneId, Failure>, JoinError>) -> Result<(), Failure> {
+        self.lanes
+            .stored(stored.map_err(|error| Failure::passing(format!("a batch was not stored: {error}")))??);
+        self.release();
+        Ok(())
+    }
+
+    fn saved(&self, streams: BTreeSet<String>) {
+        streams.iter().for_each(|stream| self.run.progress.state_saved(stream));
+    }
+}
+
+/// Hands a new configuration of the connector over to be stored: the old one may not work any more.
+pub(super) async fn configure(run: &Run, config: Bytes) -> Result<(), Failure> {
+    let failed = |_| Failure::passing("the source has replaced its configuration, and it cannot be stored");
+    run.controls.send(config).await.map_err(failed)
+}
+
+fn unreadable(error: std::io::Error) -> Failure {
+    Failure::passing(format!("the output of the source cannot be read: {error}"))
+}

@@ -1,0 +1,195 @@
+//! Where the records of each stream of the source go.
+
+use super::name::Names;
+use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, PrimaryKey, Status, StreamName, StreamRef, Tally};
+use crate::run::{Failure, Run};
+use crate::settings::Settings;
+use hstream_records::encoder::Header;
+use hstream_store::ShardId;
+use hstream_streams::error::Class;
+use hstream_streams::stream::{NewStream, Stream, Streams};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Names that are remembered of streams that the settings do not choose.
+const MOST_UNKNOWN: usize = 1000;
+
+/// One stream of the source and the stream of ours that takes its records.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub name: StreamName,
+    pub stream: Arc<Stream>,
+    /// What the headers of its records share.
+    pub header: Header,
+    /// Without one all records have the empty key.
+    pub key: Option<PrimaryKey>,
+    /// Whether all records came that the source has counted.
+    pub tally: Tally,
+    /// What the source said of the stream last.
+    pub status: Option<Status>,
+}
+
+impl Target {
+    fn new(configured: &ConfiguredStream, stream: Arc<Stream>) -> Target {
+        let name = configured.stream.name.clone();
+        let mut header = Header::new().with("airbyte_stream", &name.name);
+        if let Some(namespace) = &name.namespace {
+            header = header.with("airbyte_namespace", namespace);
+        }
+        let (generation, sync) = (configured.generation_id, configured.sync_id);
+        let header = header
+            .with("airbyte_generation_id", &generation.to_string())
+            .with("airbyte_sync_id", &sync.to_string());
+        let key = PrimaryKey::new(configured.stream.primary_key.clone());
+        let key = Some(key).filter(|key| *key != PrimaryKey::default());
+        Target { name, stream, header, key, tally: Tally::default(), status: None }
+    }
+}
+
+/// The streams of a run.
+#[derive(Debug)]
+pub(super) struct Targets {
+    all: Vec<Target>,
+    /// Places in `all` by the names that the source uses, in their order; `None` for a stream that is not wanted.
+    known: Vec<(StreamName, Option<usize>)>,
+    /// The place in `known` that was asked for last: records of a stream come in a row.
+    last: usize,
+}
+
+impl Targets {
+    /// Finds or creates the streams that `names` gives.
+    pub async fn open(run: &Run, catalog: &ConfiguredCatalog, names: &mut Names) -> Result<Targets, Failure> {
+        let mut all = Vec::with_capacity(catalog.streams.len());
+        for configured in &catalog.streams {
+            let name = names.name(&configured.stream.name);
+            let stream = open(&run.streams, &run.settings, &name).await?;
+            all.push(Target::new(configured, stream));
+        }
+        Ok(Targets::new(all))
+    }
+
+    fn new(all: Vec<Target>) -> Targets {
+        let places = all.iter().enumerate();
+        let mut known: Vec<_> = places.map(|(place, target)| (target.name.clone(), Some(place))).collect();
+        known.sort();
+        Targets { all, known, last: 0 }
+    }
+
+    /// Where a record goes; the second is true for the first record of a stream that is not wanted.
+    pub fn find(&mut self, stream: StreamRef<'_>) -> (Option<&mut Target>, bool) {
+        let mut is_new = false;
+        if self.known.get(self.last).is_none_or(|(name, _)| stream != *name) {
+            match self.known.binary_search_by(|(name, _)| name.borrowed().cmp(&stream)) {
+                Ok(place) => self.last = place,
+                Err(place) => {
+                    let found = self.by_name(stream.name);
+                    is_new = found.is_none();
+                    if self.known.len() >= self.all.len() + MOST_UNKNOWN {
+                        return (found.and_then(|place| self.all.get_mut(place)), false);
+                    }
+                    self.known.insert(place, (stream.to_owned(), found));
+                    self.last = place;
+                }
+            }
+        }
+        let place = self.known.get(self.last).and_then(|(_, place)| *place);
+        (place.and_then(|place| self.all.get_mut(place)), is_new)
+    }
+
+    /// Some sources leave the namespace out of their records, or name another one than in their catalog.
+    fn by_name(&self, name: &str) -> Option<usize> {
+        let mut found = self.all.iter().enumerate().filter(|(_, target)| target.name.name == name);
+        match (found.next(), found.next()) {
+            (Some((place, _)), None) => Some(place),
+            _ => None,
+        }
+    }
+
+    /// The shards of all streams.
+    pub fn shards(&self) -> BTreeSet<ShardId> {
+        self.all.iter().flat_map(|target| &target.stream.shards).map(|shard| shard.id).collect()
+    }
+
+    /// All streams, in the order of the catalog.
+    pub fn iter(&self) -> impl Iterator<Item = &Target> {
+        self.all.iter()
+    }
+}
+
+/// The stream of that name, which is created if there is none.
+async fn open(streams: &Streams, settings: &Settings, name: &str) -> Result<Arc<Stream>, Failure> {
+    let failed = |error| Failure::passing(format!("the stream {name:?} cannot be opened: {error}"));
+    if let Some(stream) = streams.find(name).await.map_err(failed)? {
+        return Ok(stream);
+    }
+    let new = NewStream {
+        name: name.to_owned(),
+        replication_factor: settings.replication,
+        backlog_secs: settings
+            .backlog
+            .map_or(0, |backlog| u32::try_from(backlog.as_secs()).unwrap_or(u32::MAX)),
+        shard_count: settings.shards,
+    };
+    match streams.create(new).await {
+        // By another writer at the same time.
+        Err(error) if error.class() == Some(Class::StreamExists) => {
+            let found = streams.find(name).await.map_err(failed)?;
+            found.ok_or_else(|| {
+                Failure::passing(format!("the stream {name:?} is created and deleted at the same time"))
+            })
+        }
+        created => created.map_err(failed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hstream_streams::stream::StreamId;
+
+    fn target(namespace: Option<&str>, name: &str) -> Target {
+        let stream = Arc::new(Stream {
+            id: StreamId(1),
+            name: name.to_owned(),
+            replication_factor: 1,
+            backlog_secs: 0,
+            created_ms: 0,
+            shards: Vec::new(),
+            archived: false,
+        });
+        Target {
+            name: StreamName { namespace: namespace.map(Into::into), name: name.into() },
+            stream,
+            header: Header::new(),
+            key: None,
+            tally: Tally::default(),
+            status: None,
+        }
+    }
+
+    #[test]
+    fn a_record_finds_its_stream_although_the_namespace_is_missing() {
+        let names = [(Some("a"), "users"), (Some("b"), "users"), (Some("a"), "orders"), (None, "plain")];
+        let all = names.map(|(namespace, name)| target(namespace, name));
+        let mut targets = Targets::new(all.into());
+        let mut find = |namespace: Option<&str>, name: &str| {
+            let (found, is_new) = targets.find(StreamRef { namespace, name });
+            (found.map(|target| target.name.to_string()), is_new)
+        };
+        for _ in 0..2 {
+            assert_eq!(find(Some("b"), "users"), (Some("b.users".into()), false));
+            assert_eq!(find(None, "orders"), (Some("a.orders".into()), false));
+            assert_eq!(find(Some("x"), "plain"), (Some("plain".into()), false));
+        }
+        assert_eq!(find(None, "users"), (None, true), "it could be one of two");
+        assert_eq!(find(None, "users"), (None, false));
+        assert_eq!(find(None, "other"), (None, true));
+        assert_eq!(find(None, "plain"), (Some("plain".into()), false));
+        for number in 0..2 * MOST_UNKNOWN {
+            let name = number.to_string();
+            assert_eq!(find(None, &name).0, None);
+        }
+        assert_eq!(find(Some("b"), "users"), (Some("b.users".into()), false));
+        assert!(targets.known.len() < 2 * MOST_UNKNOWN);
+    }
+}

@@ -1,0 +1,272 @@
+//! What a connector is doing, as people read it.
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use hstream_task::{Activity, Position, Status};
+use std::fmt::Write as _;
+use std::time::Duration;
+
+/// The status of a task, worded for a connector.
+pub trait ConnectorStatus {
+    /// The word that clients know.
+    fn word(&self) -> &'static str;
+
+    /// Everything a person wants to know, in one line. `now_ms` is the time.
+    fn line(&self, now_ms: u64) -> String;
+
+    /// Where it is, as objects: what clients are told as offsets.
+    fn offsets(&self) -> Vec<serde_json::Value>;
+}
+
+impl ConnectorStatus for Status {
+    fn word(&self) -> &'static str {
+        match self.activity {
+            Activity::New => "NEW",
+            // It has run before.
+            Activity::InLine if self.positions.is_empty() && self.restarts == 0 => "NEW",
+            Activity::InLine | Activity::Running | Activity::Resting => "RUNNING",
+            Activity::Paused => "STOPPED",
+            Activity::Failed | Activity::Stranded => "FAILED",
+            Activity::Completed => "COMPLETED",
+        }
+    }
+
+    fn line(&self, now_ms: u64) -> String {
+        let mut line = match self.activity {
+            Activity::New => match &self.waits_for {
+                Some((what, _)) => format!("starts soon: {what}"),
+                None => "starts".to_owned(),
+            },
+            Activity::InLine => {
+                "waits for its turn: no more connectors run at a time on this node".to_owned()
+            }
+            Activity::Running => running(self, now_ms),
+            Activity::Resting => amount(self),
+            Activity::Paused => match &self.waits_for {
+                Some((what, _)) => format!("paused; {}; its program is ending: {what}", amount(self)),
+                None => format!("paused; {}", amount(self)),
+            },
+            Activity::Completed => format!("done; {}", amount(self)),
+            Activity::Stranded => {
+                let why = self.why.as_deref().unwrap_or("no node has its program");
+                format!("cannot run: {}; it begins as soon as a node has it", why.trim_end_matches('.'))
+            }
+            Activity::Failed => {
+                let why = self.why.as_deref().unwrap_or("its program has ended");
+                let why = why.trim_end_matches('.');
+                match self.failures {
+                    0 | 1 => format!("failed: {why}"),
+                    failures => format!("failed {failures} times: {why}"),
+                }
+            }
+        };
+        match (self.next_ms, self.activity) {
+            (Some(next), Activity::Failed) => line += &format!("; next try at {}", time(next)),
+            (Some(next), _) => line += &format!("; next run at {}", time(next)),
+            (None, Activity::Failed) => {
+                line += "; it is not tried again: change its configuration, or resume it";
+            }
+            (None, _) => {}
+        }
+        if begins_anew(self) {
+            line += "; no state yet: the next start begins anew";
+        }
+        if self.restarts > 0 && !matches!(self.activity, Activity::Failed | Activity::Stranded) {
+            let times =
+                if self.restarts == 1 { "once".to_owned() } else { format!("{} times", self.restarts) };
+            line += &format!("; started again {times} after a failure");
+            if let Some(why) = &self.why {
+                let _ = write!(line, " ({})", why.trim_end_matches('.'));
+            }
+        }
+        if let Some(note) = self.notes.last() {
+            line += &format!("; {}", note.trim_end_matches('.'));
+        }
+        line
+    }
+
+    fn offsets(&self) -> Vec<serde_json::Value> {
+        let places = self.positions.iter().flat_map(|(stream, shards)| {
+            shards.iter().map(move |(shard, position)| offset(stream, *shard, position))
+        });
+        places.collect()
+    }
+}
+
+/// Whether what was delivered would come again.
+fn begins_anew(status: &Status) -> bool {
+    !status.resumes
+        && status.delivered().0 > 0
+        && matches!(
+            status.activity,
+            Activity::Running | Activity::Paused | Activity::Failed | Activity::Stranded
+        )
+}
+
+fn running(status: &Status, now_ms: u64) -> String {
+    let ago = |then: u64| ago(Duration::from_millis(now_ms.saturating_sub(then)));
+    let mut line = match (status.delivered().0, status.last_message_ms) {
+        (0, None) => format!("started {} ago, no message yet", ago(status.since_ms)),
+        (0, Some(last)) => format!("no records yet, last message {} ago", ago(last)),
+        (_, Some(last)) => format!("{}, last message {} ago", amount(status), ago(last)),
+        (_, None) => format!("{}, started {} ago", amount(status), ago(status.since_ms)),
+    };
+    match &status.waits_for {
+        Some((what, Some(until))) => line += &format!("; waits until {}: {what}", time(*until)),
+        Some((what, None)) => line += &format!("; waits: {what}"),
+        None => {}
+    }
+    line
+}
+
+fn amount(status: &Status) -> String {
+    match status.delivered() {
+        (0, _) => "no records".to_owned(),
+        (1, bytes) => format!("1 record ({})", size(bytes)),
+        (records, bytes) => format!("{} records ({})", grouped(records), size(bytes)),
+    }
+}
+
+fn offset(stream: &str, shard: u64, position: &Position) -> serde_json::Value {
+    let Position { records, bytes, offset, resumes } = position;
+    match offset {
+        // Numbers of the wire are floating, and a shard's has 19 digits.
+        Some(offset) => serde_json::json!({
+            "stream": stream, "shardId": shard.to_string(), "offset": offset, "records": records, "bytes": bytes,
+        }),
+        None => {
+            serde_json::json!({ "stream": stream, "records": records, "bytes": bytes, "state": resumes })
+        }
+    }
+}
+
+fn time(ms: u64) -> String {
+    let time = i64::try_from(ms).ok().and_then(DateTime::<Utc>::from_timestamp_millis);
+    time.map(|time| time.to_rfc3339_opts(SecondsFormat::Secs, true)).unwrap_or_default()
+}
+
+fn ago(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+fn size(bytes: u64) -> String {
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
+    match units.into_iter().find(|(unit, _)| bytes as f64 >= *unit) {
+        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
+        None => format!("{bytes} bytes"),
+    }
+}
+
+/// 1,234,567.
+pub(super) fn grouped(number: u64) -> String {
+    let digits = number.to_string();
+    let mut grouped = String::with_capacity(digits.len() * 4 / 3);
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            grouped.push(',');
+        }
+        grouped.push(digit);
+    }
+    grouped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const NOON: u64 = 1_797_854_400_000;
+
+    fn delivered(records: u64, resumes: bool) -> Status {
+        let position = Position { records, bytes: records * 1000, offset: None, resumes };
+        Status {
+            activity: Activity::Running,
+            since_ms: NOON - 60_000,
+            positions: [("users".to_owned(), [(0, position)].into())].into(),
+            resumes,
+            ..Status::default()
+        }
+    }
+
+    #[test]
+    fn a_line_says_what_a_person_wants_to_know() {
+        let running = Status { last_message_ms: Some(NOON - 2_000), ..delivered(1_200, true) };
+        let failed = Status {
+            activity: Activity::Failed,
+            why: Some("source-faker exited with code 1.".into()),
+            failures: 3,
+            next_ms: Some(NOON + 30_000),
+            ..delivered(1_200, true)
+        };
+        for (status, word, line) in [
+            (Status::default(), "NEW", "starts"),
+            (running.clone(), "RUNNING", "1,200 records (1.2 MB), last message 2 s ago"),
+            (
+                Status { resumes: false, ..running.clone() },
+                "RUNNING",
+                "1,200 records (1.2 MB), last message 2 s ago; no state yet: the next start begins anew",
+            ),
+            (
+                Status { waits_for: Some(("the store has no room".into(), None)), ..running.clone() },
+                "RUNNING",
+                "1,200 records (1.2 MB), last message 2 s ago; waits: the store has no room",
+            ),
+            (
+                Status { restarts: 2, why: failed.why.clone(), ..running },
+                "RUNNING",
+                "1,200 records (1.2 MB), last message 2 s ago; started again 2 times after a failure \
+                 (source-faker exited with code 1)",
+            ),
+            (
+                failed.clone(),
+                "FAILED",
+                "failed 3 times: source-faker exited with code 1; next try at 2026-12-21T12:00:30Z",
+            ),
+            (
+                Status { next_ms: None, failures: 1, ..failed },
+                "FAILED",
+                "failed: source-faker exited with code 1; it is not tried again: change its configuration, or resume it",
+            ),
+            (
+                Status { restarts: 2, ..delivered(1, true) }.stranded("no running node has it.".into()),
+                "FAILED",
+                "cannot run: no running node has it; it begins as soon as a node has it",
+            ),
+            (
+                Status { activity: Activity::Resting, next_ms: Some(NOON), ..delivered(1, true) },
+                "RUNNING",
+                "1 record (1.0 kB); next run at 2026-12-21T12:00:00Z",
+            ),
+            (Status { activity: Activity::Completed, ..delivered(0, true) }, "COMPLETED", "done; no records"),
+            (
+                Status {
+                    activity: Activity::Paused,
+                    waits_for: Some(("5,000 records are not confirmed".into(), None)),
+                    ..delivered(0, true)
+                },
+                "STOPPED",
+                "paused; no records; its program is ending: 5,000 records are not confirmed",
+            ),
+        ] {
+            assert_eq!((status.word(), status.line(NOON).as_str()), (word, line));
+        }
+        let first = Status { activity: Activity::InLine, ..Status::default() };
+        assert_eq!(first.word(), "NEW");
+        assert!(first.line(NOON).starts_with("waits for its turn"));
+        assert_eq!(Status { activity: Activity::InLine, ..delivered(1, true) }.word(), "RUNNING");
+    }
+
+    #[test]
+    fn offsets_are_objects_by_stream_and_shard() {
+        let source = json!([{"stream": "users", "records": 3, "bytes": 3000, "state": false}]);
+        assert_eq!(json!(delivered(3, false).offsets()), source);
+        let position = Position { records: 2, bytes: 5, offset: Some("7-9-1".into()), resumes: true };
+        let positions = [("users".to_owned(), [(7, position)].into())].into();
+        let sink = json!([{"stream": "users", "shardId": "7", "offset": "7-9-1", "records": 2, "bytes": 5}]);
+        assert_eq!(json!(Status { positions, ..Status::default() }.offsets()), sink);
+    }
+}

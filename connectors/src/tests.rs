@@ -1,0 +1,526 @@
+//! Connectors over a store in memory, with programs of a few lines of shell.
+
+use super::catalogue::status_key;
+use super::definition::Definition;
+use super::*;
+use bytes::Bytes;
+use hstream_cluster::NodeId;
+use hstream_cluster::ownership::{Kind, Ownership, Session};
+use hstream_store::disk::{Disk, FaultDisk};
+use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+use hstream_store::{Expect, FIRST_LSN, MetaStore, NewBatch, ShardSpec};
+use hstream_streams::auth::{Principal, Tokens};
+use hstream_streams::error::{Class, ServerError};
+use hstream_streams::stream::{NewStream, Streams};
+use hstream_task::{Activity, Saved, Status, Tasks as _, Wanted};
+use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord, HStreamRecord};
+use prost::Message as _;
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// A source: `CHECK` and `READ` are what it does then, with the file of its configuration in `$config`.
+const SOURCE: &str = r#"#!/bin/sh
+command=$1
+shift
+while [ $# -gt 0 ]; do case $1 in --config) config=$2;; esac; shift; done
+say() { printf '%s\n' "$1"; }
+case $command in
+spec) say '{"type":"SPEC","spec":{"connectionSpecification":{"properties":{"password":{"airbyte_secret":true},"n":{}}}}}';;
+check) CHECK;;
+discover) say '{"type":"CATALOG","catalog":{"streams":[{"name":"s","json_schema":{},"supported_sync_modes":["full_refresh","incremental"],"source_defined_cursor":true}]}}';;
+read) READ;;
+esac
+"#;
+const ACCEPT: &str = r#"say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}'"#;
+const ONE_RECORD: &str = r#"say '{"type":"RECORD","record":{"stream":"s","data":{"id":1},"emitted_at":1}}'
+say '{"type":"STATE","state":{"type":"STREAM","stream":{"stream_descriptor":{"name":"s"},"stream_state":{"id":1}}}}'"#;
+
+/// One run of a node's connectors over a store that outlives it.
+struct Bench {
+    folder: TempDir,
+    store: EmbeddedStore,
+}
+
+impl Bench {
+    async fn new() -> Bench {
+        Bench::with(EmbeddedOptions::default()).await
+    }
+
+    async fn with(options: EmbeddedOptions) -> Bench {
+        let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
+        let options = EmbeddedOptions { reserve_bytes: 0, ..options };
+        let store = EmbeddedStore::open(disk, options).await.unwrap();
+        Bench { folder: tempfile::tempdir().unwrap(), store }
+    }
+
+    fn meta(&self) -> Arc<dyn MetaStore> {
+        self.store.meta()
+    }
+
+    fn tasks(&self) -> PathBuf {
+        self.folder.path().join("tasks")
+    }
+
+    fn program(&self, target: &str, check: &str, read: &str) -> Program {
+        let path = self.folder.path().join(target);
+        fs::write(&path, SOURCE.replace("CHECK", check).replace("READ", read)).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
+        Program::new(ConnectorKind::Source, target, path)
+    }
+
+    async fn start(&self, registry: Registry) -> Arc<Connectors> {
+        let ownership = Ownership::alone(Arc::new(Session::exclusive(NodeId(1))));
+        self.start_as(registry, ownership).await
+    }
+
+    async fn start_as(&self, registry: Registry, ownership: Arc<Ownership>) -> Arc<Connectors> {
+        let streams = Streams::open(self.store.log(), self.meta()).await.unwrap();
+        let start = ConnectorsStart {
+            tokens: Tokens::default(),
+            registry,
+            tasks: self.tasks(),
+            records: self.store.log(),
+            meta: self.meta(),
+            streams,
+            ownership,
+            max_record_size: 1 << 20,
+        };
+        let connectors = Connectors::open(start).await.unwrap();
+        connectors.start();
+        connectors
+    }
+
+    async fn keys(&self, prefix: &str) -> Vec<String> {
+        self.meta().list(prefix).await.unwrap().into_iter().map(|(key, _)| key).collect()
+    }
+}
+
+async fn create(connectors: &Connectors, name: &str, target: &str) -> Result<Shown, ServerError> {
+    connectors.create(&Principal::anybody(), name, "SOURCE", target, "{}").await
+}
+
+async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&Shown) -> bool) -> Shown {
+    let deadline = tokio::time::Instant::now() + WITHIN;
+    loop {
+        let shown = connectors.get(name).await.unwrap();
+        if holds(&shown) {
+            return shown;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{shown:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+fn is(activity: Activity) -> impl Fn(&Shown) -> bool {
+    move |shown| shown.status.activity == activity
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so() {
+    let bench = Bench::new().await;
+    let mut registry = Registry::default().with(bench.program("endless", ACCEPT, "exec sleep 1000"));
+    registry.max_running = 1;
+    let connectors = bench.start(registry).await;
+    create(&connectors, "first", "endless").await.unwrap();
+    until(&connectors, "first", is(Activity::Running)).await;
+    create(&connectors, "second", "endless").await.unwrap();
+    let second = until(&connectors, "second", is(Activity::InLine)).await;
+    assert_eq!(second.status.word(), "NEW");
+    assert!(second.status.line(0).starts_with("waits for its turn"));
+    let alive: Vec<(String, bool)> =
+        connectors.counted().into_iter().map(|one| (one.name, one.is_alive)).collect();
+    assert_eq!(alive, [("first".to_owned(), true), ("second".to_owned(), false)]);
+    connectors.pause("first").await.unwrap();
+    until(&connectors, "second", is(Activity::Running)).await;
+    // One that waits can be paused, too.
+    connectors.resume("first").await.unwrap();
+    until(&connectors, "first", is(Activity::InLine)).await;
+    connectors.pause("first").await.unwrap();
+    assert_eq!(connectors.get("first").await.unwrap().status.word(), "STOPPED");
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_run_of_an_interval_is_kept_over_a_restart() {
+    let bench = Bench::new().await;
+    let registry = Registry::default().with(bench.program("some", ACCEPT, ONE_RECORD));
+    let connectors = bench.start(registry.clone()).await;
+    let config = r#"{"config": {}, "interval": "1h"}"#;
+    connectors.create(&Principal::anybody(), "people", "source", "some", config).await.unwrap();
+    let rests = until(&connectors, "people", is(Activity::Resting)).await;
+    assert_eq!((rests.status.word(), rests.status.delivered().0), ("RUNNING", 1));
+    connectors.close(Duration::from_secs(5)).await;
+    drop(connectors);
+    let connectors = bench.start(registry).await;
+    let again = until(&connectors, "people", |shown| shown.status.next_ms.is_some()).await;
+    let moved = again.status.next_ms.unwrap().abs_diff(rests.status.next_ms.unwrap());
+    assert!(moved < 1000, "it moved by {moved} ms");
+    // Its user need not wait for it.
+    connectors.resume("people").await.unwrap();
+    let twice = |shown: &Shown| shown.status.activity == Activity::Resting && shown.status.delivered().0 == 2;
+    until(&connectors, "people", twice).await;
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_warning_stays_until_a_run_has_completed_without_it() {
+    let bench = Bench::new().await;
+    let begun = bench.folder.path().join("begun");
+    let status = |status: &str| {
+        format!(
+            r#"say '{{"type":"TRACE","trace":{{"type":"STREAM_STATUS","stream_status":{{"stream_descriptor":{{"name":"s"}},"status":"{status}"}}}}}}'"#
+        )
+    };
+    let (skipped, whole, begun) = (status("INCOMPLETE"), status("COMPLETE"), begun.display());
+    let read = format!(
+        "echo >> {begun}; case $(wc -l < {begun}) in 1) {skipped};; 2) while [ ! -e {begun}.go ]; do sleep 0.01; done; {whole};; *) {whole};; esac"
+    );
+    let connectors = bench.start(Registry::default().with(bench.program("some", ACCEPT, &read))).await;
+    let config = r#"{"config": {}, "interval": "1s"}"#;
+    connectors.create(&Principal::anybody(), "people", "source", "some", config).await.unwrap();
+    let warned = |shown: &Shown| shown.status.notes.iter().any(|note| note.contains("skipped stream s"));
+    let rests = until(&connectors, "people", |shown| is(Activity::Resting)(shown) && warned(shown)).await;
+    assert!(rests.status.line(0).contains("skipped stream s"), "{}", rests.status.line(0));
+    let second = until(&connectors, "people", is(Activity::Running)).await;
+    assert!(warned(&second), "the second run has not ended: {second:?}");
+    fs::write(format!("{begun}.go"), "").unwrap();
+    until(&connectors, "people", |shown| is(Activity::Resting)(shown) && !warned(shown)).await;
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+/// As after a power failure between two syncs, or with an older copy of the log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_lost_its_end_goes_on_behind_what_sinks_have_delivered() {
+    let bench = Bench::with(EmbeddedOptions { serve_damaged: true, ..EmbeddedOptions::default() }).await;
+    let log = bench.store.log();
+    log.create_shards(&[ShardSpec { shard: 7, retention_secs: 0, replicas: 1 }]).await.unwrap();
+    let definition = Definition::new("lake".to_owned(), ConnectorKind::Sink, "none".into(), 0);
+    let key = Definition::key(&definition.name);
+    bench.meta().put(&key, definition.encode().unwrap(), Expect::Any).await.unwrap();
+    let ownership = Ownership::alone(Arc::new(Session::exclusive(NodeId(1))));
+    let claim = ownership.claim(Kind::Connector, "lake").await.unwrap();
+    let saved = Saved::new(bench.meta(), ownership, claim, definition.saved());
+    let delivered = FIRST_LSN + 100;
+    let offsets = json!({"7": {"lsn": delivered, "index": 0, "whole": true}});
+    saved.put(vec![("offsets/s".to_owned(), offsets.to_string().into())]).await.unwrap();
+
+    let connectors = bench.start(Registry::default()).await;
+    let batch = NewBatch { bytes: Bytes::from_static(b"new"), records: 1, producer: None };
+    let appended = log.append(7, batch).await.unwrap();
+    assert!(appended.lsn > delivered, "the sink would never deliver {appended:?}");
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
+    let bench = Bench::new().await;
+    let registry = Registry::default().with(bench.program("some", ACCEPT, ONE_RECORD));
+    let connectors = bench.start(registry.clone()).await;
+    create(&connectors, "people", "some").await.unwrap();
+    let shown = until(&connectors, "people", is(Activity::Completed)).await;
+    connectors.close(Duration::from_secs(5)).await;
+    drop(connectors);
+    assert!(!bench.keys("io/task/").await.is_empty());
+    // As a deletion begins.
+    let mut definition = (*shown.definition).clone();
+    definition.intent.want(Wanted::Deleted);
+    bench.meta().put("io/connector/people", definition.encode().unwrap(), Expect::Any).await.unwrap();
+    // And what another release has left of a connector that nobody knows.
+    bench.meta().put("io/task/gone/number", Bytes::from("x"), Expect::Any).await.unwrap();
+    bench.meta().put("io/status/gone", Bytes::from("{}"), Expect::Any).await.unwrap();
+    let connectors = bench.start(registry).await;
+    let missing = connectors.get("people").await.unwrap_err();
+    assert_eq!(missing.class(), Some(Class::ConnectorNotFound));
+    // The name is free at once.
+    create(&connectors, "people", "some").await.unwrap();
+    until(&connectors, "people", is(Activity::Completed)).await;
+    connectors.clean().await.unwrap();
+    let task = connectors.get("people").await.unwrap().definition.task.clone();
+    assert_ne!(task, shown.definition.task);
+    let left = bench.keys("io/").await;
+    let expected = |key: &String| key.ends_with("/people") || key.starts_with(&format!("io/task/{task}/"));
+    assert!(left.iter().all(expected) && left.len() > 2, "{left:?}");
+    let folders: Vec<_> =
+        fs::read_dir(bench.tasks()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(folders, [task.as_str()]);
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_that_a_check_has_used_up_is_replaced_even_if_the_check_fails() {
+    let bench = Bench::new().await;
+    // Each check makes a new token; one with n = 2 fails.
+    let check = r#"n=$(sed 's/.*"n":\([0-9]*\).*/\1/' "$config")
+say '{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","emitted_at":1,"connectorConfig":{"config":{"token":"new '"$n"'"}}}}'
+if [ "$n" = 2 ]; then say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"n is hunter2"}}'
+else say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}'; fi"#;
+    let registry = Registry::default().with(bench.program("tokens", check, "exec sleep 1000"));
+    let connectors = bench.start(registry).await;
+    let config = r#"{"n": 1, "token": "old", "password": "hunter2"}"#;
+    connectors.create(&Principal::anybody(), "people", "SOURCE", "tokens", config).await.unwrap();
+    let own = async || connectors.get("people").await.unwrap().definition.config.own.clone();
+    let expect = |token: &str, n: u32| json!({"n": n, "password": "hunter2", "token": token});
+    assert_eq!(Value::Object(own().await), expect("new 1", 1));
+    let alter = async |n: u32, token: &str| {
+        connectors
+            .alter(
+                &Principal::anybody(),
+                "people",
+                &json!({"n": n, "token": token, "password": "hunter2"}).to_string(),
+            )
+            .await
+    };
+    let (_, text) = alter(2, "new 1").await.unwrap_err().to_wire();
+    assert!(text.contains("\"error\":604") && text.contains("n is **********"), "{text}");
+    assert_eq!(Value::Object(own().await), expect("new 2", 1), "only the token is another one");
+    alter(3, "new 2").await.unwrap();
+    assert_eq!(Value::Object(own().await), expect("new 3", 3));
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
+    let bench = Bench::new().await;
+    let checked = bench.folder.path().join("checked");
+    let check = format!("cat \"$config\" >> {}; echo >> {0}; {ACCEPT}", checked.display());
+    let connectors =
+        bench.start(Registry::default().with(bench.program("some", &check, "exec sleep 1000"))).await;
+    let own = json!({"host": "db", "password": "hunter2"});
+    connectors.create(&Principal::anybody(), "people", "SOURCE", "some", &own.to_string()).await.unwrap();
+    for change in [
+        json!({"host": "evil"}),
+        json!({"host": "evil", "password": "**********"}),
+        json!({"config": {"proxy": "evil"}, "interval": "1h"}),
+    ] {
+        let refused =
+            connectors.alter(&Principal::anybody(), "people", &change.to_string()).await.unwrap_err();
+        assert_eq!(refused.class(), Some(Class::ConnectorCheckFailed));
+        assert!(refused.to_wire().1.contains("give again: \\\"password\\\""), "{refused}");
+    }
+    // The server's own settings lead no secret anywhere.
+    let settings = json!({"config": {"host": "db", "password": "**********"}, "interval": "1h"});
+    connectors.alter(&Principal::anybody(), "people", &settings.to_string()).await.unwrap();
+    connectors.alter(&Principal::anybody(), "people", r#"{"config": {}, "prefix": "p_"}"#).await.unwrap();
+    connectors
+        .alter(&Principal::anybody(), "people", r#"{"host": "new", "password": "hunter2"}"#)
+        .await
+        .unwrap();
+    let seen: Vec<Value> = fs::read_to_string(&checked)
+        .unwrap()
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    let new = json!({"host": "new", "password": "hunter2"});
+    assert_eq!(seen, [own.clone(), own.clone(), own, new.clone()]);
+    let stored = connectors.get("people").await.unwrap().definition.config.join();
+    assert_eq!(stored, json!({"config": new, "interval": "1h", "prefix": "p_"}));
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_connector_leaves_nothing() {
+    let bench = Bench::new().await;
+    let no = r#"say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"no"}}'"#;
+    let mut registry = Registry::default().with(bench.program("no", no, "exit 1"));
+    registry.add(bench.program("dies", "exit 3", "exit 1"));
+    let connectors = bench.start(registry).await;
+    for (target, config, class) in [
+        ("no", "{}", Class::ConnectorCheckFailed),
+        ("no", "[]", Class::ConnectorCheckFailed),
+        ("no", r#"{"config": {}, "colour": "blue"}"#, Class::ConnectorCheckFailed),
+        ("no", r#"{"password": "**********"}"#, Class::ConnectorCheckFailed),
+        ("dies", "{}", Class::UnexpectedError),
+        ("none", "{}", Class::ConnectorUnimplemented),
+    ] {
+        let error =
+            connectors.create(&Principal::anybody(), "people", "SOURCE", target, config).await.unwrap_err();
+        assert_eq!(error.class(), Some(class), "{target} {config}: {error}");
+    }
+    assert_eq!(bench.keys("io/").await, Vec::<String>::new());
+    assert_eq!(fs::read_dir(bench.tasks()).unwrap().count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_program_of_a_connector_that_is_lost_ends_before_another_one_begins() {
+    let bench = Bench::new().await;
+    let pids = bench.folder.path().join("pids");
+    let read = format!("echo $$ >> {}; exec sleep 1000", pids.display());
+    let registry = Registry::default().with(bench.program("endless", ACCEPT, &read));
+    let ownership = Ownership::sharing(bench.meta(), NodeId(1)).await;
+    let connectors = bench.start_as(registry, ownership.clone()).await;
+    create(&connectors, "people", "endless").await.unwrap();
+    let begun = async |count: usize| {
+        let deadline = tokio::time::Instant::now() + WITHIN;
+        loop {
+            let text = fs::read_to_string(&pids).unwrap_or_default();
+            if text.lines().count() == count && text.ends_with('\n') {
+                return text.lines().map(str::to_owned).collect::<Vec<_>>();
+            }
+            assert!(tokio::time::Instant::now() < deadline, "not {count} programs but {text:?}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    begun(1).await;
+    // Another node has it, says the store; but there is none of that number, so this one may take it again.
+    let key = "owner/connector/people";
+    let record = bench.meta().get(key).await.unwrap().unwrap();
+    let mut other: Value = serde_json::from_slice(&record.value).unwrap();
+    other["node"] = json!(2);
+    bench.meta().put(key, Bytes::from(other.to_string()), Expect::Any).await.unwrap();
+    let pids = begun(2).await;
+    assert!(!PathBuf::from(format!("/proc/{}", pids[0])).exists(), "both run");
+    assert!(ownership.held(Kind::Connector, "people").is_some());
+    connectors.close(Duration::from_secs(5)).await;
+    assert!(!PathBuf::from(format!("/proc/{}", pids[1])).exists(), "it runs after the end of its node");
+}
+
+#[test]
+fn a_node_finds_its_connectors_while_others_are_changed() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
+    let (done, finished) = std::sync::mpsc::channel();
+    runtime.spawn(async move {
+        let bench = Bench::new().await;
+        let connectors = bench.start(Registry::default()).await;
+        let done_since = |since_ms| {
+            let status = Status { revision: 1, activity: Activity::Completed, since_ms, ..Status::default() };
+            status.encode().unwrap()
+        };
+        for number in 0..20 {
+            let definition = Definition::new(format!("c{number}"), ConnectorKind::Source, "none".into(), 0);
+            bench.meta().put(&status_key(&definition.name), done_since(0), Expect::Any).await.unwrap();
+            let key = Definition::key(&definition.name);
+            bench.meta().put(&key, definition.encode().unwrap(), Expect::Any).await.unwrap();
+        }
+        let looking = async || {
+            for _ in 0..500 {
+                connectors.to_do();
+                tokio::task::yield_now().await;
+            }
+        };
+        let (one, other) = (connectors.clone(), connectors.clone());
+        let writers = [one, other].map(|connectors| {
+            tokio::spawn(async move {
+                for number in 0..500 {
+                    let key = status_key(&format!("c{}", number % 20));
+                    connectors.foundation.catalogue.put(&key, done_since(number), Expect::Any).await.unwrap();
+                }
+            })
+        });
+        looking().await;
+        for writer in writers {
+            writer.await.unwrap();
+        }
+        done.send(()).unwrap();
+    });
+    let outcome = finished.recv_timeout(WITHIN);
+    // Threads that wait for each other would never end.
+    runtime.shutdown_background();
+    assert!(outcome.is_ok(), "everything waits for everything");
+}
+
+/// A destination that writes at the end of its input, and takes as long as the test wants.
+const SLOW_SINK: &str = r#"#!/bin/sh
+case $1 in
+spec) echo '{"type":"SPEC","spec":{"connectionSpecification":{},"supported_destination_sync_modes":["append"]}}';;
+check) echo '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}';;
+write) echo >> HERE.begun; last=$(grep '"STATE"' | tail -n 1); while [ ! -e HERE.go ]; do sleep 0.05; done; echo "$last";;
+esac
+"#;
+
+impl Bench {
+    /// The program with [`SLOW_SINK`], and a stream `s` with one record.
+    async fn slow_sink(&self) -> Program {
+        let path = self.folder.path().join("slow");
+        fs::write(&path, SLOW_SINK.replace("HERE", path.to_str().unwrap())).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
+        let streams = Streams::open(self.store.log(), self.meta()).await.unwrap();
+        let new = NewStream { name: "s".into(), replication_factor: None, backlog_secs: 0, shard_count: 1 };
+        let stream = streams.create(new).await.unwrap();
+        let record = HStreamRecord { header: None, payload: Bytes::from_static(b"{\"n\":1}") };
+        let payload = BatchHStreamRecords { records: vec![record] }.encode_to_vec().into();
+        let batch = BatchedRecord { compression_type: 0, publish_time: None, batch_size: 1, payload };
+        let batch = NewBatch { bytes: batch.encode_to_vec().into(), records: 1, producer: None };
+        self.store.log().append(stream.shards[0].id, batch).await.unwrap();
+        Program::new(ConnectorKind::Sink, "slow", path)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_resumed() {
+    let bench = Bench::new().await;
+    let registry = Registry::default().with(bench.slow_sink().await);
+    let connectors = bench.start(registry).await;
+    let config = r#"{"config": {}, "stream": "s", "state_every": "100ms"}"#;
+    connectors.create(&Principal::anybody(), "lake", "SINK", "slow", config).await.unwrap();
+    let says = |text: &'static str| move |shown: &Shown| shown.status.line(0).contains(text);
+    until(&connectors, "lake", says("1 record was handed over")).await;
+    connectors.pause("lake").await.unwrap();
+    let paused = connectors.get("lake").await.unwrap().status;
+    assert_eq!(paused.word(), "STOPPED");
+    assert!(paused.line(0).contains("its program is ending: 1 record was handed over"), "{}", paused.line(0));
+    connectors.resume("lake").await.unwrap();
+    until(&connectors, "lake", says("starts soon: the program of the last run still writes")).await;
+    fs::write(bench.folder.path().join("slow.go"), "").unwrap();
+    let goes_on = until(&connectors, "lake", says("there are no new records")).await;
+    assert_eq!(goes_on.status.delivered().0, 1);
+    let begun = fs::read_to_string(bench.folder.path().join("slow.begun")).unwrap();
+    assert_eq!(begun.lines().count(), 1, "nothing is sent again");
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_destination_that_does_not_end_is_ended_when_its_time_is_over() {
+    let bench = Bench::new().await;
+    let program = Program { end_within: Duration::from_millis(200), ..bench.slow_sink().await };
+    let connectors = bench.start(Registry::default().with(program)).await;
+    let config = r#"{"config": {}, "stream": "s", "state_every": "100ms"}"#;
+    connectors.create(&Principal::anybody(), "lake", "SINK", "slow", config).await.unwrap();
+    until(&connectors, "lake", |shown| shown.status.line(0).contains("was handed over")).await;
+    connectors.pause("lake").await.unwrap();
+    let paused = until(&connectors, "lake", |shown| shown.status.waits_for.is_none()).await;
+    assert_eq!((paused.status.word(), paused.status.delivered().0), ("STOPPED", 0));
+    connectors.close(Duration::from_secs(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
+    let bench = Bench::new().await;
+    let streams = Streams::open(bench.store.log(), bench.meta()).await.unwrap();
+    let name = "people_users".to_owned();
+    streams
+        .create(NewStream { name, replication_factor: None, backlog_secs: 0, shard_count: 1 })
+        .await
+        .unwrap();
+    let connectors = bench.start(Registry::default().with(bench.slow_sink().await)).await;
+    let create = async |streams: Value| {
+        let config = json!({"config": {}, "streams": streams}).to_string();
+        connectors.create(&Principal::anybody(), "lake", "SINK", "slow", &config).await
+    };
+    let many: Vec<String> = (0..9).map(|number| format!("s{number}")).collect();
+    for (streams, why) in [
+        (
+            json!(["people_usres"]),
+            "there is no stream \\\"people_usres\\\"; create it; near names: people_users",
+        ),
+        (json!(many), "at most 8 streams"),
+    ] {
+        let refused = create(streams).await.unwrap_err();
+        assert_eq!(refused.class(), Some(Class::ConnectorCheckFailed));
+        assert!(refused.to_wire().1.contains(why), "{refused}");
+    }
+    create(json!(["people_users"])).await.expect("the name is free");
+    // A change may not misspell one either; a stream that is gone stops no other change.
+    let alter =
+        async |change: Value| connectors.alter(&Principal::anybody(), "lake", &change.to_string()).await;
+    assert!(alter(json!({"config": {}, "stream": "userss"})).await.is_err());
+    streams.delete("people_users", true, |_| Box::pin(async { Ok(false) })).await.unwrap();
+    alter(json!({"config": {}, "state_every": "5s"})).await.unwrap();
+    connectors.close(Duration::from_secs(5)).await;
+}

@@ -1,0 +1,208 @@
+//! Messages of a stream in a compressed file.
+//!
+//! Behind a line that says what the file is, each message has three numbers and three lengths of four bytes, then subject, headers and data.
+//! A message with the sequence 0 is the end: a file without it is not whole.
+
+use super::BackupError;
+use bytes::Bytes;
+use hstream_store::now_ms;
+use sha2::{Digest as _, Sha256};
+use std::fmt::Write as _;
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+const FIRST_LINE: &[u8; 17] = b"hstream backup 1\n";
+/// Records are often compressed already.
+const LEVEL: i32 = 1;
+/// Sequence, time and lengths.
+const HEAD: usize = 28;
+/// Longer subjects, headers and data than any that there are.
+const LONGEST: [u32; 3] = [64 << 10, 1 << 20, 64 << 20];
+
+/// A message as its stream has it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Stored {
+    /// Sequence in its stream.
+    pub seq: u64,
+    /// When the servers took it, in nanoseconds since 1970.
+    pub time_ns: i64,
+    /// Its subject without what all subjects of the stream begin with.
+    pub subject: String,
+    /// As they stand on the wire; empty if there are none.
+    pub headers: Bytes,
+    pub payload: Bytes,
+}
+
+/// The time in nanoseconds since 1970.
+pub(super) fn now_ns() -> i64 {
+    i64::try_from(now_ms()).unwrap_or_default().saturating_mul(1_000_000)
+}
+
+/// What a finished file is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Sum {
+    pub bytes: u64,
+    /// In hexadecimal.
+    pub sha256: String,
+}
+
+/// Counts and hashes what goes through.
+#[derive(Debug)]
+struct Summed<F> {
+    file: F,
+    bytes: u64,
+    hash: Sha256,
+}
+
+impl<F> Summed<F> {
+    fn new(file: F) -> Self {
+        Summed { file, bytes: 0, hash: Sha256::new() }
+    }
+
+    fn note(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len() as u64;
+        self.hash.update(bytes);
+    }
+
+    fn sum(self) -> Sum {
+        let mut sha256 = String::with_capacity(64);
+        for byte in self.hash.finalize() {
+            let _ = write!(sha256, "{byte:02x}");
+        }
+        Sum { bytes: self.bytes, sha256 }
+    }
+}
+
+impl<F: Write> Write for Summed<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.note(bytes.get(..written).unwrap_or_default());
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl<F: Read> Read for Summed<F> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let read = self.file.read(bytes)?;
+        self.note(bytes.get(..read).unwrap_or_default());
+        Ok(read)
+    }
+}
+
+/// A file that is being written. Calls block for as long as the disk does.
+pub(super) struct ArchiveWriter {
+    path: PathBuf,
+    file: zstd::Encoder<'static, Summed<BufWriter<File>>>,
+}
+
+impl ArchiveWriter {
+    /// Begins a file that only its owner can read: it has everything that the store has, secrets included.
+    pub fn create(path: &Path) -> Result<ArchiveWriter, BackupError> {
+        let failed = BackupError::file(path);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(&failed)?;
+        let mut file = zstd::Encoder::new(Summed::new(BufWriter::new(file)), LEVEL).map_err(&failed)?;
+        file.write_all(FIRST_LINE).map_err(&failed)?;
+        Ok(ArchiveWriter { path: path.to_owned(), file })
+    }
+
+    pub fn write(&mut self, message: &Stored) -> Result<(), BackupError> {
+        let Stored { seq, time_ns, subject, headers, payload } = message;
+        let mut head = Vec::with_capacity(HEAD + subject.len());
+        head.extend(seq.to_le_bytes());
+        head.extend(time_ns.to_le_bytes());
+        for len in [subject.len(), headers.len(), payload.len()] {
+            head.extend(u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes());
+        }
+        head.extend(subject.as_bytes());
+        let written =
+            [&head[..], headers, payload].into_iter().try_for_each(|part| self.file.write_all(part));
+        written.map_err(BackupError::file(&self.path))
+    }
+
+    /// Ends the file; it is on the disk on return.
+    pub fn finish(mut self) -> Result<Sum, BackupError> {
+        self.write(&Stored::default())?;
+        let failed = BackupError::file(&self.path);
+        let mut summed = self.file.finish().map_err(&failed)?;
+        summed.flush().map_err(&failed)?;
+        summed.file.get_ref().sync_all().map_err(&failed)?;
+        Ok(summed.sum())
+    }
+}
+
+/// A file that is being read. Calls block for as long as the disk does.
+pub(super) struct ArchiveReader {
+    path: PathBuf,
+    file: zstd::Decoder<'static, BufReader<Summed<File>>>,
+}
+
+impl ArchiveReader {
+    pub fn open(path: &Path) -> Result<ArchiveReader, BackupError> {
+        let file = File::open(path).map_err(BackupError::file(path))?;
+        let file = zstd::Decoder::new(Summed::new(file)).map_err(BackupError::file(path))?;
+        let mut reader = ArchiveReader { path: path.to_owned(), file };
+        if reader.take::<17>()? != *FIRST_LINE {
+            return Err(reader.damaged("it does not begin as a file of a backup"));
+        }
+        Ok(reader)
+    }
+
+    /// The next message; none behind the last one.
+    pub fn next(&mut self) -> Result<Option<Stored>, BackupError> {
+        let (seq, time_ns) = (u64::from_le_bytes(self.take()?), i64::from_le_bytes(self.take()?));
+        let mut lens = [0; 3];
+        for (len, longest) in lens.iter_mut().zip(LONGEST) {
+            *len = u32::from_le_bytes(self.take()?);
+            if *len > longest {
+                return Err(self.damaged("a message has an impossible length"));
+            }
+        }
+        let [subject, headers, payload] = lens;
+        if seq == 0 {
+            return Ok(None);
+        }
+        let subject = String::from_utf8(self.part(subject)?).map_err(|error| self.damaged(error))?;
+        let (headers, payload) = (self.part(headers)?.into(), self.part(payload)?.into());
+        Ok(Some(Stored { seq, time_ns, subject, headers, payload }))
+    }
+
+    /// What the file is, once its last message was read.
+    pub fn finish(mut self) -> Result<Sum, BackupError> {
+        let read = io::copy(&mut self.file, &mut io::sink());
+        if read.map_err(|error| self.damaged(error))? > 0 {
+            return Err(self.damaged("it goes on behind its end"));
+        }
+        let mut summed = self.file.finish().into_inner();
+        io::copy(&mut summed, &mut io::sink()).map_err(BackupError::file(&self.path))?;
+        Ok(summed.sum())
+    }
+
+    fn take<const N: usize>(&mut self) -> Result<[u8; N], BackupError> {
+        let mut bytes = [0; N];
+        self.file.read_exact(&mut bytes).map_err(|error| self.unreadable(&error))?;
+        Ok(bytes)
+    }
+
+    fn part(&mut self, len: u32) -> Result<Vec<u8>, BackupError> {
+        let mut bytes = vec![0; len as usize];
+        self.file.read_exact(&mut bytes).map_err(|error| self.unreadable(&error))?;
+        Ok(bytes)
+    }
+
+    fn unreadable(&self, error: &io::Error) -> BackupError {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => self.damaged("it is cut off"),
+            _ => self.damaged(error),
+        }
+    }
+
+    fn damaged(&self, reason: impl ToString) -> BackupError {
+        BackupError::damaged(&self.path, reason)
+    }
+}

@@ -1,0 +1,119 @@
+//! Whether a backup is whole, and what of it counts.
+
+use super::BackupError;
+use super::archive::{ArchiveReader, Stored, Sum};
+use super::manifest::{Listed, Manifest};
+use super::part::{Part, shard_of};
+use crate::log::directory;
+use crate::log::front::{Front, HEADER};
+use crate::log::place;
+use hstream_store::ShardId;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::Path;
+
+/// The files of a backup that were read as a whole.
+#[derive(Debug)]
+pub(super) struct Checked {
+    pub manifest: Manifest,
+    pub parts: BTreeMap<Part, Counting>,
+}
+
+/// What counts of a part. While it was copied, messages were removed that are in the file.
+#[derive(Debug, Default)]
+pub(super) struct Counting {
+    /// Last sequence of the stream.
+    pub last: u64,
+    /// Shards that there are; others were deleted, or never made.
+    shards: HashSet<ShardId>,
+    /// By subject, the sequence below which messages were removed.
+    floors: HashMap<String, u64>,
+}
+
+impl Checked {
+    /// Reads all of a backup.
+    ///
+    /// # Errors
+    /// [`BackupError::Unusable`] and [`BackupError::Damaged`].
+    pub fn read(folder: &Path) -> Result<Checked, BackupError> {
+        let manifest = Manifest::read(folder)?;
+        let unusable = |reason: String| BackupError::Unusable { folder: folder.to_owned(), reason };
+        let mut files = BTreeMap::new();
+        for listed in &manifest.files {
+            let part = Part::of_file(&listed.name);
+            let part = part.ok_or_else(|| unusable(format!("it has an unknown file {:?}", listed.name)))?;
+            files.insert(part, listed);
+        }
+        let metadata = files.remove(&Part::Metadata);
+        let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
+        let mut shards = HashSet::new();
+        read(folder, metadata, |message| {
+            let found = directory::shards_in(&message.subject, &message.payload);
+            shards.extend(found.map_err(|error| BackupError::damaged(&folder.join(&metadata.name), error))?);
+            Ok(())
+        })?;
+        let mut parts = BTreeMap::new();
+        for (part, listed) in files {
+            let mut floors = HashMap::new();
+            read(folder, listed, |message| {
+                floors.extend(removed(part, message));
+                Ok(())
+            })?;
+            parts.insert(part, Counting { last: listed.last, shards: shards.clone(), floors });
+        }
+        parts.insert(Part::Metadata, Counting { last: metadata.last, ..Counting::default() });
+        Ok(Checked { manifest, parts })
+    }
+}
+
+impl Counting {
+    /// Whether a message of the part was there at the moment of the backup.
+    pub fn has(&self, part: Part, message: &Stored) -> bool {
+        let is_there = || shard_of(&message.subject).is_some_and(|shard| self.shards.contains(&shard));
+        part == Part::Metadata
+            || (is_there() && self.floors.get(&message.subject).is_none_or(|floor| message.seq >= *floor))
+    }
+}
+
+/// The subject whose messages below a sequence are gone since this message was stored.
+fn removed(part: Part, message: &Stored) -> Option<(String, u64)> {
+    let shard = shard_of(&message.subject).filter(|_| matches!(part, Part::Lane(_)))?;
+    if let Some(Front::Trim(up_to)) =
+        header(&message.headers, HEADER).and_then(|front| Front::decode(front, shard))
+    {
+        return Some((shard.to_string(), place::seq(up_to)));
+    }
+    header(&message.headers, "Nats-Rollup").map(|_| (message.subject.clone(), message.seq))
+}
+
+/// The value of a header.
+pub(super) fn header<'a>(headers: &'a [u8], name: &str) -> Option<&'a str> {
+    let lines = std::str::from_utf8(headers).ok()?.split("\r\n");
+    lines.filter_map(|line| line.split_once(':')).find_map(|(key, value)| (key == name).then(|| value.trim()))
+}
+
+/// Reads a file as a whole and compares it with what the manifest says.
+fn read(
+    folder: &Path,
+    listed: &Listed,
+    mut each: impl FnMut(&Stored) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    let path = folder.join(&listed.name);
+    let damaged = |reason: &str| Err(BackupError::damaged(&path, reason));
+    let mut file = ArchiveReader::open(&path)?;
+    let (mut messages, mut last) = (0, 0);
+    while let Some(message) = file.next()? {
+        if message.seq <= last {
+            return damaged("its messages are out of order");
+        }
+        (messages, last) = (messages + 1, message.seq);
+        each(&message)?;
+    }
+    let Sum { bytes, sha256 } = file.finish()?;
+    if (bytes, &sha256) != (listed.bytes, &listed.sha256) {
+        return damaged("its checksum is another one than in the manifest");
+    }
+    if messages != listed.messages || last > listed.last {
+        return damaged("it has other messages than the manifest says");
+    }
+    Ok(())
+}

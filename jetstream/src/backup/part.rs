@@ -1,0 +1,121 @@
+//! The streams of a store.
+
+use crate::connection::Connection;
+use crate::log::LogSettings;
+use crate::log::lane::{Lane, LaneId};
+use crate::log::stamps::Snapshots;
+use crate::log::wire::Wire;
+use crate::{JetStreamOptions, OpenError, Step, meta, persist};
+use hstream_store::{ShardId, StoreError};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// What a stream of the store is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Part {
+    /// Records.
+    Lane(LaneId),
+    /// Stamps of producers that are written down.
+    Producers,
+    /// Everything else.
+    Metadata,
+}
+
+/// The stream of a part.
+#[derive(Debug, Clone)]
+pub(super) struct Stream {
+    pub name: String,
+    /// What all its subjects begin with.
+    pub prefix: String,
+    pub config: Value,
+}
+
+impl Part {
+    /// The file that has it in a backup.
+    pub fn file(self) -> String {
+        match self {
+            Part::Lane(LaneId { replicas, number }) => format!("log-r{replicas}-{number}.zst"),
+            Part::Producers => "producers.zst".to_owned(),
+            Part::Metadata => "metadata.zst".to_owned(),
+        }
+    }
+
+    /// The part that such a file has.
+    pub fn of_file(name: &str) -> Option<Part> {
+        let part = match name {
+            "producers.zst" => Part::Producers,
+            "metadata.zst" => Part::Metadata,
+            log => {
+                let (replicas, number) = log.strip_prefix("log-r")?.strip_suffix(".zst")?.split_once('-')?;
+                Part::Lane(LaneId { replicas: replicas.parse().ok()?, number: number.parse().ok()? })
+            }
+        };
+        // Numbers can be written in several ways, and one file must not stand for two.
+        (part.file() == name).then_some(part)
+    }
+
+    /// Its stream in a store where the metadata have so many copies.
+    pub fn stream(self, connection: &Connection, wire: &Wire, copies: u32) -> Stream {
+        let config = match self {
+            Part::Lane(id) => Lane::new(connection.name(), id, wire.clone()).config(id.replicas.min(copies)),
+            Part::Producers => Snapshots::new(connection.name(), copies).config(),
+            Part::Metadata => meta::stream_config(connection, copies),
+        };
+        let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
+        let subjects = text(config.get("subjects").and_then(|subjects| subjects.get(0)));
+        let prefix = subjects.trim_end_matches('>').to_owned();
+        Stream { name: text(config.get("name")), prefix, config }
+    }
+}
+
+/// The shard that a message of a lane or a stamp is about.
+pub(super) fn shard_of(subject: &str) -> Option<ShardId> {
+    subject.split('.').next()?.parse().ok()
+}
+
+/// Connects to the servers of a store, whether that is there or not.
+pub(super) async fn connect(options: &JetStreamOptions) -> Result<(Arc<Connection>, Wire), OpenError> {
+    let step = Step::new("connecting to the NATS servers");
+    let connection = persist(options, &step, || crate::connect(options, &step)).await?;
+    let settings = LogSettings { timeout: options.timeout, ..LogSettings::new(connection.name()) };
+    let wire = Wire::new(connection.log(), &settings);
+    Ok((connection, wire))
+}
+
+/// Whether the store is there.
+pub(super) async fn is_there(connection: &Connection, wire: &Wire) -> Result<bool, StoreError> {
+    let stream = Part::Metadata.stream(connection, wire, 1).name;
+    match wire.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
+        Ok(_) => Ok(true),
+        Err(failure) if failure.is_no_stream() => Ok(false),
+        Err(failure) => Err(failure.into_error("asking for the metadata")),
+    }
+}
+
+/// The streams of a store that there are.
+pub(super) async fn streams_of(connection: &Connection, wire: &Wire) -> Result<Vec<String>, StoreError> {
+    let name = connection.name();
+    let mut found = Vec::new();
+    for subject in [format!("$KV.{name}_meta.>"), format!("{name}.log.>"), format!("{name}.producers.>")] {
+        let answer = wire.api("STREAM.NAMES", &json!({ "subject": subject })).await;
+        let answer = answer.map_err(|failure| failure.into_error("asking for the streams there are"))?;
+        let streams = answer.get("streams").and_then(Value::as_array);
+        found.extend(streams.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned));
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_names_its_part_and_no_other_name_does() {
+        for part in [Part::Lane(LaneId { replicas: 3, number: 10 }), Part::Producers, Part::Metadata] {
+            assert_eq!(Part::of_file(&part.file()), Some(part));
+        }
+        for name in ["log-r03-1.zst", "log-r3-+1.zst", "../metadata.zst", "metadata", "log-r3.zst", ""] {
+            assert_eq!(Part::of_file(name), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! A store that is copied while nodes serve.
+
+use super::BackupError;
+use super::archive::{ArchiveWriter, Stored, now_ns};
+use super::manifest::{Listed, Manifest};
+use super::part::{Part, connect, is_there, shard_of};
+use super::stream_copy::StreamCopy;
+use crate::connection::Connection;
+use crate::log::directory;
+use crate::log::wire::Wire;
+use crate::meta::JetStreamMeta;
+use crate::{JetStreamOptions, Step, persist};
+use bytes::Bytes;
+use chrono::{SecondsFormat, Utc};
+use futures::{StreamExt as _, TryStreamExt as _};
+use hstream_store::{MetaStore, ShardId, Versioned};
+use std::collections::{BTreeMap, HashSet};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Streams that are copied at the same time.
+const AT_A_TIME: usize = 4;
+
+/// A backup that is being made.
+pub struct Backup {
+    connection: Arc<Connection>,
+    meta: Arc<JetStreamMeta>,
+    wire: Wire,
+    folder: PathBuf,
+    progress: Arc<Progress>,
+    parts: BTreeMap<Part, StreamCopy>,
+}
+
+/// How far it is.
+#[derive(Debug, Default)]
+pub struct Progress {
+    pub(super) copied: AtomicU64,
+    total: AtomicU64,
+}
+
+/// The state that a backup gets: a copy of the metadata, and where each stream ended right behind it.
+#[derive(Debug)]
+pub struct Moment {
+    taken: String,
+    metadata: Vec<(String, Versioned)>,
+    /// Ends of the streams before that, at the moment itself, and later.
+    ends: [BTreeMap<Part, u64>; 3],
+}
+
+/// What was written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written {
+    /// The moment whose state it has, as RFC 3339 says it.
+    pub taken: String,
+    /// Bytes of all files.
+    pub bytes: u64,
+}
+
+impl Progress {
+    /// Bytes that were read so far.
+    pub fn copied(&self) -> u64 {
+        self.copied.load(Ordering::Relaxed)
+    }
+
+    /// Bytes that the store had at the beginning.
+    pub fn total(&self) -> u64 {
+        self.total.load(Ordering::Relaxed)
+    }
+}
+
+impl std::fmt::Debug for Backup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backup").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}
+
+impl Backup {
+    /// Connects to a store and makes the folder for its backup.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn begin(options: &JetStreamOptions, folder: &Path) -> Result<Backup, BackupError> {
+        let (connection, wire) = connect(options).await?;
+        let no_cluster = || BackupError::NoCluster { url: connection.url().to_string() };
+        // To open metadata that are not there would found a store.
+        if !is_there(&connection, &wire).await? {
+            return Err(no_cluster());
+        }
+        let step = Step::new("reading the metadata");
+        let meta = persist(options, &step, || JetStreamMeta::open(connection.clone(), Some(1))).await?;
+        if meta.get(directory::LANES).await?.is_none() {
+            return Err(no_cluster());
+        }
+        make(folder)?;
+        let (folder, progress) = (folder.to_owned(), Arc::default());
+        let mut backup = Backup { connection, meta, wire, folder, progress, parts: BTreeMap::new() };
+        backup.find_parts().await?;
+        for copy in backup.parts.values() {
+            backup.progress.total.fetch_add(copy.bytes().await?, Ordering::Relaxed);
+        }
+        Ok(backup)
+    }
+
+    /// The metadata of the store.
+    pub fn meta(&self) -> Arc<dyn MetaStore> {
+        self.meta.clone()
+    }
+
+    /// How far it is.
+    pub fn progress(&self) -> Arc<Progress> {
+        self.progress.clone()
+    }
+
+    /// Copies what is there now and was not copied. The less comes meanwhile, the less is left for [`Backup::complete`].
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn copy(&mut self) -> Result<(), BackupError> {
+        let ends = self.mark_ends().await?;
+        self.copy_up_to(&ends, &ends, |_, _, _| {}).await
+    }
+
+    /// Takes the state of this moment. What was acknowledged before this call is in it. Metadata are as old as the records or older, but
+    /// for the keys that are `newer`: these are as new or newer.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn moment(&mut self, newer: impl Fn(&str) -> bool) -> Result<Moment, BackupError> {
+        let before = self.mark_ends().await?;
+        let taken = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
+        let mut metadata = self.meta.list("").await?;
+        self.find_parts().await?;
+        // What is written down of stamps never goes beyond the records: its end comes first.
+        let mut now = BTreeMap::new();
+        if let Some(producers) = self.parts.get(&Part::Producers) {
+            now.insert(Part::Producers, producers.mark_end().await?);
+        }
+        now.extend(self.mark_ends().await?.into_iter().filter(|(part, _)| *part != Part::Producers));
+        let after = self.mark_ends().await?;
+        let later: BTreeMap<String, Versioned> =
+            self.meta.list("").await?.into_iter().filter(|(key, _)| newer(key)).collect();
+        for (key, value) in &mut metadata {
+            if let Some(later) = later.get(key) {
+                value.value.clone_from(&later.value);
+            }
+        }
+        Ok(Moment { taken, metadata, ends: [before, now, after] })
+    }
+
+    /// Copies everything up to a moment. False if something was written into one of the shards that were to stand `still` around it: then
+    /// the backup needs another moment.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn complete(&mut self, moment: &Moment, still: &[ShardId]) -> Result<bool, BackupError> {
+        let still: HashSet<ShardId> = still.iter().copied().collect();
+        let [before, now, after] = &moment.ends;
+        let moved = AtomicU64::new(0);
+        let passed = |part, subject: &str, seq| {
+            // A stream that is new has no mark from before.
+            let of = |ends: &BTreeMap<Part, u64>| ends.get(&part).copied().unwrap_or_default();
+            let is_around = (of(before) + 1..=of(after)).contains(&seq);
+            let shard = matches!(part, Part::Lane(_)).then(|| shard_of(subject)).flatten();
+            if is_around && shard.is_some_and(|shard| still.contains(&shard)) {
+                moved.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        self.copy_up_to(now, after, passed).await?;
+        Ok(moved.into_inner() == 0)
+    }
+
+    /// Writes the rest of the files, and the manifest as the last one.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn finish(self, moment: Moment) -> Result<Written, BackupError> {
+        let Backup { connection, meta, folder, parts, .. } = self;
+        let Moment { taken, metadata, ends: [_, ends, _] } = moment;
+        let mut files = Vec::with_capacity(parts.len() + 1);
+        for (part, copy) in parts {
+            files.push(copy.finish(ends.get(&part).copied().unwrap_or_default())?);
+        }
+        files.push(write_metadata(&folder, metadata)?);
+        let bytes = files.iter().map(|file| file.bytes).sum();
+        let (release, store) = (env!("CARGO_PKG_VERSION").to_owned(), connection.name().to_owned());
+        Manifest { release, taken: taken.clone(), store, files }.write(&folder)?;
+        meta.close();
+        connection.close().await;
+        Ok(Written { taken, bytes })
+    }
+
+    /// Begins the files of streams that have none.
+    async fn find_parts(&mut self) -> Result<(), BackupError> {
+        let lanes = directory::lanes(&*self.meta).await?;
+        for part in lanes.into_iter().map(Part::Lane).chain([Part::Producers]) {
+            if !self.parts.contains_key(&part) {
+                let stream = part.stream(&self.connection, &self.wire, 1);
+                let (wire, progress) = (self.wire.clone(), self.progress.clone());
+                let copy = StreamCopy::new(part, stream, wire, &self.folder, progress)?;
+                self.parts.insert(part, copy);
+            }
+        }
+        Ok(())
+    }
+
+    async fn mark_ends(&self) -> Result<BTreeMap<Part, u64>, BackupError> {
+        let marked = self.parts.values().map(|copy| async move { Ok((copy.part(), copy.mark_end().await?)) });
+        futures::future::try_join_all(marked).await.map(|ends| ends.into_iter().collect())
+    }
+
+    async fn copy_up_to(
+        &mut self,
+        last: &BTreeMap<Part, u64>,
+        end: &BTreeMap<Part, u64>,
+        passed: impl Fn(Part, &str, u64),
+    ) -> Result<(), BackupError> {
+        let passed = &passed;
+        let copied = futures::stream::iter(self.parts.values_mut()).map(|copy| async move {
+            let part = copy.part();
+            let of = |ends: &BTreeMap<Part, u64>| ends.get(&part).copied().unwrap_or_default();
+            copy.copy(of(last), of(end), |subject, seq| passed(part, subject, seq)).await
+        });
+        copied.buffer_unordered(AT_A_TIME).try_collect().await
+    }
+}
+
+/// Makes the folder, which only its owner can read, unless it is there and empty.
+fn make(folder: &Path) -> Result<(), BackupError> {
+    let failed = BackupError::file(folder);
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(&failed)?;
+    match std::fs::read_dir(folder).map_err(failed)?.next() {
+        None => Ok(()),
+        Some(_) => Err(BackupError::Occupied { folder: folder.to_owned() }),
+    }
+}
+
+fn write_metadata(folder: &Path, mut metadata: Vec<(String, Versioned)>) -> Result<Listed, BackupError> {
+    metadata.sort_unstable_by_key(|(_, value)| value.version);
+    let mut file = ArchiveWriter::create(&folder.join(Part::Metadata.file()))?;
+    let (time_ns, last) = (now_ns(), metadata.last().map_or(0, |(_, value)| value.version));
+    let messages = metadata.len() as u64;
+    for (subject, Versioned { version: seq, value: payload }) in metadata {
+        file.write(&Stored { seq, time_ns, subject, headers: Bytes::new(), payload })?;
+    }
+    Ok(Listed::new(Part::Metadata, file.finish()?, messages, last))
+}

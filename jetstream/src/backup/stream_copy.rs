@@ -1,0 +1,168 @@
+//! One stream on its way into its file.
+
+use super::BackupError;
+use super::archive::{ArchiveWriter, Stored};
+use super::manifest::Listed;
+use super::part::{Part, Stream};
+use super::source::Progress;
+use crate::log::answers::unreachable;
+use crate::log::pauses::{FIRST_PAUSE, rest};
+use crate::log::wire::{PublishError, Wire};
+use async_nats::{HeaderMap, Message};
+use bytes::Bytes;
+use chrono::DateTime;
+use hstream_store::StoreError;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Messages that are asked for at a time.
+const AT_ONCE: usize = 1000;
+/// Last part of the subject of a message that marks an end. Nodes pass over it.
+pub(super) const END: &str = "barrier";
+/// How long such a message stays in a lane, in seconds.
+pub(super) const END_STAYS: &str = "3600s";
+/// How long a stream may bring nothing, or not take a mark.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// What servers add to a message that is read.
+const ADDED: [&str; 6] = [
+    "Nats-Stream",
+    "Nats-Subject",
+    "Nats-Sequence",
+    "Nats-Time-Stamp",
+    "Nats-Num-Pending",
+    "Nats-Last-Sequence",
+];
+
+/// See the module.
+pub(super) struct StreamCopy {
+    part: Part,
+    stream: Stream,
+    wire: Wire,
+    file: ArchiveWriter,
+    progress: Arc<Progress>,
+    /// Everything before this sequence is in the file.
+    next: u64,
+    messages: u64,
+}
+
+impl StreamCopy {
+    pub fn new(
+        part: Part,
+        stream: Stream,
+        wire: Wire,
+        folder: &Path,
+        progress: Arc<Progress>,
+    ) -> Result<StreamCopy, BackupError> {
+        let file = ArchiveWriter::create(&folder.join(part.file()))?;
+        Ok(StreamCopy { part, stream, wire, file, progress, next: 1, messages: 0 })
+    }
+
+    pub fn part(&self) -> Part {
+        self.part
+    }
+
+    /// Bytes that the stream has.
+    pub async fn bytes(&self) -> Result<u64, BackupError> {
+        let info = self.wire.api(&format!("STREAM.INFO.{}", self.stream.name), &json!({})).await;
+        let info = info.map_err(|failure| failure.into_error(&format!("the stream {}", self.stream.name)))?;
+        let bytes = info.get("state").and_then(|state| state.get("bytes")).and_then(Value::as_u64);
+        Ok(bytes.unwrap_or_default())
+    }
+
+    /// Stores a message that means nothing, and returns its sequence: everything that was stored before has a lower one.
+    pub async fn mark_end(&self) -> Result<u64, BackupError> {
+        let mut headers = HeaderMap::new();
+        if matches!(self.part, Part::Lane(_)) {
+            headers.insert("Nats-TTL", END_STAYS);
+        }
+        let (subject, deadline) = (format!("{}{END}", self.stream.prefix), Instant::now() + PATIENCE);
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let marked = self.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await;
+            let reason = match marked.map_err(PublishError::passing) {
+                Ok(seq) => return Ok(seq),
+                Err(reason) => reason?,
+            };
+            let late = |()| unreachable(&format!("the stream {}", self.stream.name), &reason);
+            rest(&mut pause, deadline).await.map_err(late)?;
+        }
+    }
+
+    /// Copies what was stored up to and including the sequence `last`, where a message stands, or stood. `passed` gets the subject and the
+    /// sequence of what is read, also of messages behind `last`, up to the mark `end`.
+    pub async fn copy(
+        &mut self,
+        last: u64,
+        mut end: u64,
+        mut passed: impl FnMut(&str, u64),
+    ) -> Result<(), BackupError> {
+        let (mut at, mut deadline, mut pause) = (self.next, Instant::now() + PATIENCE, FIRST_PAUSE);
+        while at <= end {
+            let found = self.wire.reads.whole(&self.stream.name, at, AT_ONCE).await?;
+            if found.is_empty() {
+                // A server that lags has been asked, or the mark has gone by age. Behind a new one there is nothing left to miss.
+                let late = |()| unreachable(&format!("the stream {}", self.stream.name), "it brings nothing");
+                rest(&mut pause, deadline).await.map_err(late)?;
+                end = self.mark_end().await?;
+                continue;
+            }
+            (deadline, pause) = (Instant::now() + PATIENCE, FIRST_PAUSE);
+            let before = at;
+            for message in found.iter().filter_map(|message| stored(message, &self.stream.prefix)) {
+                at = message.seq + 1;
+                passed(&message.subject, message.seq);
+                if message.seq > last {
+                    continue;
+                }
+                self.next = at;
+                let len = message.headers.len() + message.payload.len();
+                self.progress.copied.fetch_add(len as u64, Ordering::Relaxed);
+                if message.subject != END {
+                    self.file.write(&message)?;
+                    self.messages += 1;
+                }
+            }
+            if at == before {
+                let name = &self.stream.name;
+                return Err(
+                    StoreError::Corrupt(format!("the messages of the stream {name} cannot be read")).into()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the file. `last` is the last sequence of the stream at the moment of the backup.
+    pub fn finish(self, last: u64) -> Result<Listed, BackupError> {
+        Ok(Listed::new(self.part, self.file.finish()?, self.messages, last))
+    }
+}
+
+/// A message of a direct answer as its stream has it; `None` for what is none.
+fn stored(message: &Message, prefix: &str) -> Option<Stored> {
+    let headers = message.headers.as_ref()?;
+    let header = |name: &str| headers.get(name).map(|value| value.as_str());
+    let time = DateTime::parse_from_rfc3339(header("Nats-Time-Stamp")?).ok()?;
+    Some(Stored {
+        seq: header("Nats-Sequence")?.parse().ok()?,
+        time_ns: time.timestamp_nanos_opt()?,
+        subject: header("Nats-Subject")?.strip_prefix(prefix)?.to_owned(),
+        headers: on_the_wire(headers),
+        payload: message.payload.clone(),
+    })
+}
+
+/// Headers as they are stored, without those that servers add; empty if there are no others.
+pub(super) fn on_the_wire(headers: &HeaderMap) -> Bytes {
+    let mut text = String::new();
+    for (name, values) in headers.iter().filter(|(name, _)| !ADDED.contains(&name.as_ref())) {
+        for value in values {
+            text.extend([name.as_ref(), ": ", value.as_str(), "\r\n"]);
+        }
+    }
+    if text.is_empty() { Bytes::new() } else { Bytes::from(format!("NATS/1.0\r\n{text}\r\n")) }
+}

@@ -1,0 +1,124 @@
+//! Sending a whole stream to the servers.
+
+use super::part::Stream;
+use crate::connection::Connection;
+use async_nats::{Client, Request, StatusCode, Subscriber};
+use bytes::Bytes;
+use futures::StreamExt as _;
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Bytes of one message.
+pub(super) const PIECE: usize = 256 << 10;
+/// Messages without an answer.
+const MOST_OPEN: usize = 32;
+/// How long the servers may take to agree who gets the stream, or to answer a message.
+const ANSWERED: Duration = Duration::from_secs(60);
+/// What it means that no server takes a piece.
+const NO_SERVER: &str = "the server that was to take it is gone";
+/// Before a piece is sent again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// How long they may take to read what they have got: all of it.
+const READ: Duration = Duration::from_secs(6 * 3600);
+
+/// A stream on its way.
+pub(super) struct Upload {
+    client: Client,
+    /// Where its pieces go.
+    subject: String,
+    inbox: String,
+    answers: Subscriber,
+    open: usize,
+    /// The server that takes it is known to the one that this program is connected to.
+    is_known: bool,
+}
+
+impl Upload {
+    /// Announces a stream.
+    ///
+    /// # Errors
+    /// Why the servers do not take it.
+    pub async fn begin(connection: &Connection, stream: &Stream) -> Result<Upload, String> {
+        let client = connection.client().clone();
+        let inbox = client.new_inbox();
+        let answers = client.subscribe(inbox.clone()).await.map_err(|error| error.to_string())?;
+        let request = json!({ "config": stream.config, "state": {} }).to_string();
+        let request = Request::new().payload(request.into()).timeout(Some(ANSWERED));
+        let asked = client.send_request(format!("$JS.API.STREAM.RESTORE.{}", stream.name), request).await;
+        let answer = read(&asked.map_err(|error| error.to_string())?.payload)?;
+        let subject = answer.get("deliver_subject").and_then(Value::as_str).unwrap_or_default().to_owned();
+        Ok(Upload { client, subject, inbox, answers, open: 0, is_known: false })
+    }
+
+    /// Sends a piece.
+    ///
+    /// # Errors
+    /// Why the servers do not take it.
+    pub async fn send(&mut self, piece: Bytes) -> Result<(), String> {
+        while self.open >= MOST_OPEN {
+            self.piece_answered().await?;
+        }
+        self.publish(piece.clone()).await?;
+        let deadline = Instant::now() + ANSWERED;
+        while !self.is_known {
+            match self.piece_answered().await {
+                Ok(()) => self.is_known = true,
+                // Servers of a cluster hear of each other's subscriptions a moment later.
+                Err(reason) if reason == NO_SERVER && Instant::now() < deadline => {
+                    sleep(PAUSE).await;
+                    self.publish(piece.clone()).await?;
+                }
+                Err(reason) => return Err(reason),
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the stream; what state the servers have found in it.
+    ///
+    /// # Errors
+    /// Why the servers do not take it.
+    pub async fn end(mut self) -> Result<Value, String> {
+        while self.open > 0 {
+            self.piece_answered().await?;
+        }
+        self.publish(Bytes::new()).await?;
+        let answer = self.answer(READ).await?;
+        Ok(read(&answer)?.get("state").cloned().unwrap_or_default())
+    }
+
+    async fn publish(&mut self, piece: Bytes) -> Result<(), String> {
+        self.open += 1;
+        let sent = self.client.publish_with_reply(self.subject.clone(), self.inbox.clone(), piece);
+        timeout(ANSWERED, sent).await.map_err(|_| stuck())?.map_err(|error| error.to_string())
+    }
+
+    /// Pieces are answered by nothing, unless something is wrong.
+    async fn piece_answered(&mut self) -> Result<(), String> {
+        let answer = self.answer(ANSWERED).await?;
+        if answer.is_empty() { Ok(()) } else { Err(String::from_utf8_lossy(&answer).into_owned()) }
+    }
+
+    async fn answer(&mut self, within: Duration) -> Result<Bytes, String> {
+        let answer = timeout(within, self.answers.next()).await.map_err(|_| stuck())?.ok_or_else(stuck)?;
+        self.open = self.open.saturating_sub(1);
+        match answer.status {
+            Some(StatusCode::NO_RESPONDERS) => Err(NO_SERVER.to_owned()),
+            _ => Ok(answer.payload),
+        }
+    }
+}
+
+fn stuck() -> String {
+    "they do not answer".to_owned()
+}
+
+fn read(answer: &[u8]) -> Result<Value, String> {
+    let answer: Value =
+        serde_json::from_slice(answer).map_err(|_| String::from_utf8_lossy(answer).into_owned())?;
+    match answer.get("error") {
+        None => Ok(answer),
+        Some(error) => Err(error.get("description").and_then(Value::as_str).unwrap_or("an error").to_owned()),
+    }
+}

@@ -1,0 +1,172 @@
+//! What answers of JetStream mean.
+
+use super::front::{self, Front, HEADER};
+use crate::failure::{ApiError, NO_SUITABLE_PEERS};
+use async_nats::Message;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use chrono::DateTime;
+use hstream_store::{ShardId, StoreError};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Codes of the errors that there is no such message, and no such stream.
+const NO_MESSAGE: u32 = 10037;
+pub const NO_STREAM: u32 = 10059;
+
+/// A stored message.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    /// Its sequence in the stream.
+    pub seq: u64,
+    /// Our header, as it stands there.
+    pub front: Option<String>,
+    /// When the servers took it, in milliseconds since 1970; 0 if they do not say.
+    pub taken_ms: u64,
+    /// Its data.
+    pub payload: Bytes,
+    /// Messages behind it that were asked for, too, or would have been without a limit; 0 if the servers do not say.
+    pub behind: u64,
+}
+
+impl Stored {
+    /// What stands before its batches, with times that are right; `None` if it cannot be read.
+    pub fn front(&self, shard: ShardId) -> Option<Front> {
+        let front = Front::decode(self.front.as_deref()?, shard)?;
+        Some(front::dated(front, self.taken_ms))
+    }
+}
+
+/// An answer of the JetStream API.
+#[derive(Debug, Deserialize)]
+pub struct Answer {
+    pub error: Option<ApiError>,
+    #[serde(default)]
+    pub seq: u64,
+    #[serde(flatten)]
+    rest: serde_json::Map<String, Value>,
+}
+
+/// An answer of the JetStream API that says no.
+#[derive(Debug, Clone)]
+pub enum ApiFailure {
+    /// It may be different in a moment.
+    Transient(String),
+    /// It says what.
+    Said(ApiError),
+}
+
+/// What an answer of the API says.
+pub fn read_answer(answer: &Message) -> Result<serde_json::Map<String, Value>, ApiFailure> {
+    if let Some(status) = answer.status {
+        return Err(ApiFailure::Transient(format!("the answer is {status}")));
+    }
+    let Ok(answer) = serde_json::from_slice::<Answer>(&answer.payload) else {
+        return Err(ApiFailure::Transient("the answer cannot be read".into()));
+    };
+    match answer.error {
+        None => Ok(answer.rest),
+        // A server that is down is no peer for a new stream until it is back.
+        Some(error) if error.is_passing() || error.err_code == NO_SUITABLE_PEERS => {
+            Err(ApiFailure::Transient(error.description))
+        }
+        Some(error) => Err(ApiFailure::Said(error)),
+    }
+}
+
+impl ApiFailure {
+    /// Whether it may be different in a moment.
+    pub fn is_passing(&self) -> bool {
+        matches!(self, ApiFailure::Transient(_))
+    }
+
+    /// Whether there is no such message.
+    pub fn is_no_message(&self) -> bool {
+        matches!(self, ApiFailure::Said(error) if error.err_code == NO_MESSAGE)
+    }
+
+    /// Whether there is no such stream.
+    pub fn is_no_stream(&self) -> bool {
+        matches!(self, ApiFailure::Said(error) if error.err_code == NO_STREAM)
+    }
+
+    pub fn into_error(self, what: &str) -> StoreError {
+        match self {
+            ApiFailure::Transient(reason) => unreachable(what, &reason),
+            ApiFailure::Said(error) if error.is_full() => StoreError::DiskFull(error.description),
+            ApiFailure::Said(error) => StoreError::Io(format!("{what}: JetStream refuses: {error}")),
+        }
+    }
+}
+
+impl std::fmt::Display for ApiFailure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            ApiFailure::Transient(reason) => f.write_str(reason),
+            ApiFailure::Said(error) => error.fmt(f),
+        }
+    }
+}
+
+/// Nobody answered, or not in time.
+pub fn unreachable(what: &str, reason: &str) -> StoreError {
+    StoreError::Unreachable(format!("{what}: {reason}"))
+}
+
+/// A message of a direct answer.
+pub fn stored(message: &Message) -> Option<Stored> {
+    let headers = message.headers.as_ref()?;
+    let seq = headers.get("Nats-Sequence")?.as_str().parse().ok()?;
+    let front = headers.get(HEADER).map(|value| value.as_str().to_owned());
+    let taken_ms = millis(headers.get("Nats-Time-Stamp").map(|value| value.as_str()));
+    let behind = headers.get("Nats-Num-Pending").and_then(|value| value.as_str().parse().ok());
+    Some(Stored {
+        seq,
+        front,
+        taken_ms,
+        payload: message.payload.clone(),
+        behind: behind.unwrap_or_default(),
+    })
+}
+
+fn millis(time: Option<&str>) -> u64 {
+    let time = time.and_then(|time| DateTime::parse_from_rfc3339(time).ok());
+    time.and_then(|time| u64::try_from(time.timestamp_millis()).ok()).unwrap_or_default()
+}
+
+/// A message of the leader.
+pub fn stored_json(message: &Value) -> Option<Stored> {
+    let bytes = |name| match message.get(name).and_then(Value::as_str) {
+        Some(text) => BASE64.decode(text).ok(),
+        None => Some(Vec::new()),
+    };
+    let headers = bytes("hdrs")?;
+    let headers = String::from_utf8_lossy(&headers);
+    let ours = headers.split("\r\n").find_map(|line| line.strip_prefix(HEADER)?.strip_prefix(':'));
+    Some(Stored {
+        seq: message.get("seq").and_then(Value::as_u64)?,
+        front: ours.map(|value| value.trim().to_owned()),
+        taken_ms: millis(message.get("time").and_then(Value::as_str)),
+        payload: Bytes::from(bytes("data")?),
+        behind: 0,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_message_of_the_leader_is_read_with_its_header() {
+        let hdrs = BASE64.encode("NATS/1.0\r\nNats-TTL: 60s\r\nHs: abc=\r\n\r\n");
+        let time = "2027-01-15T08:00:00.123456789Z";
+        let message = json!({ "subject": "s", "seq": 7, "hdrs": hdrs, "data": "eHl6", "time": time });
+        let found = stored_json(&message).unwrap();
+        assert_eq!((found.seq, found.front.as_deref(), &found.payload[..]), (7, Some("abc="), &b"xyz"[..]));
+        assert_eq!(found.taken_ms, 1_800_000_000_123);
+        assert!(stored_json(&json!({ "seq": 7, "data": "?" })).is_none());
+        assert!(stored_json(&Value::Null).is_none());
+    }
+}

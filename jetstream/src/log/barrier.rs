@@ -1,0 +1,132 @@
+//! Everything that was acknowledged before, whoever asked for it.
+//!
+//! A message that means nothing is stored in a lane; what was stored before it has come by when it does. One message serves
+//! all who asked before it was sent. Nothing less will do: an answer of a server that still takes itself for the leader is old.
+
+use super::answers::unreachable;
+use super::pauses::{FIRST_PAUSE, rest};
+use super::wire::PublishError;
+use crate::failure::WENT_BACK;
+use hstream_store::{Result, StoreError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+/// How long a message may take to come by before another one is sent: it may have gone by age before it was seen.
+const COMES_BY: Duration = Duration::from_secs(2);
+
+/// The barriers of one lane.
+#[derive(Debug, Default)]
+pub struct Barrier {
+    /// How many were begun.
+    begun: AtomicU64,
+    /// The last one that was passed.
+    passed: tokio::sync::Mutex<u64>,
+    /// Told when what is stored does not come by: a consumer may be alive and bring nothing.
+    pub stalled: Notify,
+    /// Whether the log says already that it went back.
+    told: AtomicBool,
+}
+
+impl Barrier {
+    /// Waits until everything that was stored before this call has come by, which `position` tells. `publish` stores the
+    /// message and returns its sequence.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreachable`] if that takes longer than `within`, or if the servers have lost what had come by: no append or
+    /// read can be right then until the node is started again.
+    pub async fn wait<F: Future<Output = Result<u64, PublishError>>>(
+        &self,
+        within: Duration,
+        position: watch::Receiver<u64>,
+        publish: impl Fn() -> F,
+    ) -> Result<()> {
+        let asked = self.begun.load(Ordering::Acquire);
+        let deadline = Instant::now() + within;
+        let passing = async {
+            let mut passed = self.passed.lock().await;
+            // Begun after this call, and passed while it waited for its turn.
+            if *passed > asked {
+                return Ok(());
+            }
+            let number = self.begun.fetch_add(1, Ordering::AcqRel) + 1;
+            self.pass(deadline, position, publish).await?;
+            *passed = number;
+            Ok(())
+        };
+        let late = || unreachable("asking for what is new", "the log does not answer in time");
+        timeout(within, passing).await.unwrap_or_else(|_| Err(late()))
+    }
+
+    async fn pass<F: Future<Output = Result<u64, PublishError>>>(
+        &self,
+        deadline: Instant,
+        mut position: watch::Receiver<u64>,
+        publish: impl Fn() -> F,
+    ) -> Result<()> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let before = *position.borrow();
+            let reason = match publish().await {
+                // If all that is missing are messages like this one, the next ones are further.
+                Ok(seq) if seq <= before => {
+                    if !self.told.swap(true, Ordering::Relaxed) {
+                        tracing::error!(seq, before, "the log went back: {WENT_BACK}");
+                    }
+                    WENT_BACK.to_owned()
+                }
+                Ok(seq) => match timeout(COMES_BY, position.wait_for(|position| *position >= seq)).await {
+                    Ok(Ok(_)) => return Ok(()),
+                    Ok(Err(_)) => return Err(StoreError::Closed),
+                    Err(_) => {
+                        self.stalled.notify_waiters();
+                        "what was stored does not come by".to_owned()
+                    }
+                },
+                Err(
+                    PublishError::Unclear(reason)
+                    | PublishError::NotSent(reason)
+                    | PublishError::Busy(reason)
+                    | PublishError::Full(reason)
+                    | PublishError::Unsaved(reason)
+                    | PublishError::Refused(reason),
+                ) => reason,
+                Err(PublishError::Wrong(_)) => "an answer that was not asked for".to_owned(),
+            };
+            rest(&mut pause, deadline).await.map_err(|()| unreachable("asking for what is new", &reason))?;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_log_that_went_back_is_not_taken_for_one_that_is_up_to_date() {
+        let position = watch::Sender::new(50);
+        let barrier = Barrier::default();
+        let within = Duration::from_secs(5);
+        let lost = barrier.wait(within, position.subscribe(), async || Ok(20)).await.unwrap_err();
+        assert!(lost.to_string().contains("start this node again"), "{lost}");
+        let next = AtomicU64::new(49);
+        let moving = async || {
+            let seq = next.fetch_add(1, Ordering::Relaxed);
+            position.send_if_modified(|position| seq > std::mem::replace(position, seq.max(*position)));
+            Ok(seq)
+        };
+        barrier.wait(within, position.subscribe(), moving).await.unwrap();
+        assert_eq!(*position.borrow(), 51, "not before it is further than ever");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_follows_the_log_is_told_when_nothing_comes_by() {
+        let position = watch::Sender::new(0);
+        let barrier = Barrier::default();
+        let stalled = barrier.stalled.notified();
+        let waited = barrier.wait(Duration::from_secs(5), position.subscribe(), async || Ok(7)).await;
+        assert!(matches!(waited, Err(StoreError::Unreachable(_))), "{waited:?}");
+        stalled.await;
+    }
+}

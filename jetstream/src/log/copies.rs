@@ -1,0 +1,299 @@
+//! The copies of the lanes: which server has one, as the servers say, and which are missing.
+
+use super::answers::ApiFailure;
+use super::arrivals::Arrivals;
+use super::lane::{Lane, LaneId};
+use super::{Engine, LogSettings};
+use hstream_store::{MissingCopies, ShardId, ShardSpec};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// What is missing is told after so many pauses between two looks. Until then another server takes the lead, or a copy catches up.
+const PAUSES: u32 = 2;
+/// How long the creation of a shard waits to hear whether its lane can be reached.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// A server that the leader has not heard for so long is away.
+const SILENT: Duration = Duration::from_secs(5);
+/// A copy that lacks so many messages is behind. Under load the slowest one always lacks some.
+const BEHIND: u64 = 1000;
+
+/// Where the copies of a stream are, as the servers say.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Place {
+    pub leader: Option<String>,
+    /// Servers that have a copy and are not known to be away, in the order of their names.
+    pub servers: Vec<String>,
+    /// Servers whose copy is away or behind, in the order of their names.
+    pub missing: Vec<String>,
+    /// Copies, also those on servers that are away.
+    pub copies: usize,
+    /// Copies that it is set up for.
+    pub configured: u64,
+    /// Whether no message was ever stored.
+    pub is_new: bool,
+}
+
+impl Place {
+    fn of(info: &Map<String, Value>) -> Place {
+        let cluster = info.get("cluster");
+        let name = |server: &Value, key: &str| server.get(key).and_then(Value::as_str).map(str::to_owned);
+        let leader = cluster.and_then(|cluster| name(cluster, "leader")).filter(|leader| !leader.is_empty());
+        let others = cluster.and_then(|cluster| cluster.get("replicas")).and_then(Value::as_array);
+        let others = others.map(Vec::as_slice).unwrap_or_default();
+        let sorted =
+            |names: &mut dyn Iterator<Item = String>| names.collect::<BTreeSet<_>>().into_iter().collect();
+        let here = others.iter().filter(|other| !is_offline(other)).filter_map(|other| name(other, "name"));
+        let missing = others.iter().filter(|other| is_missing(other)).filter_map(|other| name(other, "name"));
+        let number =
+            |part: &str, key: &str| info.get(part).and_then(|part| part.get(key)).and_then(Value::as_u64);
+        Place {
+            servers: sorted(&mut here.chain(leader.clone())),
+            missing: sorted(&mut { missing }),
+            copies: others.len() + usize::from(leader.is_some()),
+            leader,
+            configured: number("config", "num_replicas").unwrap_or_default(),
+            is_new: number("state", "last_seq") == Some(0),
+        }
+    }
+}
+
+fn is_offline(copy: &Value) -> bool {
+    copy.get("offline") == Some(&Value::Bool(true))
+}
+
+/// Whether a copy would be no help if the leader failed.
+fn is_missing(copy: &Value) -> bool {
+    let number = |key| copy.get(key).and_then(Value::as_u64).unwrap_or_default();
+    let is_current = copy.get("current") == Some(&Value::Bool(true));
+    // The time since it was last heard, in nanoseconds; 0 if this leader has never heard it.
+    let silent = Duration::from_nanos(number("active"));
+    is_offline(copy) || silent > SILENT || !is_current && (silent.is_zero() || number("lag") >= BEHIND)
+}
+
+/// What is known of the copies of a lane.
+#[derive(Debug, Default)]
+pub struct Copies {
+    /// Servers that had them when it had a leader.
+    servers: Vec<String>,
+    fault: Option<Fault>,
+}
+
+#[derive(Debug)]
+struct Fault {
+    since: Instant,
+    is_reachable: bool,
+    servers: Vec<String>,
+}
+
+impl LogSettings {
+    /// Copies of a new shard.
+    pub(super) fn copies(&self, chosen: Option<u32>) -> u32 {
+        match self.replicas {
+            // What a lone server cannot keep is written down all the same, as on an engine without copies.
+            ..=1 => chosen.unwrap_or(1),
+            most => chosen.or(self.default_replicas).unwrap_or(most).clamp(self.min_replicas, most),
+        }
+    }
+}
+
+impl Lane {
+    /// Where its copies are.
+    ///
+    /// # Errors
+    /// What the servers say, or that they do not answer: mostly because none of those that have it leads it.
+    pub async fn place(&self) -> Result<Place, ApiFailure> {
+        let info = self.wire.api_once(&format!("STREAM.INFO.{}", self.stream), &json!({})).await?;
+        Ok(Place::of(&info))
+    }
+
+    fn copies(&self) -> MutexGuard<'_, Copies> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[cfg(test)]
+    pub fn has_been_seen(&self) -> bool {
+        !self.copies().servers.is_empty()
+    }
+
+    /// Whether a new shard had better lie in another lane.
+    async fn is_away(&self) -> bool {
+        if self.copies().fault.as_ref().is_some_and(|fault| !fault.is_reachable) {
+            return true;
+        }
+        match timeout(ANSWERS_WITHIN, self.place()).await {
+            // It is created with its first shard.
+            Ok(Err(failure)) if failure.is_no_stream() => false,
+            found => !self.note(found.ok().and_then(Result::ok)),
+        }
+    }
+
+    /// Remembers what a look has found; whether the lane can be reached.
+    fn note(&self, found: Option<Place>) -> bool {
+        let mut copies = self.copies();
+        let wanted = self.id.replicas as usize;
+        let (is_reachable, servers) = match found.filter(|place| place.leader.is_some()) {
+            None => (false, copies.servers.clone()),
+            Some(Place { servers, missing, copies: count, .. }) => {
+                // A new lane with one copy begins with more.
+                if count == wanted {
+                    copies.servers = servers;
+                }
+                if missing.is_empty() && count >= wanted {
+                    copies.fault = None;
+                    return true;
+                }
+                (true, missing)
+            }
+        };
+        let since = copies.fault.as_ref().map_or_else(Instant::now, |fault| fault.since);
+        copies.fault = Some(Fault { since, is_reachable, servers });
+        is_reachable
+    }
+
+    /// Looks how its copies are. Gives it more if it was created while too few servers were there.
+    async fn look(&self) {
+        let found = self.place().await.ok();
+        let configured = found.as_ref().filter(|place| place.leader.is_some()).map(|place| place.configured);
+        self.note(found);
+        if configured.is_some_and(|configured| configured < u64::from(self.id.replicas)) {
+            let raised = self.wire.raise_copies(&self.stream, self.id.replicas).await;
+            if let Err(failure) = raised {
+                tracing::debug!(stream = self.stream, "it gets no further copies yet: {failure}");
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// Those of these new shards whose lanes cannot be reached.
+    pub async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
+        let most = self.settings.replicas;
+        if most <= 1 {
+            // All lanes are on one server.
+            return Vec::new();
+        }
+        let lane_of = |spec: &ShardSpec| {
+            self.directory.lanes.of(&ShardSpec { replicas: spec.replicas.clamp(1, most), ..spec.clone() })
+        };
+        let lanes: BTreeMap<LaneId, Arc<Lane>> =
+            shards.iter().map(lane_of).map(|lane| (lane.id, lane)).collect();
+        let looks = lanes.into_values().map(|lane| async move { lane.is_away().await.then_some(lane.id) });
+        let away: Vec<LaneId> = futures::future::join_all(looks).await.into_iter().flatten().collect();
+        let is_away = |spec: &&ShardSpec| away.contains(&lane_of(spec).id);
+        shards.iter().filter(is_away).map(|spec| spec.shard).collect()
+    }
+
+    /// Shards whose copies have been missing for a while.
+    pub fn missing_copies(&self) -> Vec<MissingCopies> {
+        let mut missing: BTreeMap<LaneId, MissingCopies> = BTreeMap::new();
+        let settled = self.settings.copies_interval.saturating_mul(PAUSES);
+        for arrivals in self.directory.lanes.all() {
+            let lane = &arrivals.lane;
+            if let Some(fault) = lane.copies().fault.as_ref().filter(|fault| fault.since.elapsed() >= settled)
+            {
+                let (is_reachable, servers) = (fault.is_reachable, fault.servers.clone());
+                let wanted = lane.id.replicas;
+                missing.insert(lane.id, MissingCopies { shards: Vec::new(), wanted, is_reachable, servers });
+            }
+        }
+        if !missing.is_empty() {
+            for shard in self.directory.all() {
+                if let Some(missing) = missing.get_mut(&shard.lane.id) {
+                    missing.shards.push(shard.spec.shard);
+                }
+            }
+        }
+        missing.into_values().filter(|missing| !missing.shards.is_empty()).collect()
+    }
+}
+
+/// Looks at the copies of all lanes until the engine is gone.
+pub async fn watch(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
+    loop {
+        tokio::select! {
+            () = end.cancelled() => return,
+            () = tokio::time::sleep(interval) => {}
+        }
+        let Some(engine) = engine.upgrade() else { return };
+        // Without a connection it is this node that is away.
+        if !engine.wire.is_connected() {
+            continue;
+        }
+        let lanes = engine.directory.lanes.all();
+        let is_watched = |arrivals: &&Arc<Arrivals>| {
+            arrivals.followed.initialized() || arrivals.lane.copies().fault.is_some()
+        };
+        let looks = lanes.iter().filter(is_watched).map(|arrivals| arrivals.lane.look());
+        let looks = futures::future::join_all(looks);
+        tokio::select! {
+            () = end.cancelled() => return,
+            _ = looks => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn place(info: &Value) -> Place {
+        Place::of(info.as_object().unwrap())
+    }
+
+    #[test]
+    fn copies_that_are_silent_or_far_behind_are_missing() {
+        let place = place(&json!({
+            "config": {"num_replicas": 5},
+            "cluster": {"leader": "b", "replicas": [
+                {"name": "f", "offline": true, "current": true, "active": 1},
+                {"name": "e", "current": false, "active": 0, "lag": 2},
+                {"name": "d", "current": true, "active": 6_000_000_000_u64},
+                {"name": "c", "current": false, "active": 9, "lag": 1000},
+                {"name": "a", "current": false, "active": 9, "lag": 7},
+            ]},
+            "state": {"last_seq": 0},
+        }));
+        let names = |names: &str| names.chars().map(String::from).collect::<Vec<_>>();
+        assert_eq!(
+            (place.leader.as_deref(), place.servers),
+            (Some("b"), names("abcde")),
+            "the last one is away"
+        );
+        assert_eq!((place.missing, place.copies, place.configured), (names("cdef"), 6, 5));
+        assert!(place.is_new);
+    }
+
+    #[test]
+    fn a_lone_server_says_nothing_of_copies() {
+        let place = place(&json!({"config": {"num_replicas": 1}, "state": {"last_seq": 7}}));
+        let none = Vec::new;
+        let expected =
+            Place { leader: None, servers: none(), missing: none(), copies: 0, configured: 1, is_new: false };
+        assert_eq!(place, expected);
+    }
+
+    #[test]
+    fn new_shards_get_as_many_copies_as_the_metadata_unless_someone_has_chosen() {
+        let settings = |replicas, default_replicas, min_replicas| {
+            LogSettings { replicas, default_replicas, min_replicas, ..LogSettings::new("n") }.checked()
+        };
+        for (settings, copies) in [
+            (settings(3, None, 1), [3, 1, 2, 3]),
+            (settings(3, Some(1), 1), [1, 1, 2, 3]),
+            (settings(3, Some(1), 2), [2, 2, 2, 3]),
+            (settings(3, Some(5), 5), [3, 3, 3, 3]),
+            // As it was before anyone could choose.
+            (settings(1, Some(3), 3), [1, 1, 2, 9]),
+        ] {
+            assert_eq!(
+                [None, Some(1), Some(2), Some(9)].map(|chosen| settings.copies(chosen)),
+                copies,
+                "{settings:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Epochs that producers have taken in a shard before they append there.
+//!
+//! Each is a message on a subject of its own, beside those of the shard's records. A frame with stamps of such a producer is
+//! stored only if that subject still ends with the fence that the sender knew; the servers compare it in the same step as the
+//! shard's last message. So a batch of an earlier epoch is refused however late it comes, and readers see nothing of all this.
+//! Nodes of the first release pass over these subjects.
+
+use super::front::Batch;
+use hstream_store::{ProducerStamp, Result, ShardId, StampError};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The epoch that a producer has taken in a shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fence {
+    pub producer: u128,
+    pub epoch: u32,
+    /// Sequence of the message that says so.
+    pub seq: u64,
+}
+
+/// The fences of a lane.
+#[derive(Debug, Default)]
+pub struct Fences(Mutex<BTreeMap<(ShardId, u128), (u32, u64)>>);
+
+impl Fences {
+    fn taken(&self) -> MutexGuard<'_, BTreeMap<(ShardId, u128), (u32, u64)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A fence came by, or was stored by this node.
+    pub fn came(&self, shard: ShardId, fence: Fence) {
+        let Fence { producer, epoch, seq } = fence;
+        let mut taken = self.taken();
+        let known = taken.entry((shard, producer)).or_default();
+        if seq > known.1 {
+            *known = (epoch, seq);
+        }
+    }
+
+    /// A shard is gone.
+    pub fn leave(&self, shard: ShardId) {
+        self.taken().retain(|(of, _), _| *of != shard);
+    }
+
+    /// Those of a shard.
+    pub fn of(&self, shard: ShardId) -> Vec<Fence> {
+        let taken = self.taken();
+        let fences = taken.range((shard, 0)..=(shard, u128::MAX));
+        fences.map(|(&(_, producer), &(epoch, seq))| Fence { producer, epoch, seq }).collect()
+    }
+
+    /// The one of a producer.
+    pub fn find(&self, shard: ShardId, producer: u128) -> Option<Fence> {
+        let taken = self.taken().get(&(shard, producer)).copied();
+        taken.map(|(epoch, seq)| Fence { producer, epoch, seq })
+    }
+
+    /// Whether none of these fences of a shard has been replaced.
+    pub fn stand(&self, shard: ShardId, fences: &[Fence]) -> bool {
+        let stands = |fence: &Fence| self.find(shard, fence.producer).is_none_or(|now| now.seq <= fence.seq);
+        fences.iter().all(stands)
+    }
+
+    /// Whether a batch with this stamp may still be stored, as far as is known here.
+    ///
+    /// # Errors
+    /// [`StampError::Fenced`].
+    pub fn check(&self, shard: ShardId, stamp: &ProducerStamp) -> Result<(), StampError> {
+        self.find(shard, stamp.id).map_or(Ok(()), |fence| fence.check(stamp))
+    }
+}
+
+impl Fence {
+    /// Whether it lets a batch with this stamp through.
+    ///
+    /// # Errors
+    /// [`StampError::Fenced`].
+    pub fn check(&self, stamp: &ProducerStamp) -> Result<(), StampError> {
+        if stamp.id == self.producer && stamp.epoch < self.epoch {
+            return Err(StampError::Fenced { current: self.epoch, got: stamp.epoch });
+        }
+        Ok(())
+    }
+
+    /// Whether any of these batches is of its producer.
+    pub fn is_about(&self, batches: &[Batch]) -> bool {
+        batches.iter().any(|batch| batch.stamp.is_some_and(|stamp| stamp.id == self.producer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_fence_of_each_producer_counts_in_its_shard() {
+        let fences = Fences::default();
+        let fence = |producer, epoch, seq| Fence { producer, epoch, seq };
+        for (shard, fence) in [(7, fence(1, 3, 10)), (7, fence(2, 9, 11)), (8, fence(1, 5, 12))] {
+            fences.came(shard, fence);
+        }
+        // It comes by after the answer of the servers.
+        fences.came(7, fence(1, 4, 20));
+        fences.came(7, fence(1, 3, 10));
+        assert_eq!(fences.of(7), [fence(1, 4, 20), fence(2, 9, 11)]);
+        let check = |shard, id, epoch| fences.check(shard, &ProducerStamp { id, epoch, sequence: 0 });
+        assert_eq!(check(7, 1, 3), Err(StampError::Fenced { current: 4, got: 3 }));
+        assert!(!fences.stand(7, &[fence(2, 9, 11), fence(1, 3, 10)]) && fences.stand(7, &fences.of(7)));
+        assert_eq!((check(7, 1, 4), check(7, 3, 0), check(9, 1, 0)), (Ok(()), Ok(()), Ok(())));
+        fences.leave(7);
+        assert_eq!((fences.of(7), fences.of(8)), (vec![], vec![fence(1, 5, 12)]));
+    }
+}

@@ -1,0 +1,54 @@
+//! Taking an epoch for a producer of a shard.
+
+use super::Engine;
+use super::answers::unreachable;
+use super::fences::Fence;
+use super::front::Front;
+use super::lane::Lane;
+use super::pauses::{FIRST_PAUSE, rest};
+use super::shard::Shard;
+use super::wire::PublishError;
+use bytes::Bytes;
+use hstream_store::{Result, StampError};
+use tokio::time::Instant;
+
+impl Engine {
+    /// Takes an epoch for a producer of a shard.
+    pub async fn fence(&self, shard: &Shard, producer: u128, epoch: u32) -> Result<()> {
+        let (lane, id) = (&shard.lane, shard.spec.shard);
+        let subject = lane.fence_subject(id, producer);
+        let front = Front::Fence { producer, epoch };
+        let deadline = Instant::now() + self.settings.timeout;
+        let mut pause = FIRST_PAUSE;
+        let mut unreadable = None;
+        loop {
+            shard.known()?;
+            let known = lane.fences.find(id, producer);
+            match known {
+                Some(fence) if fence.epoch > epoch => {
+                    return Err(StampError::Fenced { current: fence.epoch, got: epoch }.into());
+                }
+                Some(fence) if fence.epoch == epoch => return Ok(()),
+                _ => {}
+            }
+            let after = unreadable.take().unwrap_or(known.map_or(0, |fence| fence.seq));
+            let mut headers = Lane::headers(&front, id, after);
+            headers.insert("Nats-Rollup", "sub");
+            let reason = match lane.wire.publish_until(&subject, headers, Bytes::new(), deadline).await {
+                Ok(seq) => {
+                    lane.fences.came(id, Fence { producer, epoch, seq });
+                    return Ok(());
+                }
+                Err(PublishError::Wrong(last)) => {
+                    lane.catch_up().await?;
+                    // One that says nothing, or that the servers have lost.
+                    unreadable = (lane.fences.find(id, producer) == known).then_some(last);
+                    "another node takes an epoch at the same time".to_owned()
+                }
+                Err(error) => error.passing()?,
+            };
+            let late = || unreachable("taking an epoch for a producer", &reason);
+            rest(&mut pause, deadline).await.map_err(|()| late())?;
+        }
+    }
+}

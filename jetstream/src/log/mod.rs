@@ -1,0 +1,394 @@
+//! The log on JetStream.
+//!
+//! Decision 0024 (`docs/decisions/`) says why it is as it is. In short: a few streams, the lanes, hold all shards; a message is
+//! a frame of batches; it is stored only if the shard's last message is the one its sender knew; every node follows the headers
+//! of everything.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `place` | LSNs |
+//! | `front` | what stands in the header of a message |
+//! | `wire`, `answers`, `pauses` | requests to JetStream, what the answers mean, and how long to wait for another try |
+//! | `reads`, `recent` | reading, over a connection of its own; how much there is to read |
+//! | `trail`, `past` | how many records are behind a place, from what came by; the same of earlier times |
+//! | `quota` | what the account may still store |
+//! | `lane`, `barrier` | the streams; everything acknowledged before |
+//! | `copies`, `spreading` | which servers have a lane and which copies are missing; where a lane with one copy goes |
+//! | `fences`, `fencing` | epochs that producers have taken before they append; taking one |
+//! | `arrivals`, `follower` | what comes by, and for whom |
+//! | `directory` | which shards there are |
+//! | `known`, `shard` | what a node knows of a shard |
+//! | `append_queue`, `expected`, `writer` | batches in line; what a frame expects before it; appending |
+//! | `stamps` | producers' stamps, and writing them down |
+//! | `chunk`, `cache`, `reader` | reading |
+//! | `upkeep` | trims, retention, deletion |
+//! | `outgrow` | going on above what the servers have lost |
+//! | `meeting` | lanes whose servers are away when a node starts |
+
+pub(super) mod answers;
+mod append_queue;
+mod arrivals;
+mod barrier;
+mod cache;
+mod chunk;
+mod copies;
+pub(super) mod directory;
+mod expected;
+mod fences;
+mod fencing;
+mod follower;
+pub(super) mod front;
+mod known;
+pub(super) mod lane;
+mod meeting;
+mod outgrow;
+mod past;
+pub(super) mod pauses;
+pub(super) mod place;
+mod quota;
+mod reader;
+mod reads;
+mod recent;
+mod settings;
+mod shard;
+mod spreading;
+pub(super) mod stamps;
+#[cfg(test)]
+mod tests;
+mod trail;
+mod upkeep;
+pub(super) mod wire;
+mod writer;
+
+pub use settings::LogSettings;
+pub use wire::LogConnections;
+
+use async_trait::async_trait;
+use cache::Cache;
+use directory::{Directory, Lanes};
+use futures::{StreamExt as _, TryStreamExt as _};
+use hstream_store::room_notice::RoomNotice;
+use hstream_store::{
+    Appended, Lag, LogFigures, LogStore, Lsn, MetaStore, MissingCopies, NewBatch, ReadChunk, ReadLimits,
+    Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, TailWatch,
+};
+use lane::Lane;
+use shard::Shard;
+use stamps::Snapshots;
+use std::collections::{BTreeMap, HashSet};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use wire::Wire;
+
+/// What a batch costs in the queue besides its bytes.
+const QUEUED: usize = 128;
+/// Messages of one call that are on their way at the same time.
+const AT_A_TIME: usize = 64;
+
+/// The records of every shard, on JetStream. What runs in the background ends when it is dropped.
+pub struct JetStreamLog {
+    engine: Arc<Engine>,
+    _end: DropGuard,
+}
+
+impl fmt::Debug for JetStreamLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JetStreamLog").field("settings", &self.engine.settings).finish_non_exhaustive()
+    }
+}
+
+/// What all parts share.
+#[derive(Debug)]
+struct Engine {
+    settings: LogSettings,
+    wire: Wire,
+    directory: Directory,
+    snapshots: Snapshots,
+    cache: Cache,
+    /// Bytes that may still wait to be appended.
+    room: Arc<Semaphore>,
+    closed: AtomicBool,
+    end: CancellationToken,
+    /// Room for looks into the time before this node came.
+    looks_back: Arc<Semaphore>,
+    /// Numbers of copies that were asked for and are not what this store keeps, of which it was said.
+    unusual: std::sync::Mutex<HashSet<u32>>,
+    notice: RoomNotice,
+}
+
+impl JetStreamLog {
+    /// Opens the log of a namespace, or founds it. On return the tails of all shards are what they were or more; those whose servers
+    /// are away answer [`StoreError::Unreachable`] until they are back.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreachable`] if JetStream does not answer in time; what it refuses; what the metadata report.
+    pub async fn open(
+        connections: LogConnections,
+        meta: Arc<dyn MetaStore>,
+        settings: LogSettings,
+    ) -> Result<Self> {
+        let settings = settings.checked();
+        let wire = Wire::new(connections, &settings);
+        let looks = upkeep::look_at_account(&wire).await;
+        let count = Lanes::count(&*meta, settings.lanes).await?;
+        let end = CancellationToken::new();
+        let guard = end.clone().drop_guard();
+        let snapshots = Snapshots::new(&settings.namespace, settings.replicas);
+        wire.ensure_stream(&snapshots.config()).await?;
+        let lanes = Lanes::new(settings.namespace.clone(), count, wire.clone(), end.clone());
+        let directory = Directory::open(meta, lanes).await?;
+        let engine = Arc::new(Engine {
+            cache: Cache::new(settings.cache_bytes),
+            room: Arc::new(Semaphore::new(settings.queue_bytes)),
+            closed: AtomicBool::new(false),
+            looks_back: Arc::new(Semaphore::new(past::AT_A_TIME)),
+            unusual: std::sync::Mutex::default(),
+            notice: RoomNotice::default(),
+            wire,
+            directory,
+            snapshots,
+            end: end.clone(),
+            settings,
+        });
+        engine.meet_all().await?;
+        // Stamps outlive the frames that they were in.
+        engine.outgrow(&engine.covered().await?).await?;
+        let interval = engine.settings.retention_interval;
+        tokio::spawn(upkeep::watch_account(engine.wire.clone(), looks, end.clone()));
+        let looks = engine.settings.copies_interval;
+        tokio::spawn(copies::watch(Arc::downgrade(&engine), looks, end.clone()));
+        tokio::spawn(upkeep::look_after(Arc::downgrade(&engine), interval, end));
+        Ok(JetStreamLog { engine, _end: guard })
+    }
+
+    /// Waits for what is on its way and ends. Later calls answer [`StoreError::Closed`]; closing twice is fine.
+    pub async fn close(&self) {
+        let engine = &self.engine;
+        if engine.closed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let shards = engine.directory.all();
+        let drained = async {
+            for shard in &shards {
+                while !shard.state().writer.as_ref().is_none_or(|writer| writer.is_idle()) {
+                    let _ = tokio::time::timeout(Duration::from_millis(20), shard.news.notified()).await;
+                }
+            }
+            engine.cover_quiet(Duration::ZERO).await;
+        };
+        if tokio::time::timeout(engine.settings.timeout, drained).await.is_err() {
+            tracing::warn!("the log was closed before everything was stored");
+        }
+        engine.end.cancel();
+        shards.iter().for_each(|shard| shard.close());
+    }
+
+    fn shard(&self, id: ShardId) -> Result<Arc<Shard>> {
+        self.engine.open()?;
+        self.engine.directory.find(id).ok_or(StoreError::ShardNotFound(id))
+    }
+
+    /// One of which it is known what is in it.
+    fn met(&self, id: ShardId) -> Result<Arc<Shard>> {
+        let shard = self.shard(id)?;
+        shard.lane.check_met()?;
+        Ok(shard)
+    }
+}
+
+impl Engine {
+    fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    fn open(&self) -> Result<()> {
+        if self.is_closed() { Err(StoreError::Closed) } else { Ok(()) }
+    }
+
+    /// Waits for room to wait.
+    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
+        // What is larger than the queue gets all of it.
+        let wanted = bytes.saturating_add(QUEUED).min(self.settings.queue_bytes);
+        let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
+        Arc::clone(&self.room).acquire_many_owned(wanted).await.map_err(|_| StoreError::Closed)
+    }
+
+    /// Waits until everything that was stored before has come by, on the lanes of these shards.
+    async fn catch_up<'a>(&self, shards: impl IntoIterator<Item = &'a Arc<Shard>>) -> Result<()> {
+        let lanes: BTreeMap<_, _> = shards.into_iter().map(|shard| (shard.lane.id, &shard.lane)).collect();
+        futures::future::try_join_all(lanes.into_values().map(|lane| lane.catch_up())).await.map(|_| ())
+    }
+
+    /// As many copies as there can be of those that are asked for.
+    fn replicas(&self, wanted: u32) -> u32 {
+        let most = self.settings.replicas.max(1);
+        if wanted != most && wanted != ShardSpec::AS_METADATA {
+            let mut told = self.unusual.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            // As many as matter to anybody; a client can ask for any number.
+            if told.len() < 16 && told.insert(wanted) {
+                if wanted > most {
+                    tracing::warn!(
+                        "streams ask for {wanted} copies; this store keeps {most}, which is what its servers are set up for"
+                    );
+                } else if wanted <= 1 {
+                    tracing::warn!(
+                        "streams ask for one copy of their records: each is lost with the disk of one NATS server, and cannot be \
+                         used while that is away; this store keeps up to {most} (replication factor)"
+                    );
+                }
+            }
+        }
+        wanted.clamp(1, most)
+    }
+
+    async fn create(&self, specs: Vec<ShardSpec>) -> Result<()> {
+        let mut ids = HashSet::new();
+        for spec in &specs {
+            if !ids.insert(spec.shard) || self.directory.find(spec.shard).is_some() {
+                return Err(StoreError::ShardExists(spec.shard));
+            }
+        }
+        let begun: Vec<(ShardId, Arc<Lane>)> =
+            specs.iter().map(|spec| (spec.shard, self.directory.lanes.of(spec))).collect();
+        let lanes: BTreeMap<_, _> = begun.iter().map(|(_, lane)| (lane.id, lane)).collect();
+        futures::future::try_join_all(lanes.into_values().map(|lane| lane.make(self.settings.replicas)))
+            .await?;
+        let begun =
+            futures::stream::iter(begun).map(|(shard, lane)| async move { self.begin(&lane, shard).await });
+        begun.buffer_unordered(AT_A_TIME).try_collect::<()>().await?;
+        self.directory.add(&specs).await
+    }
+
+    async fn delete(self: &Arc<Self>, ids: &[ShardId]) -> Result<()> {
+        let gone = self.directory.remove(ids).await?;
+        gone.iter().for_each(|shard| shard.delete());
+        let engine = Arc::clone(self);
+        self.give_back(async move {
+            let purged = futures::stream::iter(gone).map(|shard| {
+                let engine = &engine;
+                async move {
+                    if let Err(error) = engine.purge(&shard.lane, shard.spec.shard).await {
+                        let shard = shard.spec.shard;
+                        tracing::warn!(shard, %error, "a deleted shard takes room until the next start");
+                    }
+                }
+            });
+            purged.buffer_unordered(AT_A_TIME).collect::<()>().await;
+        })
+        .await;
+        Ok(())
+    }
+
+    /// Gives space back, and waits for that unless it takes long.
+    async fn give_back(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let end = self.end.clone();
+        let work = tokio::spawn(async move { end.run_until_cancelled(work).await });
+        // It goes on, also if it is not waited for.
+        let _ = tokio::time::timeout(SPACE_WITHIN, work).await;
+    }
+}
+
+#[async_trait]
+impl LogStore for JetStreamLog {
+    async fn create_shards(&self, shards: &[ShardSpec]) -> Result<()> {
+        self.engine.open()?;
+        let capped =
+            |spec: &ShardSpec| ShardSpec { replicas: self.engine.replicas(spec.replicas), ..spec.clone() };
+        self.engine.create(shards.iter().map(capped).collect()).await
+    }
+
+    async fn delete_shards(&self, shards: &[ShardId]) -> Result<()> {
+        self.engine.open()?;
+        self.engine.delete(shards).await
+    }
+
+    fn shards(&self) -> Vec<ShardSpec> {
+        self.engine.directory.all().iter().map(|shard| shard.spec.clone()).collect()
+    }
+
+    fn copies(&self, chosen: Option<u32>) -> u32 {
+        self.engine.settings.copies(chosen)
+    }
+
+    async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
+        self.engine.away(shards).await
+    }
+
+    fn missing_copies(&self) -> Vec<MissingCopies> {
+        self.engine.missing_copies()
+    }
+
+    async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
+        let shard = self.met(shard).map_err(|error| writer::with_outcome(error, false))?;
+        self.engine.append(shard, batch).await
+    }
+
+    async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
+        let shard = self.met(shard)?;
+        self.engine.fence(&shard, producer, epoch).await
+    }
+
+    async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
+        let shard = self.met(shard)?;
+        self.engine.read(&shard, from, limits).await
+    }
+
+    fn tail(&self, shard: ShardId) -> Result<Lsn> {
+        Ok(self.met(shard)?.known()?.tail)
+    }
+
+    /// Also of a shard whose servers are away: it moves when they are back.
+    fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
+        self.shard(shard)?.watch().map(TailWatch::from)
+    }
+
+    /// May be lower than what servers have removed by age; a read from there says so.
+    fn trim_point(&self, shard: ShardId) -> Result<Lsn> {
+        Ok(self.met(shard)?.known()?.trimmed + 1)
+    }
+
+    async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
+        let shard = self.met(shard)?;
+        self.engine.trim(&shard, up_to).await
+    }
+
+    async fn find_time(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
+        let shard = self.met(shard)?;
+        self.engine.find_time(&shard, time_ms).await
+    }
+
+    fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
+        let shard = self.met(shard)?;
+        Ok(self.engine.lag(&shard, after.max(shard.known()?.trimmed)))
+    }
+
+    fn figures(&self) -> LogFigures {
+        let engine = &*self.engine;
+        let queue = engine.settings.queue_bytes;
+        LogFigures {
+            bytes: engine.wire.quota.used(),
+            queued_bytes: queue.saturating_sub(engine.room.available_permits()) as u64,
+            queue_bytes: queue as u64,
+            free_bytes: engine.wire.quota.free(engine.settings.replicas),
+            is_writable: !engine.is_closed() && engine.wire.is_connected(),
+            ..LogFigures::default()
+        }
+    }
+
+    async fn catch_up(&self, shards: &[ShardId]) -> Result<()> {
+        self.engine.open()?;
+        let shards: Vec<Arc<Shard>> =
+            shards.iter().filter_map(|id| self.engine.directory.find(*id)).collect();
+        shards.iter().try_for_each(|shard| shard.lane.check_met())?;
+        self.engine.catch_up(&shards).await
+    }
+
+    async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {
+        self.engine.open()?;
+        self.engine.outgrow(given_out).await
+    }
+}

@@ -1,0 +1,407 @@
+//! Producers' stamps of a shard, where they are needed: on the nodes that append to it.
+//!
+//! They stand in the frames. So that a node need not read a whole shard back, whoever appends writes them down now and then,
+//! to a stream of their own, and always before frames are removed. A frame names the last one before it that holds stamps:
+//! that tells whether a snapshot and the frames behind it are everything.
+
+use super::Engine;
+use super::answers::{Stored, unreachable};
+use super::chunk::Part;
+use super::pauses::{FIRST_PAUSE, rest};
+use super::place::{self, NOTHING};
+use super::shard::Shard;
+use async_nats::HeaderMap;
+use bytes::Bytes;
+use hstream_store::producer_table::ProducerTable;
+use hstream_store::{Lsn, Result, ShardId};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Frames with stamps, and bytes, after which they are written down.
+const FRAMES: u64 = 256;
+const BYTES: usize = 32 << 20;
+/// How long a shard must have been quiet before what is left is written down.
+pub const QUIET: Duration = Duration::from_secs(10);
+/// Bytes of one message of a snapshot.
+const PART: usize = 256 << 10;
+/// Messages of one shard that are looked at.
+const MOST_PARTS: usize = 1000;
+/// How long stamps that are missing are looked for before they are taken for gone: the server that was asked may be behind.
+const LAGS: Duration = Duration::from_secs(2);
+/// Times that stamps are read back while others write.
+const TRIES: usize = 4;
+const VERSION: u8 = 2;
+
+/// The stream of snapshots.
+#[derive(Debug)]
+pub struct Snapshots {
+    stream: String,
+    prefix: String,
+    replicas: u32,
+}
+
+impl Snapshots {
+    pub fn new(namespace: &str, replicas: u32) -> Self {
+        let (stream, prefix) = (format!("{namespace}_producers"), format!("{namespace}.producers."));
+        Snapshots { stream, prefix, replicas }
+    }
+
+    pub fn config(&self) -> Value {
+        json!({
+            "name": self.stream,
+            "subjects": [format!("{}>", self.prefix)],
+            "storage": "file",
+            "retention": "limits",
+            "discard": "new",
+            "num_replicas": self.replicas,
+            "max_msgs_per_subject": 1,
+            "allow_direct": true,
+        })
+    }
+
+    fn all(&self, shard: ShardId) -> String {
+        format!("{}{shard}.>", self.prefix)
+    }
+
+    fn of(&self, shard: ShardId, covers: Lsn) -> String {
+        format!("{}{shard}.{covers}.>", self.prefix)
+    }
+
+    /// Two nodes may write down the same frames at the same time, and not the same table: each has parts of its own, `by` a number
+    /// made by chance.
+    fn part(&self, shard: ShardId, covers: Lsn, by: u32, part: usize) -> String {
+        format!("{}{shard}.{covers}.{by}.{part}", self.prefix)
+    }
+
+    /// The shard of a message, and what the snapshot covers that it is of.
+    fn about(&self, subject: &str) -> Option<(ShardId, Lsn)> {
+        let mut parts = subject.strip_prefix(&self.prefix)?.split('.');
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    }
+
+    /// The messages of a snapshot, with their subjects.
+    pub fn messages(&self, shard: ShardId, covers: Lsn, table: &ProducerTable) -> Vec<(String, Bytes)> {
+        let mut bytes = Vec::new();
+        table.encode(&mut bytes);
+        let (count, by) = (bytes.len().div_ceil(PART), rand::random());
+        let message = |(part, chunk)| {
+            (self.part(shard, covers, by, part), encode_part(shard, covers, by, part, count, chunk))
+        };
+        bytes.chunks(PART).enumerate().map(message).collect()
+    }
+}
+
+/// Ends what [`Writer::gather`](super::append_queue::Writer::gather) began, however reading back ends: nobody else would.
+struct Gathering<'a>(&'a Shard);
+
+impl Drop for Gathering<'_> {
+    fn drop(&mut self) {
+        if let Some(writer) = &mut self.0.state().writer {
+            writer.gather_no_more();
+        }
+    }
+}
+
+impl Engine {
+    /// Makes sure that the stamps of a shard can be judged.
+    pub async fn load_stamps(&self, shard: &Shard) -> Result<()> {
+        if shard.live()?.writer().is_loaded() {
+            return Ok(());
+        }
+        let _turn = shard.loading.lock().await;
+        let _gathering = Gathering(shard);
+        let (lags_until, mut pause) = (Instant::now() + LAGS, FIRST_PAUSE);
+        let mut at_leader = false;
+        let mut tries = 0;
+        while tries < TRIES {
+            self.hear(shard).await?;
+            let known = {
+                let mut state = shard.live()?;
+                if state.writer().is_loaded() {
+                    return Ok(());
+                }
+                state.writer().gather();
+                state.known
+            };
+            let (mut table, mut whole, mut read_back) = (ProducerTable::default(), true, 0);
+            if known.stamped > 0 {
+                let id = shard.spec.shard;
+                let found = if at_leader {
+                    self.snapshots_at_leader(id).await?
+                } else {
+                    self.snapshots_of(id).await?
+                };
+                shard.live()?.writer().snapshots = found.keys().copied().collect();
+                let covers;
+                (covers, table) = found.into_iter().next_back().unwrap_or((NOTHING, table));
+                // Sequence of the last frame with stamps that is in the table.
+                let mut last = place::seq(covers);
+                // Each frame names the last one before it that has stamps: nothing else is read.
+                let (mut at, mut parts, mut before) = (known.stamped, Vec::new(), Vec::new());
+                while at > last {
+                    if let Some(part) = self.frame_at(shard, at).await? {
+                        at = part.frame.stamped.min(at - 1);
+                        parts.push(part.without_bodies());
+                        continue;
+                    }
+                    whole = false;
+                    if at_leader {
+                        // Gone, or damaged for good: what comes before it has to be looked for.
+                        let from = place::lsn(last + 1, 0);
+                        let stamped = |part: &Part| part.frame.is_stamped().then(|| part.without_bodies());
+                        self.frames(shard, from, at, |part| before.extend(stamped(part))).await?;
+                    }
+                    break;
+                }
+                read_back = (before.len() + parts.len()) as u64;
+                for part in before.iter().chain(parts.iter().rev()) {
+                    record(part, covers, &mut table, &mut last, &mut whole);
+                }
+            }
+            if !whole && rest(&mut pause, lags_until).await.is_ok() {
+                // It may have been written down, or removed, a moment ago.
+                shard.lane.catch_up().await?;
+                continue;
+            }
+            // A copy may lag for longer than that; the leader's is what counts.
+            if !whole && !std::mem::replace(&mut at_leader, true) {
+                continue;
+            }
+            if !whole {
+                let shard = shard.spec.shard;
+                tracing::warn!(shard, "stamps of producers are gone: their batches went by age, or are lost");
+            }
+            let now_ms = (self.settings.clock)();
+            table.shrink(&self.settings.producers, now_ms);
+            let loaded = {
+                let mut state = shard.live()?;
+                let writer = state.writer();
+                let loaded = writer.load(table);
+                if loaded && read_back > 0 {
+                    // Whoever appended them has not written them down, and may be gone.
+                    writer.uncovered.frames += read_back;
+                    writer.uncovered.since = Some(Instant::now());
+                }
+                loaded
+            };
+            if loaded {
+                return Ok(());
+            }
+            tries += 1;
+        }
+        Err(unreachable("reading the stamps of producers", "others write faster than they can be read"))
+    }
+
+    /// Writes the stamps of a shard down, in the background, if many came since.
+    pub fn snapshot_if_due(self: &Arc<Self>, shard: &Arc<Shard>) {
+        {
+            let mut state = shard.state();
+            let uncovered = &mut state.writer().uncovered;
+            let due = uncovered.frames > 0 && (uncovered.frames >= FRAMES || uncovered.bytes >= BYTES);
+            if !due || std::mem::replace(&mut uncovered.writing, true) {
+                return;
+            }
+        }
+        let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
+        tokio::spawn(async move {
+            if let Err(error) = engine.snapshot(&shard).await {
+                tracing::debug!(shard = shard.spec.shard, %error, "stamps of producers were not written down");
+            }
+        });
+    }
+
+    /// Makes sure that the stamps of everything that is stored now are written down.
+    pub async fn cover_stamps(&self, shard: &Shard) -> Result<()> {
+        if shard.known()?.stamped == 0 {
+            return Ok(());
+        }
+        self.load_stamps(shard).await?;
+        let covered = {
+            let mut state = shard.live()?;
+            let stamped = state.known.stamped;
+            let writer = state.writer();
+            let covered = writer.snapshots.iter().any(|covers| place::seq(*covers) >= stamped);
+            if covered {
+                writer.uncovered.frames = 0;
+            }
+            covered
+        };
+        if covered { Ok(()) } else { self.snapshot(shard).await }
+    }
+
+    /// Writes the stamps of a shard down.
+    pub async fn snapshot(&self, shard: &Shard) -> Result<()> {
+        let outcome = self.write_snapshot(shard).await;
+        if let Ok(mut state) = shard.live() {
+            state.writer().uncovered.writing = false;
+        }
+        outcome
+    }
+
+    async fn write_snapshot(&self, shard: &Shard) -> Result<()> {
+        let (table, covers, before) = {
+            let mut state = shard.live()?;
+            let covers = state.known.tail;
+            let writer = state.writer();
+            let Some(table) = writer.table() else {
+                return Err(unreachable(
+                    "writing the stamps of producers down",
+                    "others have written meanwhile",
+                ));
+            };
+            (table, covers, writer.uncovered)
+        };
+        let id = shard.spec.shard;
+        for (subject, payload) in self.snapshots.messages(id, covers, &table) {
+            self.store_part(&subject, payload).await?;
+        }
+        let old = {
+            let mut state = shard.live()?;
+            let writer = state.writer();
+            let uncovered = &mut writer.uncovered;
+            uncovered.frames = uncovered.frames.saturating_sub(before.frames);
+            uncovered.bytes = uncovered.bytes.saturating_sub(before.bytes);
+            let snapshots = &mut writer.snapshots;
+            let old: Vec<Lsn> = snapshots.iter().copied().filter(|old| *old < covers).collect();
+            snapshots.retain(|old| *old > covers);
+            snapshots.push(covers);
+            old
+        };
+        for old in old {
+            // What stays is removed by the next one who reads it.
+            self.wire.purge(&self.snapshots.stream, &self.snapshots.of(id, old), None).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn store_part(&self, subject: &str, payload: Bytes) -> Result<()> {
+        let deadline = Instant::now() + self.settings.timeout;
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let written = self.wire.publish_until(subject, HeaderMap::new(), payload.clone(), deadline).await;
+            let Err(error) = written else { return Ok(()) };
+            let reason = error.passing()?;
+            let failed = || unreachable("writing the stamps of producers down", &reason);
+            rest(&mut pause, deadline).await.map_err(|()| failed())?;
+        }
+    }
+
+    /// The snapshots of a shard that are whole, by what they cover, from whatever server has time.
+    pub async fn snapshots_of(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
+        let Snapshots { stream, .. } = &self.snapshots;
+        let stored = self.wire.reads.last_of_each(stream, &self.snapshots.all(shard), MOST_PARTS).await?;
+        Ok(assemble(shard, stored))
+    }
+
+    /// The same as the leader has them, message by message.
+    pub async fn snapshots_at_leader(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
+        let (stream, subjects) = (&self.snapshots.stream, self.snapshots.all(shard));
+        let (mut found, mut from) = (Vec::new(), 1);
+        while found.len() < MOST_PARTS
+            && let Some(stored) = self.wire.reads.next_at_leader(stream, &subjects, from).await?
+        {
+            from = stored.seq + 1;
+            found.push(stored);
+        }
+        Ok(assemble(shard, found))
+    }
+
+    /// How far the stamps of every shard are written down.
+    pub async fn covered(&self) -> Result<Vec<(ShardId, Lsn)>> {
+        let subjects = self.wire.subjects(&self.snapshots.stream).await?;
+        Ok(subjects.iter().filter_map(|subject| self.snapshots.about(subject)).collect())
+    }
+
+    /// Removes everything of a shard that is gone.
+    pub async fn purge_snapshots(&self, shard: ShardId) -> Result<()> {
+        self.wire.purge(&self.snapshots.stream, &self.snapshots.all(shard), None).await
+    }
+}
+
+/// Whole snapshots, put together from their messages.
+fn assemble(shard: ShardId, stored: Vec<Stored>) -> BTreeMap<Lsn, ProducerTable> {
+    let mut parts: BTreeMap<(Lsn, u32), BTreeMap<usize, (usize, Bytes)>> = BTreeMap::new();
+    for stored in stored {
+        if let Some((covers, by, part, count, chunk)) = decode_part(shard, &stored.payload) {
+            parts.entry((covers, by)).or_default().insert(part, (count, chunk));
+        }
+    }
+    let whole = parts.into_iter().filter_map(|((covers, _), parts)| {
+        let count = parts.values().next()?.0;
+        let bytes: Vec<u8> = parts.values().flat_map(|(_, chunk)| chunk.iter().copied()).collect();
+        let whole = parts.len() == count && parts.keys().copied().eq(0..count);
+        let mut input = bytes.as_slice();
+        // What is left is of a later release.
+        Some((covers, whole.then(|| ProducerTable::decode(&mut input)).flatten()?))
+    });
+    whole.collect()
+}
+
+/// Takes the stamps of a frame into a table that covers everything up to `covers`. `last` is the last frame with stamps that
+/// is in it; a frame that names a later one shows that some are missing.
+fn record(part: &Part, covers: Lsn, table: &mut ProducerTable, last: &mut u64, whole: &mut bool) {
+    let frame = &part.frame;
+    if part.seq <= place::seq(covers) {
+        return;
+    }
+    *whole &= frame.stamped <= *last;
+    for (at, batch) in frame.batches.iter().enumerate() {
+        if let Some(stamp) = &batch.stamp {
+            table.record(stamp, place::lsn(part.seq, at), batch.records, frame.time_ms);
+            *last = part.seq;
+        }
+    }
+}
+
+fn encode_part(shard: ShardId, covers: Lsn, by: u32, part: usize, count: usize, chunk: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(chunk.len() + 32);
+    out.push(VERSION);
+    out.extend(covers.to_le_bytes());
+    out.extend(by.to_le_bytes());
+    out.extend((part as u32).to_le_bytes());
+    out.extend((count as u32).to_le_bytes());
+    out.extend(chunk);
+    let crc = crc(shard, &out);
+    out.extend(crc.to_le_bytes());
+    Bytes::from(out)
+}
+
+/// What it covers, by whom, its number, how many there are, its part of the table; `None` if it is damaged.
+fn decode_part(shard: ShardId, payload: &Bytes) -> Option<(Lsn, u32, usize, usize, Bytes)> {
+    let (rest, stored) = payload.split_last_chunk::<4>()?;
+    if u32::from_le_bytes(*stored) != crc(shard, rest) {
+        return None;
+    }
+    let (head, chunk) = rest.split_first_chunk::<21>()?;
+    let covers = u64::from_le_bytes(*head.get(1..9)?.first_chunk()?);
+    let number = |at: usize| Some(u32::from_le_bytes(*head.get(at..)?.first_chunk()?));
+    let (by, part, count) = (number(9)?, number(13)?, number(17)?);
+    let known = head.first() == Some(&VERSION);
+    known.then(|| (covers, by, part as usize, count as usize, payload.slice_ref(chunk)))
+}
+
+fn crc(shard: ShardId, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&shard.to_le_bytes()), bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_survive_and_no_flipped_bit_does() {
+        let payload = encode_part(7, place::lsn(9, 3), 5, 1, 3, b"abc");
+        let found = decode_part(7, &payload).unwrap();
+        assert_eq!(found, (place::lsn(9, 3), 5, 1, 3, Bytes::from_static(b"abc")));
+        assert_eq!(decode_part(8, &payload), None);
+        for bit in 0..payload.len() * 8 {
+            let mut flipped = payload.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(decode_part(7, &Bytes::from(flipped)), None, "bit {bit}");
+        }
+        assert_eq!(decode_part(7, &Bytes::from_static(b"abc")), None);
+    }
+}

@@ -1,0 +1,113 @@
+//! Copies that are missing because a server is away.
+
+use super::super::place;
+use super::*;
+use hstream_store::{MissingCopies, ShardId};
+use serde_json::json;
+
+async fn three(further: String) -> (Nats, World) {
+    let nats =
+        Nats::start(NatsOptions { peers: 3, further, ..NatsOptions::default() }).expect("three servers");
+    let mut world = World::on(&nats).await;
+    world.settings.copies_interval = Duration::from_millis(200);
+    (nats, world)
+}
+
+fn copied(shard: ShardId) -> ShardSpec {
+    ShardSpec { replicas: 3, ..spec(shard) }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
+    let (nats, world) = three(String::new()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1), copied(2)]).await.unwrap();
+    let lane = log.engine.directory.find(1).unwrap().lane.clone();
+    // Until then it may be moved.
+    eventually("one copy", SOON, || async {
+        lane.place().await.is_ok_and(|place| place.leader.is_some() && place.copies == 1).then_some(())
+    })
+    .await;
+    eventually("the servers are known", SOON, || async { lane.has_been_seen().then_some(()) }).await;
+    assert_eq!(log.missing_copies(), []);
+    let only = nats.leader_of(&lane.stream).unwrap();
+    nats.kill(only).unwrap();
+    let servers = vec![format!("peer-{only}")];
+    let missing = |shard, wanted, is_reachable| MissingCopies {
+        shards: vec![shard],
+        wanted,
+        is_reachable,
+        servers: servers.clone(),
+    };
+    let expected = [missing(1, 1, false), missing(2, 3, true)];
+    eventually("both are told", SOON, || async { (log.missing_copies() == expected).then_some(()) }).await;
+    // 9 would lie in the same lane.
+    assert_eq!(log.away(&[spec(9), spec(10), copied(9)]).await, [9]);
+    nats.restart(only).unwrap();
+    eventually("nothing is missing", SOON, || async { log.missing_copies().is_empty().then_some(()) }).await;
+    assert_eq!(log.away(&[spec(9)]).await, [0; 0]);
+}
+
+/// As an operator does it who does not replace a server.
+async fn take_out(nats: &Nats, peer: usize) {
+    nats.kill(peer).unwrap();
+    let options = async_nats::ConnectOptions::with_user_and_password("admin".into(), "b".into());
+    let admin = options.connect(nats.urls()[0].clone()).await.unwrap();
+    let request = json!({ "peer": format!("peer-{peer}") }).to_string();
+    eventually("the server is taken out", SOON, || async {
+        let answer = admin.request("$JS.API.SERVER.REMOVE", request.clone().into()).await.ok()?;
+        // An earlier request may have done it.
+        let answer = String::from_utf8_lossy(&answer.payload).into_owned();
+        (answer.contains("\"success\":true") || answer.contains("not a member")).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shards_are_created_with_fewer_copies_if_there_are_fewer_servers() {
+    let further = "accounts { $SYS { users: [{ user: admin, password: b }] } }".to_owned();
+    let (nats, world) = three(further).await;
+    let log = world.node().await;
+    take_out(&nats, 2).await;
+    log.create_shards(&[copied(1)]).await.unwrap();
+    log.append(1, batch("a")).await.unwrap();
+    let missing = MissingCopies { shards: vec![1], wanted: 3, is_reachable: true, servers: Vec::new() };
+    eventually("it is told", SOON, || async { (log.missing_copies() == [missing.clone()]).then_some(()) })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lane_with_too_few_copies_gets_the_others_once_there_are_servers() {
+    let (_nats, world) = three(String::new()).await;
+    let log = world.node().await;
+    log.create_shards(&[copied(1)]).await.unwrap();
+    let lane = log.engine.directory.find(1).unwrap().lane.clone();
+    lane.wire.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(2)).await.unwrap();
+    eventually("three copies", SOON, || async {
+        lane.place().await.is_ok_and(|place| place.configured == 3 && place.copies == 3).then_some(())
+    })
+    .await;
+}
+
+/// The steps of `docs/jetstream.md` for a server that does not come back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_are_back_after_a_dead_server_was_replaced() {
+    let (nats, world) = three(String::new()).await;
+    let log = world.node().await;
+    log.create_shards(&[copied(1)]).await.unwrap();
+    let first = log.append(1, batch("a")).await.unwrap();
+    nats.kill(2).unwrap();
+    std::fs::remove_dir_all(nats.data(2)).unwrap();
+    eventually("a copy is missing", SOON, || async { (!log.missing_copies().is_empty()).then_some(()) })
+        .await;
+    nats.restart(2).unwrap();
+    let lane = log.engine.directory.find(1).unwrap().lane.clone();
+    eventually("three copies", SOON, || async {
+        lane.place().await.is_ok_and(|place| place.copies == 3 && place.missing.is_empty()).then_some(())
+    })
+    .await;
+    eventually("the new copy leads", SOON, || async { lane.lead("peer-2").await.then_some(()) }).await;
+    let last = json!({ "last_by_subj": lane.subject(1) });
+    let stored = lane.wire.api(&format!("STREAM.MSG.GET.{}", lane.stream), &last).await.unwrap();
+    assert_eq!(stored["message"]["seq"], place::seq(first.lsn));
+}

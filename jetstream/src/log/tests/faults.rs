@@ -1,0 +1,741 @@
+//! What goes wrong.
+
+use super::super::front::{Front, Mark};
+use super::super::known::Known;
+use super::super::lane::Lane;
+use super::super::lane::LaneId;
+use super::super::place;
+use super::super::shard::Shard;
+use super::super::wire::PublishError;
+use super::*;
+use async_nats::HeaderMap;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::future::join_all;
+use hstream_store::{Appended, Gap};
+use hstream_testkit::sample;
+use tokio::time::{Instant, timeout};
+
+/// A node that reaches a server through a network that can be bad.
+async fn far(nats: &Nats, timeout: Duration) -> (World, Arc<JetStreamLog>, Link) {
+    let mut world = World::on(nats).await;
+    world.settings.timeout = timeout;
+    world.ping = Duration::from_millis(300);
+    let link = Link::start(nats.port(0), 7).await.unwrap();
+    let log = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    (world, log, link)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_acknowledgement_doubles_nothing() {
+    let nats = alone();
+    let (world, log, link) = far(&nats, Duration::from_secs(20)).await;
+    let mut stored = Vec::new();
+    // Each way to end a connection comes again and again.
+    for (sequence, round) in (0..).zip(sample::every(4, 0..12)) {
+        // Answers take a while, so that the message has arrived when the connection ends.
+        link.set(Way::ToClient, Flow { latency: Duration::from_millis(80), ..Flow::default() });
+        let appending = {
+            let log = Arc::clone(&log);
+            tokio::spawn(async move {
+                let plain = log.append(1, batch(format!("plain {round}")));
+                let exact = log.append(1, stamped(format!("exact {round}"), 5, 0, sequence));
+                tokio::join!(plain, exact)
+            })
+        };
+        tokio::time::sleep(Duration::from_millis(40)).await;
+        link.cut([Ending::Reset, Ending::Close, Ending::Silence][round % 3]);
+        link.set(Way::ToClient, Flow::default());
+        link.resume();
+        let (plain, exact) = timeout(SOON, appending).await.unwrap().unwrap();
+        stored.push((plain.unwrap().lsn, format!("plain {round}")));
+        stored.push((exact.unwrap().lsn, format!("exact {round}")));
+    }
+    let direct = world.node().await;
+    let (gaps, batches) = read_all(&*direct, 1).await;
+    let found: Vec<(u64, String)> =
+        batches.iter().map(|batch| (batch.lsn, String::from_utf8_lossy(&batch.bytes).into_owned())).collect();
+    stored.sort();
+    assert_eq!((gaps, found), (vec![], stored));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_servers_appends_end_in_time_and_all_resumes_by_itself() {
+    let nats = alone();
+    let mut world = World::on(&nats).await;
+    world.settings.timeout = Duration::from_secs(3);
+    world.settings.queue_bytes = 1 << 20;
+    let log = world.node().await;
+    log.create_shards(&[spec(1), spec(2)]).await.unwrap();
+    let before = log.append(1, batch("before")).await.unwrap();
+    let other = log.append(2, batch("of another shard")).await.unwrap();
+    nats.kill(0).unwrap();
+    let asked = Instant::now();
+    let appends = join_all((0..200u64).map(|number| log.append(number % 2 + 1, batch(vec![0; 20_000]))));
+    let (lost, caught_up, trimmed) = tokio::join!(appends, log.catch_up(&[1]), log.trim(2, other.lsn));
+    assert!(asked.elapsed() < Duration::from_secs(12), "{:?}", asked.elapsed());
+    for outcome in lost {
+        assert!(matches!(outcome, Err(StoreError::Unreachable(_))), "{outcome:?}");
+    }
+    assert!(matches!(caught_up, Err(StoreError::Unreachable(_))), "{caught_up:?}");
+    assert!(matches!(trimmed, Err(StoreError::Unreachable(_))), "{trimmed:?}");
+    assert_eq!(log.tail(1), Ok(before.lsn));
+    nats.restart(0).unwrap();
+    nats.ready().await.unwrap();
+    let after =
+        eventually("appends again", SOON, || async { log.append(1, batch("after")).await.ok() }).await;
+    assert!(after.lsn > before.lsn);
+    let (gaps, batches) = read_all(&*log, 1).await;
+    assert_eq!((gaps.len(), batches.first().map(|batch| batch.lsn)), (0, Some(before.lsn)));
+    assert_eq!(batches.last().map(|batch| batch.lsn), Some(after.lsn));
+    // Others see it, too: whoever follows follows again.
+    let mut watch = log.watch_tail(1).unwrap();
+    watch.latest();
+    let other = world.node().await;
+    other.append(1, batch("of another")).await.unwrap();
+    timeout(SOON, watch.moved()).await.unwrap().unwrap();
+}
+
+/// As after a power cut between two syncs, or when a backup is restored.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_lost_what_it_had_acknowledged_is_noticed_and_a_new_node_goes_on() {
+    let nats = alone();
+    let mut world = World::on(&nats).await;
+    world.settings.timeout = Duration::from_secs(3);
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let kept = log.append(1, batch("kept")).await.unwrap();
+    let backup = nats.back_up(0).unwrap();
+    nats.ready().await.unwrap();
+    for number in 0..50 {
+        eventually("appends", SOON, || async { log.append(1, batch(format!("lost {number}"))).await.ok() })
+            .await;
+    }
+    nats.put_back(0, &backup).unwrap();
+    nats.ready().await.unwrap();
+    let told = eventually("it says so", SOON, || async {
+        let error = log.append(1, batch("refused")).await.unwrap_err().to_string();
+        error.contains("start this node again").then_some(())
+    });
+    told.await;
+    let new = world.node().await;
+    new.append(1, batch("new")).await.unwrap();
+    let (gaps, batches) = read_all(&*new, 1).await;
+    assert_eq!((gaps.len(), batches.len(), batches[0].lsn), (0, 2, kept.lsn));
+}
+
+/// As after the disk of a lane's only copy was replaced, or its end was lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_somebody_remembers_is_never_given_out_again() {
+    let nats = alone();
+    let world = World::on(&nats).await;
+    let (log, other) = (world.node().await, world.node().await);
+    // 1 and 9 share a lane.
+    log.create_shards(&[spec(1), spec(9)]).await.unwrap();
+    eventually("the other node's knowledge", SOON, || async { other.tail(9).ok() }).await;
+    let (nowhere, far) = ((77, place::lsn(1 << 50, 0)), place::lsn(3_000_000_000, 5));
+    log.outgrow(&[nowhere, (1, far), (9, FIRST_LSN)]).await.unwrap();
+    let first = log.append(9, batch("first")).await.unwrap().lsn;
+    assert!(first > far, "the lane had no data and was moved up at once: {first}");
+    // Now there is something to keep.
+    let further = place::lsn(place::seq(first) + 20_000, 0);
+    other.outgrow(&[(1, further)]).await.unwrap();
+    let (here, there) =
+        (log.append(1, batch("1")).await.unwrap(), other.append(1, batch("2")).await.unwrap());
+    assert!(further < here.lsn && here.lsn < there.lsn);
+    let too_far = other.outgrow(&[(1, place::lsn(1 << 50, 0))]).await.unwrap_err();
+    assert!(matches!(too_far, StoreError::Corrupt(_)), "{too_far}");
+    for (shard, stored) in [(9, vec!["first"]), (1, vec!["1", "2"])] {
+        assert_eq!(texts(&read_all(&*other, shard).await.1), stored);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_is_killed_again_and_again_loses_nothing_that_was_acknowledged() {
+    let nats =
+        Nats::start(NatsOptions { sync_interval: Some("always".into()), ..NatsOptions::default() }).unwrap();
+    let mut world = World::on(&nats).await;
+    world.settings.timeout = Duration::from_secs(20);
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let stop = tokio_util::sync::CancellationToken::new();
+    let writing = {
+        let (log, stop) = (Arc::clone(&log), stop.clone());
+        tokio::spawn(async move {
+            let mut acknowledged = Vec::new();
+            for sequence in 0.. {
+                if stop.is_cancelled() {
+                    return acknowledged;
+                }
+                let stored = log.append(1, stamped(sequence.to_string(), 3, 0, sequence)).await.unwrap();
+                acknowledged.push((stored.lsn, sequence.to_string()));
+            }
+            acknowledged
+        })
+    };
+    for _ in 0..4 {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        nats.kill(0).unwrap();
+        nats.restart(0).unwrap();
+        nats.ready().await.unwrap();
+    }
+    stop.cancel();
+    let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
+    for log in [world.node().await, log] {
+        let (gaps, batches) = read_all(&*log, 1).await;
+        let found: Vec<(u64, String)> = batches
+            .iter()
+            .map(|batch| (batch.lsn, String::from_utf8_lossy(&batch.bytes).into_owned()))
+            .collect();
+        assert_eq!((gaps, &found), (vec![], &acknowledged));
+    }
+    eprintln!("{} appends through four kills", acknowledged.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frame_that_lands_late_is_shut_out() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let shard = log.engine.directory.find(1).unwrap();
+    // One that was sent when the shard was new, after a frame, and before a trim.
+    let mut afters = vec![shard.known().unwrap().last];
+    log.append(1, batch("a")).await.unwrap();
+    afters.push(shard.known().unwrap().last);
+    log.append(1, batch("b")).await.unwrap();
+    log.trim(1, u64::MAX).await.unwrap();
+    afters.push(shard.known().unwrap().last);
+    log.append(1, batch("c")).await.unwrap();
+    log.trim(1, u64::MAX).await.unwrap();
+    log.append(1, batch("d")).await.unwrap();
+    afters.push(0);
+    let frame = shard.state().frame(1, 0);
+    let front = Front::Frame(super::super::front::Frame {
+        batches: vec![super::super::front::Batch {
+            len: 4,
+            crc: crc32c::crc32c(b"late"),
+            records: 1,
+            stamp: None,
+        }],
+        ..frame
+    });
+    for after in afters {
+        let headers = Lane::headers(&front, 1, after);
+        let late = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
+        assert!(matches!(late, Err(PublishError::Wrong(_))), "behind {after}: {late:?}");
+    }
+    assert_eq!(texts(&read_all(&*log, 1).await.1), ["d"]);
+    // Sent to a new shard, whose first frame came, and went by age.
+    log.create_shards(&[spec(2)]).await.unwrap();
+    let shard = log.engine.directory.find(2).unwrap();
+    log.catch_up(&[2]).await.unwrap();
+    let after = shard.known().unwrap().last;
+    let gone = log.append(2, batch("a")).await.unwrap();
+    let stream = log.engine.wire.context().get_stream(&shard.lane.stream).await.unwrap();
+    stream.delete_message(place::seq(gone.lsn)).await.unwrap();
+    let headers = Lane::headers(&front, 2, after);
+    let late = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
+    assert_eq!(late, Err(PublishError::Wrong(0)));
+}
+
+/// A shard of a lane that no stream keeps: the test is its leader.
+struct Led {
+    shard: Arc<Shard>,
+    client: async_nats::Client,
+    asked: async_nats::Subscriber,
+    /// The last message for the shard expected the last one of the lane.
+    expects_of_lane: bool,
+}
+
+impl Led {
+    /// Its last message is `last`, a mark.
+    async fn by_test(log: &JetStreamLog, last: u64) -> Led {
+        Led::with_copies(log, last, 1).await
+    }
+
+    async fn with_copies(log: &JetStreamLog, last: u64, replicas: u32) -> Led {
+        let wire = log.engine.wire.clone();
+        let client = wire.client().clone();
+        let lane = Lane::new(&namespace(), LaneId { replicas, number: 0 }, wire);
+        let mut known = Known::default();
+        known.apply(last, &Front::Mark(Mark { id: 1, tail: Some(place::NOTHING), time_ms: 0, stamped: 0 }));
+        let asked = client.subscribe(lane.all()).await.unwrap();
+        client.flush().await.unwrap();
+        Led { shard: Shard::new(spec(1), lane, known), client, asked, expects_of_lane: false }
+    }
+
+    /// The next message for the shard, as its header has it. Barriers before it are answered and come by at once.
+    async fn next(&mut self) -> (Option<Front>, async_nats::Subject) {
+        loop {
+            let message = self.asked.next().await.unwrap();
+            let reply = message.reply.unwrap();
+            if message.subject.as_str() == self.shard.subject() {
+                let headers = message.headers.unwrap();
+                self.expects_of_lane = headers.get("Nats-Expected-Last-Sequence").is_some();
+                assert_ne!(self.expects_of_lane, headers.get(super::super::expected::OF_SUBJECT).is_some());
+                let front = headers.get(super::super::front::HEADER).unwrap();
+                return (Front::decode(front.as_str(), 1), reply);
+            }
+            self.client.publish(reply, r#"{"stream":"s","seq":50}"#.into()).await.unwrap();
+            self.shard.lane.position.send_replace(50);
+        }
+    }
+
+    async fn refuse(&self, reply: async_nats::Subject, code: u64, why: &str) {
+        let error = serde_json::json!({ "error": { "code": 400, "err_code": code, "description": why } });
+        self.client.publish(reply, error.to_string().into()).await.unwrap();
+    }
+
+    async fn store(&self, reply: async_nats::Subject, seq: u64) {
+        self.client.publish(reply, format!(r#"{{"stream":"s","seq":{seq}}}"#).into()).await.unwrap();
+    }
+}
+
+/// A server that stood still while another one came to lead answers what waited for it by what it has, and the new leader gets
+/// the same messages.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_by_who_led_before_does_not_double_a_batch() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let mut led = Led::by_test(&log, 5).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        let (frame, reply) = led.next().await;
+        led.refuse(reply, 10071, "wrong last sequence: 3").await;
+        // The new leader may have taken it, so nothing else must be sent.
+        let (again, reply) = led.next().await;
+        assert_eq!(again, frame);
+        led.store(reply, 7).await;
+    };
+    let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(7, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_is_not_empty_because_who_led_before_never_saw_it() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let mut led = Led::by_test(&log, 5).await;
+    let shard = Arc::clone(&led.shard);
+    let appends = async {
+        let first = log.engine.append(Arc::clone(&shard), batch("a")).await.unwrap();
+        (first, log.engine.append(Arc::clone(&shard), batch("b")).await.unwrap())
+    };
+    let leader = async {
+        let (_, reply) = led.next().await;
+        led.store(reply, 7).await;
+        let (frame, reply) = led.next().await;
+        led.refuse(reply, 10071, "wrong last sequence: 0").await;
+        // Whether nothing is there is found out by a message that lands only then.
+        let (mark, reply) = led.next().await;
+        assert!(matches!(mark, Some(Front::Mark(_))), "{mark:?}");
+        led.refuse(reply, 10071, "wrong last sequence: 7").await;
+        let (again, reply) = led.next().await;
+        assert_eq!(again, frame);
+        led.store(reply, 9).await;
+    };
+    let ((first, second), ()) =
+        timeout(SOON, async { tokio::join!(appends, leader) }).await.expect("an answer");
+    assert_eq!((first.lsn, second.lsn), (place::lsn(7, 0), place::lsn(9, 0)));
+    assert_eq!(shard.known().unwrap().trimmed, place::NOTHING, "readers would pass over what is there");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_that_was_refused_goes_again_also_if_more_happened_than_was_seen() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let mut led = Led::by_test(&log, 5).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        let (frame, reply) = led.next().await;
+        // Others have appended and trimmed, and appended again: that alone comes by.
+        let Some(Front::Frame(frame)) = frame else { panic!("{frame:?}") };
+        let theirs = super::super::front::Frame { id: 1, prev: place::lsn(8, 0), ..frame };
+        led.shard.apply(9, Some(&Front::Frame(theirs)));
+        led.refuse(reply, 10071, "wrong last sequence: 9").await;
+        let (_, reply) = led.next().await;
+        led.store(reply, 10).await;
+    };
+    let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(10, 0));
+}
+
+/// As above, but the first refusal says that something else is under way.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_than_was_seen() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let mut led = Led::with_copies(&log, 5, 3).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        let (frame, reply) = led.next().await;
+        let Some(Front::Frame(frame)) = frame else { panic!("{frame:?}") };
+        led.refuse(reply, 10164, "wrong last sequence").await;
+        // Others have appended and trimmed, and appended again: that alone comes by.
+        let theirs = super::super::front::Frame { id: 1, prev: place::lsn(8, 0), ..frame };
+        led.shard.apply(9, Some(&Front::Frame(theirs)));
+        let (_, reply) = led.next().await;
+        led.store(reply, 10).await;
+    };
+    let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(10, 0));
+}
+
+/// One of three servers ran full while it applied what the others have stored.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let why = "no space left on device";
+    let mut led = Led::with_copies(&log, 5, 3).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        let (frame, reply) = led.next().await;
+        led.refuse(reply, 10077, why).await;
+        let (again, reply) = led.next().await;
+        assert_eq!(again, frame, "another frame could stand beside this one");
+        // Its successor has had it all the time.
+        let Some(frame) = frame else { panic!("a frame that cannot be read") };
+        led.shard.apply(6, Some(&frame));
+        led.refuse(reply, 10071, "wrong last sequence: 6").await;
+    };
+    let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(6, 0));
+    // Alone it has the last word.
+    let mut led = Led::by_test(&log, 5).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        let (_, reply) = led.next().await;
+        led.refuse(reply, 10077, why).await;
+    };
+    let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
+    assert_eq!(timeout(SOON, appended).await.unwrap().0, Err(StoreError::DiskFull(why.into())));
+}
+
+/// A leader of three says so of the message it has just answered, once in some hundred frames.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frame_that_finds_the_last_one_still_under_way_goes_again_at_once() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let mut led = Led::by_test(&log, 1).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        for _ in 0..12 {
+            let (_, reply) = led.next().await;
+            led.refuse(reply, 10164, "wrong last sequence").await;
+        }
+        let (_, reply) = led.next().await;
+        led.store(reply, 7).await;
+    };
+    let (stored, ()) = timeout(Duration::from_secs(10), async {
+        tokio::join!(log.engine.append(Arc::clone(&shard), batch("a")), leader)
+    })
+    .await
+    .unwrap();
+    assert_eq!(stored.unwrap().lsn, place::lsn(7, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frame_that_finds_a_message_of_another_shard_before_it_goes_again_at_once() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let mut led = Led::by_test(&log, 1).await;
+    let shard = Arc::clone(&led.shard);
+    let leader = async {
+        let mut last = 1;
+        let (frame, reply) = loop {
+            let (frame, reply) = led.next().await;
+            if led.expects_of_lane {
+                break (frame, reply);
+            }
+            last += 1;
+            led.store(reply, last).await;
+        };
+        led.refuse(reply, 10071, &format!("wrong last sequence: {}", last + 1)).await;
+        let (again, reply) = led.next().await;
+        assert_eq!((again, led.expects_of_lane), (frame, false));
+        led.store(reply, last + 2).await;
+        last + 2
+    };
+    let appends = async {
+        let mut stored = Vec::new();
+        for _ in 0..9 {
+            stored.push(place::seq(log.engine.append(Arc::clone(&shard), batch("a")).await.unwrap().lsn));
+        }
+        stored
+    };
+    let (stored, last) = timeout(SOON, async { tokio::join!(appends, leader) }).await.unwrap();
+    assert_eq!((stored, last), (vec![2, 3, 4, 5, 6, 7, 8, 9, 11], 11));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tails_do_not_go_back_when_everything_was_trimmed_and_all_start_again() {
+    let nats = alone();
+    let world = World::on(&nats).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1), spec(2)]).await.unwrap();
+    let last = log.append(1, batch("a")).await.unwrap().lsn;
+    log.trim(1, last).await.unwrap();
+    log.close().await;
+    nats.kill(0).unwrap();
+    nats.restart(0).unwrap();
+    nats.ready().await.unwrap();
+    let log = world.node().await;
+    assert_eq!((log.tail(1), log.trim_point(1)), (Ok(last), Ok(last + 1)));
+    assert_eq!(log.tail(2), Ok(FIRST_LSN - 1), "nothing was ever appended");
+    let next = log.append(1, batch("b")).await.unwrap();
+    assert!(next.lsn > last);
+    assert_eq!(texts(&read_all(&*log, 1).await.1), ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_past_their_time_go_and_the_shard_goes_on_behind_them() {
+    let mut world = World::on(Nats::shared().unwrap()).await;
+    let clock = Arc::new(AtomicU64::new(1_000_000));
+    let now = Arc::clone(&clock);
+    world.settings.clock = Arc::new(move || now.load(Ordering::Relaxed));
+    world.settings.retention_interval = Duration::from_millis(50);
+    let log = world.node().await;
+    log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }, spec(2)]).await.unwrap();
+    let stored = log.append(1, stamped("a", 4, 0, 0)).await.unwrap();
+    log.append(2, batch("for ever")).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(texts(&read_all(&*log, 1).await.1), ["a"]);
+    clock.fetch_add(60_000, Ordering::Relaxed);
+    eventually("the record goes", SOON, || async { (log.trim_point(1) == Ok(stored.lsn + 1)).then_some(()) })
+        .await;
+    assert_eq!(texts(&read_all(&*log, 1).await.1), [""; 0]);
+    assert_eq!(log.tail(1), Ok(stored.lsn));
+    assert_eq!(log.append(1, stamped("a", 4, 0, 0)).await, Ok(Appended { repeat: true, ..stored }));
+    assert!(log.append(1, stamped("b", 4, 0, 1)).await.unwrap().lsn > stored.lsn);
+    assert_eq!(texts(&read_all(&*log, 2).await.1), ["for ever"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_whose_messages_all_went_by_age_while_nobody_was_there_does_not_go_back() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
+    let last = log.append(1, batch("a")).await.unwrap().lsn;
+    let shard = log.engine.directory.find(1).unwrap();
+    // As the servers do it by themselves.
+    log.engine.wire.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
+    let late = world.node().await;
+    let tail = late.tail(1).unwrap();
+    assert!(tail > last);
+    assert_eq!(late.trim_point(1), Ok(tail + 1));
+    let next = late.append(1, batch("b")).await.unwrap().lsn;
+    assert!(next > tail);
+    // The one that was there meanwhile goes on, too.
+    assert!(log.append(1, batch("c")).await.unwrap().lsn > next);
+    assert_eq!(texts(&read_all(&*log, 1).await.1), ["b", "c"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stamps_that_were_written_down_outlive_a_shard_that_went_by_age() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
+    let stored = log.append(1, stamped("a", 9, 0, 0)).await.unwrap();
+    let shard = log.engine.directory.find(1).unwrap();
+    log.close().await;
+    let late = world.node().await;
+    late.engine.wire.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
+    let later = world.node().await;
+    let repeat = later.append(1, stamped("a", 9, 0, 0)).await;
+    assert_eq!(repeat, Ok(Appended { repeat: true, ..stored }));
+    later.append(1, stamped("b", 9, 0, 1)).await.unwrap();
+    assert_eq!(texts(&read_all(&*later, 1).await.1), ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_shard_went_by_age_appends_on() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
+    let last = log.append(1, batch("a")).await.unwrap().lsn;
+    let shard = log.engine.directory.find(1).unwrap();
+    log.engine.wire.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
+    let next = log.append(1, batch("b")).await.unwrap().lsn;
+    assert!(next > last);
+    assert_eq!(texts(&read_all(&*world.node().await, 1).await.1), ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frame_that_no_server_has_any_more_is_reported_and_what_is_left_is_served() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let mut lsns = Vec::new();
+    for text in ["a", "b", "c", "d", "e"] {
+        lsns.push(log.append(1, batch(text)).await.unwrap().lsn);
+    }
+    let stream = log
+        .engine
+        .wire
+        .context()
+        .get_stream(&log.engine.directory.find(1).unwrap().lane.stream)
+        .await
+        .unwrap();
+    for lost in [1, 2, 4] {
+        stream.delete_message(place::seq(lsns[lost])).await.unwrap();
+    }
+    let other = world.node().await;
+    let (gaps, batches) = read_all(&*other, 1).await;
+    assert_eq!(texts(&batches), ["a", "d"]);
+    assert!(gaps.iter().all(|gap: &Gap| gap.kind == GapKind::DataLoss), "{gaps:?}");
+    let covered = |lsn: u64| gaps.iter().any(|gap| gap.from <= lsn && lsn <= gap.to);
+    for (at, lsn) in lsns.iter().enumerate() {
+        // The last one was heard of by whoever was there; to a node that comes later it never was.
+        assert_eq!(covered(*lsn), [1, 2].contains(&at), "{at}: {gaps:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frame_that_no_server_shows_yet_is_not_called_lost() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    log.append(1, batch("a")).await.unwrap();
+    let shard = log.engine.directory.find(1).unwrap();
+    let last = shard.known().unwrap().last;
+    let batches =
+        vec![super::super::front::Batch { len: 4, crc: crc32c::crc32c(b"late"), records: 1, stamp: None }];
+    let front = Front::Frame(super::super::front::Frame { batches, ..shard.state().frame(1, 0) });
+    // Heard of already; the message between the two is the reader's, who asks for everything that is new.
+    shard.apply(last + 2, Some(&front));
+    let reading = tokio::spawn({
+        let log = Arc::clone(&log);
+        async move { read_all(&*log, 1).await }
+    });
+    // Longer than it takes to ask every server.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    let headers = Lane::headers(&front, 1, last);
+    let stored = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
+    assert_eq!(stored, Ok(last + 2));
+    let (gaps, batches) = reading.await.unwrap();
+    assert_eq!((gaps, texts(&batches)), (vec![], vec!["a".to_owned(), "late".to_owned()]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flipped_bit_in_the_files_of_the_server_is_never_served() {
+    let nats = alone();
+    let world = World::on(&nats).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let text = |number: u32| format!("record number {number} {}", "x".repeat(1000));
+    let mut lsns = Vec::new();
+    for number in 0..20 {
+        lsns.push(log.append(1, batch(text(number))).await.unwrap().lsn);
+    }
+    log.close().await;
+    nats.stop(0).unwrap();
+    let mut flipped = 0;
+    for entry in walk(&nats.data(0)) {
+        let mut bytes = std::fs::read(&entry).unwrap();
+        let wanted = b"record number 7 ";
+        if let Some(at) = bytes.windows(wanted.len()).position(|window| window == wanted) {
+            bytes[at + 100] ^= 4;
+            std::fs::write(&entry, bytes).unwrap();
+            flipped += 1;
+        }
+    }
+    assert_eq!(flipped, 1);
+    nats.restart(0).unwrap();
+    nats.ready().await.unwrap();
+    let log = world.node().await;
+    let (gaps, batches) = read_all(&*log, 1).await;
+    for stored in &batches {
+        let number = lsns.iter().position(|lsn| *lsn == stored.lsn).expect("an LSN that was handed out");
+        assert_eq!(stored.bytes, text(number as u32).as_bytes());
+    }
+    eprintln!(
+        "of 20 batches {} are left; gaps {gaps:?}; tail {:?} of {:?}",
+        batches.len(),
+        log.tail(1),
+        lsns.last()
+    );
+    assert!(batches.iter().all(|stored| stored.lsn != lsns[7]));
+    // What was lost is reported, unless the server has cut its file there and nothing is behind it.
+    let reported =
+        gaps.iter().any(|gap| gap.kind == GapKind::DataLoss && gap.from <= lsns[7] && lsns[7] <= gap.to);
+    assert!(reported || log.tail(1).unwrap() < lsns[7]);
+}
+
+fn walk(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).unwrap().flatten() {
+        let path = entry.path();
+        if path.is_dir() {
+            found.extend(walk(&path));
+        } else {
+            found.push(path);
+        }
+    }
+    found
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_message_costs_itself_and_the_shard_goes_on() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    log.append(1, batch("a")).await.unwrap();
+    let shard = log.engine.directory.find(1).unwrap();
+    let after = shard.known().unwrap().last;
+    // A message whose header is none of ours, and one whose body is not what its header says.
+    let mut headers =
+        Lane::headers(&Front::Mark(Mark { id: 1, tail: None, time_ms: 0, stamped: 0 }), 2, after);
+    let seq = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"?")).await.unwrap();
+    // An append that is under way then might be that message itself.
+    log.catch_up(&[1]).await.unwrap();
+    let next = log.append(1, batch("b")).await.unwrap();
+    let mut frame = shard.state().frame(1, 0);
+    frame.batches = vec![super::super::front::Batch { len: 3, crc: 0, records: 1, stamp: None }];
+    headers = Lane::headers(&Front::Frame(frame), 1, place::seq(next.lsn));
+    let wrong = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"bad")).await.unwrap();
+    log.append(1, batch("c")).await.unwrap();
+    for node in [log, world.node().await] {
+        let (gaps, batches) = read_all(&*node, 1).await;
+        assert_eq!(texts(&batches), ["a", "b", "c"]);
+        for seq in [seq, wrong] {
+            let lsn = place::lsn(seq, 0);
+            let gap = gaps.iter().find(|gap| gap.from <= lsn && lsn <= gap.to);
+            assert_eq!(gap.map(|gap| gap.kind), Some(GapKind::DataLoss), "{gaps:?}");
+        }
+        let first = node.find_time(1, 0).await.unwrap();
+        assert_eq!(first, batches[0].lsn);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trim_record_that_cannot_be_read_does_not_keep_a_shard_from_being_trimmed() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let stored = log.append(1, batch("a")).await.unwrap();
+    log.append(1, batch("b")).await.unwrap();
+    let lane = log.engine.directory.find(1).unwrap().lane.clone();
+    // Of a later version, or of a tool.
+    lane.wire.publish(&lane.trim_subject(1), HeaderMap::new(), "?".into()).await.unwrap();
+    log.trim(1, stored.lsn).await.unwrap();
+    assert_eq!(world.node().await.trim_point(1), Ok(stored.lsn + 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_shard_is_taken_for_a_stranger_while_an_entry_cannot_be_read() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let directory = &log.engine.directory;
+    assert_eq!(directory.unlisted(vec![1, 9]).await, Ok(vec![9]));
+    world
+        .meta
+        .put("log/shards/00000000000000000009", "of a later version".into(), Expect::Absent)
+        .await
+        .unwrap();
+    let unsure = directory.unlisted(vec![1, 9]).await;
+    assert!(matches!(unsure, Err(StoreError::Corrupt(_))), "{unsure:?}");
+}

@@ -1,0 +1,273 @@
+//! Three servers that keep three copies.
+
+use super::super::place;
+use super::*;
+use hstream_store::ShardId;
+use hstream_testkit::sample;
+use serde_json::json;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+fn three() -> Nats {
+    Nats::start(NatsOptions { peers: 3, ..NatsOptions::default() }).expect("three servers")
+}
+
+fn copied(shard: ShardId) -> ShardSpec {
+    ShardSpec { replicas: 3, ..spec(shard) }
+}
+
+/// Appends with stamps, in order and through one node after the other, until told to stop.
+fn write(
+    nodes: Vec<Arc<JetStreamLog>>,
+    stop: &CancellationToken,
+) -> tokio::task::JoinHandle<Vec<(u64, String)>> {
+    let stop = stop.clone();
+    tokio::spawn(async move {
+        let mut acknowledged = Vec::new();
+        for sequence in 0u64.. {
+            let mut tries = 0;
+            let stored = loop {
+                if stop.is_cancelled() {
+                    return acknowledged;
+                }
+                // A retry goes to another node, as that of a client does.
+                let node = &nodes[(sequence / 10 + tries) as usize % nodes.len()];
+                tries += 1;
+                match node.append(1, stamped(sequence.to_string(), 3, 0, sequence)).await {
+                    Ok(stored) => break stored,
+                    Err(StoreError::Unreachable(_)) => {}
+                    Err(error) => panic!("append {sequence}: {error}"),
+                }
+            };
+            acknowledged.push((stored.lsn, sequence.to_string()));
+        }
+        acknowledged
+    })
+}
+
+async fn everything(log: &JetStreamLog) -> Vec<(u64, String)> {
+    // Servers that have just come back may take longer than one call waits.
+    eventually("the log answers again", SOON, || async { log.catch_up(&[1]).await.ok() }).await;
+    let (gaps, batches) = read_all(log, 1).await;
+    assert_eq!(gaps, []);
+    batches.iter().map(|batch| (batch.lsn, String::from_utf8_lossy(&batch.bytes).into_owned())).collect()
+}
+
+/// Waits until another server leads shard 1, which takes NATS up to nine seconds, and has stored some of what is written.
+async fn goes_on(nats: &Nats, log: &JetStreamLog) {
+    nats.ready().await.unwrap();
+    let mut tail = log.watch_tail(1).unwrap();
+    tail.latest();
+    timeout(SOON, tail.moved()).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn servers_that_are_killed_and_stand_still_in_turn_cost_nothing_that_was_acknowledged() {
+    let nats = three();
+    let world = World::on(&nats).await;
+    let nodes = vec![world.node().await, world.node().await];
+    nodes[0].create_shards(&[copied(1)]).await.unwrap();
+    let stream = nodes[0].engine.directory.find(1).unwrap().lane.stream.clone();
+    let stop = CancellationToken::new();
+    let writing = write(nodes.clone(), &stop);
+    for round in sample::every(4, 0..4) {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let leader = nats.leader_of(&stream).unwrap();
+        if round % 2 == 0 {
+            nats.kill(leader).unwrap();
+            goes_on(&nats, &nodes[0]).await;
+            nats.restart(leader).unwrap();
+        } else {
+            // What it has received and not read yet it takes up when another one leads.
+            nats.pause(leader).unwrap();
+            goes_on(&nats, &nodes[0]).await;
+            nats.resume(leader).unwrap();
+        }
+        nats.ready().await.unwrap();
+    }
+    // However long a busy machine takes for them.
+    let mut tail = nodes[0].watch_tail(1).unwrap();
+    for _ in 0..=100 {
+        tail.latest();
+        timeout(SOON, tail.moved()).await.unwrap().unwrap();
+    }
+    stop.cancel();
+    let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
+    eprintln!("{} appends while leaders were killed or stood still", acknowledged.len());
+    assert!(acknowledged.len() > 100);
+    for log in [world.node().await, nodes[0].clone(), nodes[1].clone()] {
+        let found = everything(&log).await;
+        // The last one may have been stored without an answer.
+        assert_eq!(found[..acknowledged.len()], acknowledged);
+        assert!(found.len() <= acknowledged.len() + 1, "{:?}", &found[acknowledged.len()..]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_between_the_frames_of_a_row_neither_lose_nor_double_a_batch_that_has_copies() {
+    super::nodes::interrupted_rows(&three(), copied).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_lags_is_not_taken_for_a_gap() {
+    let nats = three();
+    let world = World::on(&nats).await;
+    let log = world.node().await;
+    log.create_shards(&[copied(1)]).await.unwrap();
+    log.append(1, batch("first")).await.unwrap();
+    let stream = log.engine.directory.find(1).unwrap().lane.stream.clone();
+    let mut count = 1;
+    for round in 0..5 {
+        let leader = nats.leader_of(&stream).unwrap();
+        let behind = (leader + 1 + round % 2) % 3;
+        // A reader that has nothing in memory and asks the server that will be behind, and one that does not.
+        let others: Vec<usize> = (0..3).filter(|peer| *peer != behind).collect();
+        let writer = world.node_at(others.iter().map(|peer| nats.urls()[*peer].clone()).collect()).await;
+        let reader = world.node_at(vec![nats.urls()[behind].clone()]).await;
+        nats.pause(behind).unwrap();
+        for _ in 0..40 {
+            writer.append(1, batch(vec![b'x'; 20_000])).await.unwrap();
+            count += 1;
+        }
+        let tail = writer.tail(1).unwrap();
+        nats.resume(behind).unwrap();
+        // It knows of the batches as soon as one server has told it, and asks for them at once.
+        timeout(SOON, reader.catch_up(&[1])).await.unwrap().unwrap();
+        assert_eq!(reader.tail(1), Ok(tail));
+        let (gaps, batches) = read_all(&*reader, 1).await;
+        assert_eq!((gaps, batches.len()), (vec![], count), "round {round}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_whose_servers_have_no_majority_takes_nothing_and_goes_on_when_they_have() {
+    let nats = three();
+    let mut world = World::on(&nats).await;
+    world.settings.timeout = Duration::from_secs(3);
+    let log = world.node().await;
+    log.create_shards(&[copied(1)]).await.unwrap();
+    let first = log.append(1, batch("a")).await.unwrap();
+    // Whether one of them leads makes no difference.
+    let paused = [1, 2];
+    for peer in paused {
+        nats.pause(peer).unwrap();
+    }
+    let (lost, caught_up) = tokio::join!(log.append(1, batch("b")), log.catch_up(&[1]));
+    assert!(matches!(lost, Err(StoreError::Unreachable(_))), "{lost:?}");
+    assert!(caught_up.is_err());
+    for peer in paused {
+        nats.resume(peer).unwrap();
+    }
+    nats.ready().await.unwrap();
+    let last = eventually("appends again", SOON, || async { log.append(1, batch("c")).await.ok() }).await;
+    let found = everything(&log).await;
+    assert_eq!(found.first(), Some(&(first.lsn, "a".to_owned())));
+    assert_eq!(found.last(), Some(&(last.lsn, "c".to_owned())));
+}
+
+/// Otherwise all of them are away with one server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lanes_with_one_copy_are_spread_over_the_servers() {
+    let nats = three();
+    let world = World::on(&nats).await;
+    let nodes = [world.node().await, world.node().await];
+    // Two nodes create each lane at the same time.
+    let created = (1..=16).map(|shard| {
+        let node = &nodes[usize::from(shard > 8)];
+        async move { node.create_shards(&[spec(shard)]).await }
+    });
+    futures::future::try_join_all(created).await.unwrap();
+    let mut lanes = [0; 3];
+    for shard in 1..=8 {
+        nodes[0].append(shard, batch("a")).await.unwrap();
+        let lane = nodes[0].engine.directory.find(shard).unwrap().lane.clone();
+        // A busy machine takes longer than the creation of a stream waits.
+        eventually("one copy", SOON, || async {
+            let info = lane.wire.api(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.unwrap();
+            let others = info["cluster"]["replicas"].as_array().map_or(0, Vec::len);
+            (info["config"]["num_replicas"] == 1 && others == 0).then_some(())
+        })
+        .await;
+        lanes[nats.leader_of(&lane.stream).unwrap()] += 1;
+    }
+    // 3, 3 and 2, unless a busy machine keeps a server from taking the lead.
+    assert!(lanes.iter().all(|count| (1..=4).contains(count)), "{lanes:?}");
+}
+
+/// The steps of `docs/jetstream.md` for a lane that an earlier release has created.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lane_that_is_moved_by_hand_loses_nothing() {
+    let nats = three();
+    let world = World::on(&nats).await;
+    let nodes = vec![world.node().await, world.node().await];
+    nodes[0].create_shards(&[spec(1)]).await.unwrap();
+    let lane = nodes[0].engine.directory.find(1).unwrap().lane.clone();
+    let stop = CancellationToken::new();
+    let writing = write(nodes.clone(), &stop);
+    let update = async |copies: u32| {
+        lane.wire.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(copies)).await.unwrap();
+        // The names of the servers that follow, once no change is under way.
+        eventually("the copies are there", SOON, || async {
+            let info = lane.wire.api_once(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.ok()?;
+            let cluster = info.get("cluster")?;
+            let others = cluster["replicas"].as_array().cloned().unwrap_or_default();
+            let settled = others.len() + 1 == copies as usize
+                && others.iter().all(|other| other["current"] == true)
+                && cluster["leader"].is_string()
+                && cluster["desired"].is_null();
+            settled.then(|| {
+                others.iter().filter_map(|other| other["name"].as_str().map(str::to_owned)).collect()
+            })
+        })
+        .await
+    };
+    let before = nats.leader_of(&lane.stream).unwrap();
+    let others: Vec<String> = update(3).await;
+    eventually("another one leads", SOON, || async { lane.lead(&others[0]).await.then_some(()) }).await;
+    assert!(update(1).await.is_empty());
+    assert_ne!(nats.leader_of(&lane.stream).unwrap(), before);
+    goes_on(&nats, &nodes[0]).await;
+    stop.cancel();
+    let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
+    for log in [world.node().await, nodes[0].clone(), nodes[1].clone()] {
+        let found = everything(&log).await;
+        assert_eq!(found[..acknowledged.len()], acknowledged);
+        assert!(found.len() <= acknowledged.len() + 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_without_the_only_server_that_has_some_shards() {
+    let nats = three();
+    let mut world = World::on(&nats).await;
+    world.settings.timeout = Duration::from_secs(3);
+    let before = world.node().await;
+    // Two lanes.
+    before.create_shards(&[spec(1), copied(2)]).await.unwrap();
+    let kept = before.append(1, batch("kept")).await.unwrap();
+    let lane = before.engine.directory.find(1).unwrap().lane.clone();
+    let only = nats.leader_of(&lane.stream).unwrap();
+    nats.kill(only).unwrap();
+    let others = (0..3).filter(|peer| *peer != only).map(|peer| nats.urls()[peer].clone()).collect();
+    let node = eventually("the copied shards have a leader", SOON, || async {
+        world.open(Vec::clone(&others)).await.ok()
+    })
+    .await;
+    // Every stream elects a leader of its own.
+    eventually("the copied shard is served", SOON, || async { node.append(2, batch("copied")).await.ok() })
+        .await;
+    // It is not taken for empty.
+    let mut tail = node.watch_tail(1).unwrap();
+    for refused in
+        [node.tail(1), node.trim_point(1), node.append(1, batch("x")).await.map(|stored| stored.lsn)]
+    {
+        assert!(matches!(refused, Err(StoreError::Unreachable(_))), "{refused:?}");
+    }
+    let remembered = place::lsn(place::seq(kept.lsn) + 500, 0);
+    node.outgrow(&[(1, remembered)]).await.unwrap();
+    nats.restart(only).unwrap();
+    let next = eventually("it is back", SOON, || async { node.append(1, batch("next")).await.ok() }).await;
+    assert!(next.lsn > remembered, "{next:?}");
+    timeout(SOON, tail.moved()).await.unwrap().unwrap();
+    assert_eq!(texts(&read_all(&node, 1).await.1), ["kept", "next"]);
+}

@@ -1,0 +1,150 @@
+//! Stamps of producers as they are written down and read back.
+
+use super::super::place;
+use super::*;
+use futures::future::join_all;
+use hstream_store::producer_table::ProducerTable;
+use hstream_store::{Appended, ProducerStamp};
+
+/// A table of so many producers that it takes two messages.
+fn table(first: u128) -> ProducerTable {
+    let mut table = ProducerTable::default();
+    for id in first..first + 9000 {
+        table.record(&ProducerStamp { id, epoch: 0, sequence: 0 }, FIRST_LSN, 1, 1_700_000_000_000);
+    }
+    table
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn snapshots_that_two_nodes_write_of_the_same_frames_do_not_mix() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    let engine = &log.engine;
+    // One node has forgotten producers that the other one still knows.
+    let (one, other) = (table(1), table(1000));
+    let of = |table| engine.snapshots.messages(1, FIRST_LSN, table);
+    let (whole, half) = (of(&one), of(&other));
+    assert_eq!((whole.len(), half.len()), (2, 2));
+    for (subject, payload) in whole.into_iter().chain(half.iter().take(1).cloned()) {
+        engine.store_part(&subject, payload).await.unwrap();
+    }
+    // The second one dies between its messages.
+    let found = engine.snapshots_of(1).await.unwrap();
+    assert!(found.get(&FIRST_LSN) == Some(&one), "{} snapshots, none of them as it was written", found.len());
+    for (subject, payload) in half.into_iter().skip(1) {
+        engine.store_part(&subject, payload).await.unwrap();
+    }
+    let found = engine.snapshots_of(1).await.unwrap();
+    assert!([&one, &other].contains(&&found[&FIRST_LSN]), "either is right, a mixture is not");
+    assert!(engine.snapshots_at_leader(1).await.unwrap() == found, "one server has one answer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stamps_that_a_server_does_not_show_yet_are_not_taken_for_gone() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let stored = log.append(1, stamped("a", 9, 0, 0)).await.unwrap();
+    // Its stamp is in a snapshot from now on, and nowhere else.
+    log.trim(1, stored.lsn).await.unwrap();
+    let engine = &log.engine;
+    let found = engine.snapshots_of(1).await.unwrap();
+    engine.purge_snapshots(1).await.unwrap();
+    let late = world.node().await;
+    let repeat = tokio::spawn(async move { late.append(1, stamped("a", 9, 0, 0)).await });
+    // Longer than it takes to look a few times.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    for (covers, table) in &found {
+        for (subject, payload) in engine.snapshots.messages(1, *covers, table) {
+            engine.store_part(&subject, payload).await.unwrap();
+        }
+    }
+    assert_eq!(repeat.await.unwrap(), Ok(Appended { repeat: true, ..stored }));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_could_not_read_stamps_back_does_not_keep_those_of_others_for_ever() {
+    let nats = alone();
+    let mut world = World::on(&nats).await;
+    let near = world.node().await;
+    near.create_shards(&[spec(1)]).await.unwrap();
+    near.append(1, stamped("0", 9, 0, 0)).await.unwrap();
+    world.settings.timeout = Duration::from_secs(1);
+    let link = Link::start(nats.port(0), 7).await.unwrap();
+    let far = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
+    link.freeze();
+    let lost = far.append(1, stamped("x", 8, 0, 0)).await;
+    assert!(matches!(lost, Err(StoreError::Unreachable(_))), "{lost:?}");
+    link.resume();
+    for sequence in 1..10 {
+        near.append(1, stamped("x", 9, 0, sequence)).await.unwrap();
+    }
+    eventually("it hears of all", SOON, || async { far.catch_up(&[1]).await.ok() }).await;
+    assert_eq!(far.tail(1), near.tail(1));
+    assert_eq!(far.engine.directory.find(1).unwrap().state().writer().gathered(), None);
+}
+
+/// The node that appended the last stamp was killed before it wrote that down, and others have appended without stamps since.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stamps_are_read_back_without_reading_everything_behind_them() {
+    let nats = alone();
+    let world = World::on(&nats).await;
+    let killed = world.node().await;
+    killed.create_shards(&[spec(1)]).await.unwrap();
+    let stored = killed.append(1, stamped("a", 9, 0, 0)).await.unwrap();
+    drop(killed);
+    let plain = world.node().await;
+    for _ in 0..10 {
+        let half_a_megabyte = batch(vec![b'x'; 1 << 19]);
+        let all = join_all((0..8).map(|_| plain.append(1, half_a_megabyte.clone()))).await;
+        assert!(all.iter().all(Result::is_ok), "{:?}", all[0]);
+    }
+    let next = world.node().await;
+    let read = || next.engine.wire.reads.client().statistics().in_bytes.load(Ordering::Relaxed);
+    let before = read();
+    assert_eq!(next.append(1, stamped("a", 9, 0, 0)).await, Ok(Appended { repeat: true, ..stored }));
+    let bytes = read() - before;
+    assert!(bytes < 1 << 20, "{bytes} bytes were read");
+}
+
+/// What a killed node had not written down is never written down by the others, also not when they close, although they have read
+/// it back. Once the frame goes by age the producer is forgotten.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stamps_that_were_read_back_are_written_down() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let killed = world.node().await;
+    killed.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
+    let stored = killed.append(1, stamped("a", 9, 0, 0)).await.unwrap();
+    drop(killed);
+    let next = world.node().await;
+    assert_eq!(next.append(1, stamped("a", 9, 0, 0)).await, Ok(Appended { repeat: true, ..stored }));
+    next.append(1, batch("x")).await.unwrap();
+    next.engine.cover_quiet(Duration::ZERO).await;
+    next.close().await;
+    // As the servers do it by themselves.
+    let last = world.node().await;
+    let shard = last.engine.directory.find(1).unwrap();
+    let stream = last.engine.wire.context().get_stream(&shard.lane.stream).await.unwrap();
+    stream.delete_message(place::seq(stored.lsn)).await.unwrap();
+    let goes_on = last.append(1, stamped("b", 9, 0, 1)).await;
+    assert!(goes_on.is_ok(), "{goes_on:?}");
+}
+
+/// As when the log has lost its end and what is written down of producers has not.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stamps_that_outlived_their_frames_do_not_hide_later_ones() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let first = log.append(1, stamped("a", 9, 0, 0)).await.unwrap();
+    let lost = place::lsn(place::seq(first.lsn) + 300, 0);
+    let mut table = ProducerTable::default();
+    table.record(&ProducerStamp { id: 9, epoch: 0, sequence: 1 }, lost, 1, u64::MAX);
+    for (subject, payload) in log.engine.snapshots.messages(1, lost, &table) {
+        log.engine.store_part(&subject, payload).await.unwrap();
+    }
+    let (next, other) = (world.node().await, world.node().await);
+    let stored = next.append(1, stamped("c", 9, 0, 2)).await.unwrap();
+    assert!(stored.lsn > lost, "{stored:?}");
+    assert_eq!(other.append(1, stamped("c", 9, 0, 2)).await, Ok(Appended { repeat: true, ..stored }));
+}

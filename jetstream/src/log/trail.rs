@@ -1,0 +1,225 @@
+//! How many records of a shard came by and when, so that it can be said how many are behind a place. Pure.
+
+use super::front::Front;
+use super::known::Known;
+use super::place;
+use hstream_store::{Lag, Lsn};
+use std::collections::VecDeque;
+
+/// Spans that are kept. Older ones are joined, so that the newest are exact and the memory of a shard is bounded.
+const SPANS: usize = 16;
+
+/// Records that followed each other: those of one frame, or of several that were joined.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Span {
+    first: Lsn,
+    last: Lsn,
+    records: u64,
+    /// Append times of its first and its last record.
+    first_ms: u64,
+    last_ms: u64,
+}
+
+impl Span {
+    /// What of it is behind `after`: as if its records lay evenly.
+    fn behind(&self, after: Lsn) -> Lag {
+        if after < self.first {
+            return Lag { records: self.records, oldest_ms: Some(self.first_ms) };
+        }
+        if after >= self.last {
+            return Lag::default();
+        }
+        let places = (self.last - self.first + 1) as f64;
+        let passed = (after - self.first + 1) as f64 / places;
+        let records = (self.records as f64 * (1.0 - passed)).round().max(1.0) as u64;
+        let oldest_ms = self.first_ms + (self.last_ms.saturating_sub(self.first_ms) as f64 * passed) as u64;
+        Lag { records, oldest_ms: Some(oldest_ms) }
+    }
+}
+
+/// What was there before the first frame that came by, as the servers tell it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Past {
+    /// Nothing is asked about what is up to here.
+    pub after: Lsn,
+    /// The first frame behind that.
+    pub first: Lsn,
+    /// Its records.
+    pub records: u64,
+    /// Its append time.
+    pub time_ms: u64,
+    /// Frames from that one on, to the end of the shard.
+    pub frames: u64,
+}
+
+/// The records of a shard, from some place on.
+#[derive(Debug)]
+pub struct Trail {
+    /// Everything behind this LSN is here.
+    after: Lsn,
+    /// Append time of the batch there.
+    after_ms: u64,
+    spans: VecDeque<Span>,
+    /// Frames that came by since then, and their records.
+    frames: u64,
+    records: u64,
+    /// It is being found out what was before.
+    pub looks_back: bool,
+}
+
+impl Trail {
+    /// One that begins at the end of a shard.
+    pub fn at(known: &Known) -> Self {
+        Trail::from(known.tail, known.time_ms)
+    }
+
+    fn from(after: Lsn, after_ms: u64) -> Self {
+        Trail { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, looks_back: false }
+    }
+
+    /// Takes in the next message of the shard, which is `known` with it. `missed`: others may have come and gone before it.
+    pub fn came(&mut self, seq: u64, front: Option<&Front>, missed: bool, known: &Known) {
+        let Some(Front::Frame(frame)) = front else {
+            // A mark says that nothing before it is left; a frame that cannot be read delivers no records.
+            *self = Trail { looks_back: self.looks_back, ..Trail::at(known) };
+            return;
+        };
+        if missed {
+            *self = Trail { looks_back: self.looks_back, ..Trail::from(frame.prev, frame.prev_ms) };
+        }
+        let records = frame.batches.iter().map(|batch| u64::from(batch.records)).sum();
+        self.frames += 1;
+        self.records += records;
+        if self.spans.len() >= SPANS {
+            self.join();
+        }
+        let (first, last) = (place::lsn(seq, 0), frame.last(seq));
+        self.spans.push_back(Span { first, last, records, first_ms: frame.time_ms, last_ms: frame.time_ms });
+    }
+
+    /// The time of the last frame, if it is our own, is known better once it comes by.
+    pub fn settle(&mut self, known: &Known) {
+        if let Some(span) = self.spans.back_mut().filter(|span| span.last == known.tail) {
+            (span.first_ms, span.last_ms) =
+                (span.first_ms.min(known.time_ms), span.last_ms.min(known.time_ms));
+        }
+    }
+
+    /// Joins pairs in the older half.
+    fn join(&mut self) {
+        let newer = self.spans.split_off(SPANS / 2);
+        let joined = self.spans.make_contiguous().chunks(2).filter_map(|pair| {
+            let (first, last) = (pair.first()?, pair.last()?);
+            let records = pair.iter().map(|span| span.records).sum();
+            Some(Span { last: last.last, records, last_ms: last.last_ms, ..*first })
+        });
+        self.spans = joined.chain(newer).collect();
+    }
+
+    /// What is behind `after`; false if there is more that did not come by.
+    pub fn behind(&self, after: Lsn) -> (Lag, bool) {
+        (self.spans.iter().map(|span| span.behind(after)).sum(), after >= self.after)
+    }
+
+    /// Takes in what was before. How many records that were is estimated from those frames that are known.
+    pub fn reach_back(&mut self, past: Past) {
+        if past.after >= self.after || past.first > self.after {
+            return;
+        }
+        let before = past.frames.saturating_sub(self.frames).max(1);
+        let known = (self.records + past.records) as f64 / (self.frames + 1) as f64;
+        let records = past.records + ((before - 1) as f64 * known) as u64;
+        let last_ms = self.after_ms.max(past.time_ms);
+        let span = Span { first: past.first, last: self.after, records, first_ms: past.time_ms, last_ms };
+        self.spans.push_front(span);
+        self.after = past.after;
+        self.after_ms = past.time_ms;
+        self.frames += before;
+        self.records += records;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::chunk::tests::part;
+    use super::super::front::{Frame, Mark};
+    use super::*;
+
+    /// One with so many batches of two records.
+    fn frame(seq: u64, prev: u64, batches: usize, time_ms: u64) -> Front {
+        let mut frame = Frame::clone(&part(seq, prev, batches, 10).frame);
+        frame.batches.iter_mut().for_each(|batch| batch.records = 2);
+        Front::Frame(Frame { time_ms, prev_ms: time_ms - 10, ..frame })
+    }
+
+    fn lag(records: u64, oldest_ms: u64) -> Lag {
+        Lag { records, oldest_ms: Some(oldest_ms) }
+    }
+
+    /// A shard whose messages come by.
+    #[derive(Default)]
+    struct Follower(Known);
+
+    impl Follower {
+        fn came(&mut self, trail: &mut Trail, seq: u64, front: &Front, missed: bool) {
+            self.0.apply(seq, front);
+            trail.came(seq, Some(front), missed, &self.0);
+        }
+    }
+
+    #[test]
+    fn what_came_by_is_counted_exactly_also_within_a_frame() {
+        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
+        shard.came(&mut trail, 5, &frame(5, 3, 4, 1_000), true);
+        shard.came(&mut trail, 9, &frame(9, 5, 3, 2_000), false);
+        assert_eq!(trail.behind(place::lsn(3, 0)), (lag(14, 1_000), true));
+        assert_eq!(trail.behind(place::lsn(5, 0)), (lag(12, 1_000), true));
+        assert_eq!(trail.behind(place::lsn(5, 3)), (lag(6, 2_000), true));
+        assert_eq!(trail.behind(place::lsn(9, 1)), (lag(2, 2_000), true));
+        assert_eq!(trail.behind(place::lsn(9, 2)), (Lag::default(), true));
+        assert_eq!(trail.behind(place::lsn(2, 0)), (lag(14, 1_000), false), "there may be more");
+    }
+
+    #[test]
+    fn a_long_trail_stays_small_and_nearly_right() {
+        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
+        for seq in 1..=10_000 {
+            shard.came(&mut trail, seq, &frame(seq, seq - 1, 1, seq * 1_000), seq == 1);
+        }
+        assert!(trail.spans.len() <= SPANS);
+        for behind in [0, 1, 5, 10, 500, 5_000, 9_000] {
+            let (found, whole) = trail.behind(place::lsn(10_000 - behind, 0));
+            let records = 2 * behind;
+            assert!(whole && found.records.abs_diff(records) <= records / 100 + 2, "{behind}: {found:?}");
+            let age = found.age(10_001_000).as_millis() as u64;
+            assert!(age.abs_diff(behind * 1_000) <= behind * 10 + 2_000, "{behind}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn what_was_missed_or_is_gone_is_not_counted() {
+        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
+        shard.came(&mut trail, 5, &frame(5, 3, 4, 1_000), true);
+        shard.came(&mut trail, 20, &frame(20, 15, 1, 9_000), true);
+        assert_eq!(trail.behind(place::lsn(5, 3)), (lag(2, 9_000), false));
+        let mark = Mark { id: 1, tail: Some(place::lsn(20, 0)), time_ms: 0, stamped: 0 };
+        shard.came(&mut trail, 21, &Front::Mark(mark), false);
+        assert_eq!(trail.behind(place::lsn(20, 0)).0, Lag::default());
+    }
+
+    #[test]
+    fn the_past_is_estimated_from_the_number_of_its_frames() {
+        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
+        shard.came(&mut trail, 100, &frame(100, 99, 2, 50_000), true);
+        let after = place::lsn(10, 0);
+        let past = Past { after, first: place::lsn(11, 0), records: 4, time_ms: 1_000, frames: 10 };
+        trail.reach_back(past);
+        assert_eq!(trail.behind(after), (lag(40, 1_000), true));
+        let (half, whole) = trail.behind(place::lsn(55, 0));
+        assert!(whole && (20..=24).contains(&half.records), "{half:?}");
+        trail.reach_back(past);
+        assert_eq!(trail.behind(after).0.records, 40, "known already");
+        shard.came(&mut trail, 101, &frame(101, 100, 2, 51_000), false);
+        assert_eq!(trail.behind(after).0.records, 44);
+    }
+}

@@ -1,0 +1,423 @@
+//! Requests to JetStream, as they stand on the wire.
+
+use super::answers::{Answer, ApiFailure, NO_STREAM, read_answer, unreachable};
+use super::pauses::{FIRST_PAUSE, rest};
+use super::quota::Quota;
+use super::reads::Reads;
+use super::settings::LogSettings;
+use crate::failure::{ApiError, UNSAVED};
+use async_nats::connection::State;
+use async_nats::jetstream::Context;
+use async_nats::{Client, HeaderMap, Request, RequestErrorKind};
+use bytes::Bytes;
+use hstream_store::{Result, StoreError};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// One try of a request; an answer that takes longer is taken for lost.
+const ONE_TRY: Duration = Duration::from_secs(2);
+/// The same with the time until the connection takes it, which can be full of others.
+const TAKEN_AND_ANSWERED: Duration = Duration::from_secs(4);
+/// Headers that a message has, at most.
+const HEADERS: usize = 64 << 10;
+/// Error codes of JetStream.
+mod code {
+    pub const WRONG_LAST: u32 = 10071;
+    /// The same while another message of the subject is under way; of a lone server never.
+    pub const UNDER_WAY: u32 = 10164;
+    pub const STREAM_EXISTS: u32 = 10058;
+    /// Messages that are to be stored all or none: the stream does not take such, or some did not arrive.
+    pub const NO_BATCH: [u32; 2] = [10174, 10176];
+    /// One message is larger than its stream takes.
+    pub const TOO_LARGE: u32 = 10054;
+}
+
+/// Why a message was not stored, as far as is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PublishError {
+    /// The last message of its subject is another one than expected: that with this sequence, 0 if there is none.
+    Wrong(u64),
+    /// Another message of its subject is under way, so that nothing can be said of the last one yet. It was not stored.
+    Busy(String),
+    /// It may have been stored.
+    Unclear(String),
+    /// It was not sent, or nobody took it.
+    NotSent(String),
+    /// There is no room for it.
+    Full(String),
+    /// The server that answers could not write it; where there are copies, others may have stored it.
+    Unsaved(String),
+    /// It will never be taken.
+    Refused(String),
+}
+
+impl PublishError {
+    /// Why the message goes again, or the error that ends what it was for.
+    ///
+    /// # Errors
+    /// [`StoreError::DiskFull`] and [`StoreError::Io`], where another try is no use.
+    pub fn passing(self) -> Result<String> {
+        match self {
+            PublishError::Unclear(reason) | PublishError::NotSent(reason) | PublishError::Busy(reason) => {
+                Ok(reason)
+            }
+            PublishError::Wrong(_) => Ok("an answer that was not asked for".to_owned()),
+            PublishError::Full(reason) | PublishError::Unsaved(reason) => Err(StoreError::DiskFull(reason)),
+            PublishError::Refused(reason) => Err(StoreError::Io(reason)),
+        }
+    }
+
+    /// What an error of the servers says of the message that it answers.
+    fn of(error: ApiError) -> PublishError {
+        let last = error.description.rsplit(' ').next().and_then(|last| last.parse().ok());
+        let is_full = error.is_full();
+        let is_busy = error.is_busy();
+        let ApiError { code, err_code, description } = error;
+        match (err_code, last) {
+            (code::WRONG_LAST, Some(last)) => PublishError::Wrong(last),
+            (code::WRONG_LAST | code::UNDER_WAY, _) => PublishError::Busy(description),
+            (code::TOO_LARGE, _) => PublishError::Refused(format!(
+                "{description}: max_msg_size of its stream is less than the largest batch"
+            )),
+            (UNSAVED, _) => PublishError::Unsaved(description),
+            (code, _) if code::NO_BATCH.contains(&code) => PublishError::NotSent(description),
+            _ if is_full => PublishError::Full(description),
+            // Dropped before it was passed on to the others.
+            _ if is_busy => PublishError::NotSent(description),
+            _ if code >= 500 => PublishError::Unclear(description),
+            _ => PublishError::Refused(description),
+        }
+    }
+}
+
+/// The connections of a log to JetStream.
+#[derive(Debug, Clone)]
+pub struct LogConnections {
+    /// For appends and for following what is appended.
+    pub writes: Context,
+    /// For everything that is read.
+    pub reads: Client,
+}
+
+/// JetStream as a log uses it.
+#[derive(Debug, Clone)]
+pub struct Wire {
+    context: Context,
+    client: Client,
+    /// What is read.
+    pub reads: Reads,
+    /// What may still be stored.
+    pub quota: Arc<Quota>,
+    /// How long calls go on trying.
+    pub timeout: Duration,
+}
+
+impl Wire {
+    pub fn new(connections: LogConnections, settings: &LogSettings) -> Self {
+        let LogConnections { writes: context, reads } = connections;
+        let (client, timeout) = (context.client(), settings.timeout);
+        let largest = settings.frame_bytes.max(settings.max_batch_bytes).saturating_add(HEADERS);
+        let largest = largest.min(client.server_info().max_payload);
+        let reads = Reads::new(reads, settings.read_bytes, largest, timeout);
+        Wire { client, context, reads, quota: Arc::default(), timeout }
+    }
+
+    /// One that leads nowhere.
+    #[cfg(test)]
+    pub async fn detached() -> Self {
+        let client =
+            async_nats::ConnectOptions::new().retry_on_initial_connect().connect("127.0.0.1:1").await;
+        let client = client.unwrap();
+        let connections =
+            LogConnections { writes: async_nats::jetstream::new(client.clone()), reads: client };
+        let settings = LogSettings { timeout: Duration::from_secs(1), ..LogSettings::new("n") };
+        Wire::new(connections, &settings)
+    }
+
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub fn context(&self) -> &Context {
+        &self.context
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.client.connection_state() == State::Connected
+    }
+
+    /// Bytes of headers and payload that the server connected to takes in a message.
+    pub fn max_message(&self) -> usize {
+        self.client.server_info().max_payload
+    }
+
+    /// Stores one message and returns its sequence.
+    pub async fn publish(
+        &self,
+        subject: &str,
+        headers: HeaderMap,
+        payload: Bytes,
+    ) -> Result<u64, PublishError> {
+        // Without a connection the client would keep the message and send it when it is connected again, however late; it cannot
+        // be taken back. Until the client notices the loss that happens all the same, as with a server that stands still and reads
+        // on later. So what was handed over is unclear, and only the sequence that it expects keeps it out.
+        if !self.is_connected() {
+            return Err(PublishError::NotSent("there is no connection to the servers".into()));
+        }
+        let request = Request::new().headers(headers).payload(payload).timeout(Some(ONE_TRY));
+        let sent = timeout(TAKEN_AND_ANSWERED, self.client.send_request(subject.to_owned(), request)).await;
+        let answer = match sent {
+            Ok(Ok(answer)) => answer,
+            Err(_) => return Err(PublishError::Unclear("the connection to the servers is stuck".into())),
+            Ok(Err(error)) => {
+                let text = error.to_string();
+                return Err(match error.kind() {
+                    RequestErrorKind::NoResponders => PublishError::NotSent("no leader answers".into()),
+                    RequestErrorKind::MaxPayloadExceeded | RequestErrorKind::InvalidSubject => {
+                        PublishError::Refused(text)
+                    }
+                    _ => PublishError::Unclear(text),
+                });
+            }
+        };
+        let Ok(answer) = serde_json::from_slice::<Answer>(&answer.payload) else {
+            return Err(PublishError::Unclear("the answer cannot be read".into()));
+        };
+        let Some(error) = answer.error else { return Ok(answer.seq) };
+        Err(PublishError::of(error))
+    }
+
+    /// The same, and no longer than until `deadline`.
+    pub async fn publish_until(
+        &self,
+        subject: &str,
+        headers: HeaderMap,
+        payload: Bytes,
+        deadline: Instant,
+    ) -> Result<u64, PublishError> {
+        let late = |_| Err(PublishError::Unclear("no answer in time".into()));
+        timeout_at(deadline, self.publish(subject, headers, payload)).await.unwrap_or_else(late)
+    }
+
+    /// Sends a message without data; whether it is stored is not told.
+    pub async fn tell(&self, subject: &str, headers: HeaderMap) -> Result<(), PublishError> {
+        let sent = self.client.publish_with_headers(subject.to_owned(), headers, Bytes::new());
+        let stuck = |_| PublishError::Unclear("the connection to the servers is stuck".into());
+        let sent = timeout(TAKEN_AND_ANSWERED, sent).await.map_err(stuck)?;
+        sent.map_err(|error| PublishError::Unclear(error.to_string()))
+    }
+
+    /// Removes the messages of `subject` below sequence `below`, or all of them.
+    pub async fn purge(&self, stream: &str, subject: &str, below: Option<u64>) -> Result<()> {
+        let request = match below {
+            // To JetStream 0 is no bound at all, and nothing is below the first message.
+            Some(0 | 1) => return Ok(()),
+            Some(below) => json!({ "filter": subject, "seq": below }),
+            None => json!({ "filter": subject }),
+        };
+        match self.api(&format!("STREAM.PURGE.{stream}"), &request).await {
+            Ok(_) => Ok(()),
+            Err(failure) if failure.is_no_stream() => Ok(()),
+            Err(failure) => Err(failure.into_error("removing data")),
+        }
+    }
+
+    /// Removes everything below a sequence; the next message gets that one or a later one.
+    pub async fn purge_all(&self, stream: &str, below: u64) -> Result<()> {
+        let purged = self.api(&format!("STREAM.PURGE.{stream}"), &json!({ "seq": below })).await;
+        purged.map(|_| ()).map_err(|failure| failure.into_error("removing data"))
+    }
+
+    /// Makes sure that there is this stream, that it can do what is asked of it, and that it gets as many copies.
+    pub async fn ensure_stream(&self, config: &Value) -> Result<()> {
+        let name = config.get("name").and_then(Value::as_str).unwrap_or_default();
+        match self.api(&format!("STREAM.CREATE.{name}"), config).await {
+            Ok(_) => return Ok(()),
+            // An operator may have changed what is not ours to say.
+            Err(ApiFailure::Said(ApiError { err_code: code::STREAM_EXISTS, .. })) => {}
+            Err(failure) => return Err(failure.into_error(&format!("creating the stream {name}"))),
+        }
+        let info = self.info(name, &json!({})).await?;
+        for (key, wanted) in
+            config.as_object().into_iter().flatten().filter(|(key, _)| key.starts_with("allow_"))
+        {
+            let found = info.get("config").and_then(|config| config.get(key));
+            if found != Some(wanted) {
+                return Err(StoreError::Io(format!(
+                    "the stream {name} must have {key} = {wanted}; change it with the tools of NATS, or use another name in the store's URL"
+                )));
+            }
+        }
+        let wanted = config.get("num_replicas").and_then(Value::as_u64).unwrap_or_default();
+        let found = info.get("config").and_then(|config| config.get("num_replicas")).and_then(Value::as_u64);
+        if found < Some(wanted)
+            && let Err(failure) = self.raise_copies(name, u32::try_from(wanted).unwrap_or(1)).await
+        {
+            tracing::warn!("the stream {name} has fewer than {wanted} copies: {failure}");
+        }
+        Ok(())
+    }
+
+    /// What the servers say of a stream that there is.
+    async fn info(&self, stream: &str, request: &Value) -> Result<serde_json::Map<String, Value>> {
+        let what = format!("asking for the stream {stream}");
+        let deadline = Instant::now() + self.timeout;
+        let mut pause = FIRST_PAUSE;
+        loop {
+            match self.api(&format!("STREAM.INFO.{stream}"), request).await {
+                // Another node has just asked for it: its name is taken, and it is not there yet.
+                Err(ApiFailure::Said(error)) if error.err_code == NO_STREAM => {
+                    let rested = rest(&mut pause, deadline).await;
+                    rested.map_err(|()| unreachable(&what, &error.to_string()))?;
+                }
+                answer => return answer.map_err(|failure| failure.into_error(&what)),
+            }
+        }
+    }
+
+    /// Gives a stream more copies than it is set up for.
+    ///
+    /// # Errors
+    /// Why not: mostly there are too few servers now.
+    pub async fn raise_copies(&self, stream: &str, wanted: u32) -> Result<(), ApiFailure> {
+        let info = self.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await?;
+        let Some(Value::Object(config)) = info.get("config") else { return Ok(()) };
+        let mut config = config.clone();
+        config.insert("num_replicas".to_owned(), json!(wanted));
+        self.api_once(&format!("STREAM.UPDATE.{stream}"), &Value::Object(config)).await?;
+        tracing::info!("the stream {stream} gets {wanted} copies");
+        Ok(())
+    }
+
+    /// Makes sure that a stream takes several messages as one.
+    pub async fn ensure_batches(&self, stream: &str) -> Result<()> {
+        const ALLOWED: &str = "allow_atomic";
+        let info = self.info(stream, &json!({})).await?;
+        let Some(Value::Object(found)) = info.get("config") else {
+            return Err(unreachable("asking for a stream", "the answer has no configuration"));
+        };
+        if found.get(ALLOWED) == Some(&Value::Bool(true)) {
+            return Ok(());
+        }
+        let changed = self.change_stream(stream, found, ALLOWED, Value::Bool(true)).await;
+        changed.map(|_| ()).map_err(|failure| {
+            failure.into_error(&format!("setting {ALLOWED} of the stream {stream}, which connectors need"))
+        })
+    }
+
+    /// Changes one setting of a stream that has these.
+    async fn change_stream(
+        &self,
+        stream: &str,
+        found: &serde_json::Map<String, Value>,
+        key: &str,
+        value: Value,
+    ) -> Result<serde_json::Map<String, Value>, ApiFailure> {
+        let mut config = found.clone();
+        config.insert(key.to_owned(), value);
+        self.api(&format!("STREAM.UPDATE.{stream}"), &Value::Object(config)).await
+    }
+
+    /// Creates a consumer and returns how many messages wait for it.
+    pub async fn create_consumer(&self, stream: &str, config: &Value) -> Result<(String, u64), String> {
+        let request = json!({ "stream_name": stream, "config": config });
+        let answer = self
+            .api_once(&format!("CONSUMER.CREATE.{stream}"), &request)
+            .await
+            .map_err(|failure| failure.to_string())?;
+        let name = answer.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+        Ok((name, answer.get("num_pending").and_then(Value::as_u64).unwrap_or_default()))
+    }
+
+    /// Subjects of all messages that are in a stream.
+    pub async fn subjects(&self, stream: &str) -> Result<Vec<String>> {
+        let mut found = Vec::new();
+        loop {
+            let info = self.info(stream, &json!({ "subjects_filter": ">", "offset": found.len() })).await?;
+            let subjects =
+                info.get("state").and_then(|state| state.get("subjects")).and_then(Value::as_object);
+            let before = found.len();
+            found.extend(subjects.into_iter().flatten().map(|(subject, _)| subject.clone()));
+            // The servers answer with so many at a time.
+            let total = info.get("total").and_then(Value::as_u64).unwrap_or_default();
+            if found.len() == before || found.len() as u64 >= total {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Removes a consumer; nothing happens if that fails, it goes by itself.
+    pub async fn delete_consumer(&self, stream: &str, name: &str) {
+        let _ = self.api_once(&format!("CONSUMER.DELETE.{stream}.{name}"), &json!({})).await;
+    }
+
+    /// A request to the JetStream API, made again while the reason against it may pass.
+    pub async fn api(
+        &self,
+        what: &str,
+        request: &Value,
+    ) -> Result<serde_json::Map<String, Value>, ApiFailure> {
+        let deadline = Instant::now() + self.timeout;
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let late = |_| Err(ApiFailure::Transient("no answer in time".into()));
+            match timeout_at(deadline, self.api_once(what, request)).await.unwrap_or_else(late) {
+                Err(ApiFailure::Transient(reason)) => {
+                    if rest(&mut pause, deadline).await.is_err() {
+                        return Err(ApiFailure::Transient(reason));
+                    }
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// A request to the JetStream API, made once.
+    pub async fn api_once(
+        &self,
+        what: &str,
+        request: &Value,
+    ) -> Result<serde_json::Map<String, Value>, ApiFailure> {
+        if !self.is_connected() {
+            return Err(ApiFailure::Transient("there is no connection to the servers".into()));
+        }
+        let request = Request::new().payload(Bytes::from(request.to_string())).timeout(Some(ONE_TRY));
+        let answer =
+            timeout(TAKEN_AND_ANSWERED, self.client.send_request(format!("$JS.API.{what}"), request));
+        let stuck = |_| ApiFailure::Transient("the connection to the servers is stuck".into());
+        let answer =
+            answer.await.map_err(stuck)?.map_err(|error| ApiFailure::Transient(error.to_string()))?;
+        read_answer(&answer)
+    }
+
+    /// What the account of this node may use and has used, once.
+    pub async fn account(&self) -> Result<serde_json::Map<String, Value>, ApiFailure> {
+        self.api_once("INFO", &json!({})).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_says_whether_the_message_was_stored() {
+        let of = |code, err_code, text: &str| {
+            PublishError::of(ApiError { code, err_code, description: text.to_owned() })
+        };
+        assert_eq!(of(400, 10071, "wrong last sequence: 7"), PublishError::Wrong(7));
+        assert_eq!(of(400, 10002, "x"), PublishError::Full("x".into()));
+        assert_eq!(of(500, 10047, "x"), PublishError::Full("x".into()));
+        assert_eq!(of(503, 10077, "x"), PublishError::Unsaved("x".into()));
+        assert_eq!(of(429, 10167, "too many requests"), PublishError::NotSent("too many requests".into()));
+        assert_eq!(of(503, 10008, "x"), PublishError::Unclear("x".into()));
+        let PublishError::Refused(reason) = of(400, 10054, "too large") else { panic!("it never fits") };
+        assert!(reason.contains("max_msg_size"), "{reason}");
+    }
+}

@@ -1,0 +1,21 @@
+//! Who may call, and what they may do.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `token` | one token: as it is written, as it is kept |
+//! | `tokens` | all of them, from options and a file |
+//! | `rights` | what a token allows |
+//! | `principal` | who calls, with these rights |
+//!
+//! Rights are checked where names become resources: `node::access`.
+
+mod principal;
+mod rights;
+mod token;
+mod tokens;
+
+pub use principal::Principal;
+pub use rights::{Names, Right, Rights, WrongRight};
+pub use token::Token;
+pub use tokens::Tokens;
+pub use tokens::credentials;

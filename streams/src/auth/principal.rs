@@ -1,0 +1,102 @@
+//! Who calls, as the server knows it from then on.
+
+use super::rights::{Names, Right, Rights, refusal};
+use crate::error::{Class, ServerError};
+use std::sync::{Arc, LazyLock};
+
+/// Who calls and what they may do. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Principal {
+    name: Arc<str>,
+    rights: Rights,
+}
+
+impl Principal {
+    /// Someone of this name with these rights.
+    pub fn new(name: &str, rights: Rights) -> Principal {
+        Principal { name: name.into(), rights }
+    }
+
+    /// A caller of a server without tokens.
+    pub fn anybody() -> Principal {
+        static ANYBODY: LazyLock<Principal> = LazyLock::new(|| Principal::new("", Rights::ALL));
+        ANYBODY.clone()
+    }
+
+    /// A call that no entrance has looked at.
+    pub fn unknown() -> Principal {
+        Principal::new("unknown", Rights::none())
+    }
+
+    /// As the file of tokens has it.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// What they may do.
+    pub fn rights(&self) -> &Rights {
+        &self.rights
+    }
+
+    /// Checks a right for one stream, whether it exists or not.
+    ///
+    /// # Errors
+    /// [`Class::PermissionDenied`] with who may not do what.
+    pub fn check(&self, right: Right, stream: &str) -> Result<(), ServerError> {
+        if self.rights.allow_one(right, stream) { Ok(()) } else { Err(self.refused(right, stream)) }
+    }
+
+    /// Checks a right for all these streams at once.
+    ///
+    /// # Errors
+    /// As [`Principal::check`].
+    pub fn check_all(&self, right: Right, streams: &Names) -> Result<(), ServerError> {
+        if self.rights.allow(right, streams) {
+            return Ok(());
+        }
+        let what = if streams.are_all() { "all streams".to_owned() } else { streams.to_string() };
+        Err(self.refused(right, &what))
+    }
+
+    /// As other nodes are told: the name and the rights, on a line each.
+    pub fn to_text(&self) -> String {
+        format!("{}\n{}", self.name, self.rights)
+    }
+
+    /// Reads what another node has told; `None` if this release does not know the rights.
+    pub fn from_text(text: &str) -> Option<Principal> {
+        let (name, rights) = text.split_once('\n')?;
+        Some(Principal::new(name, Rights::read(rights.split_whitespace()).ok()?))
+    }
+
+    /// The error for a right that is missing.
+    pub fn refused(&self, right: Right, what: &str) -> ServerError {
+        ServerError::new(Class::PermissionDenied, format!("{} {}", self.name, refusal(right, what)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_nodes_are_told_all_of_it() {
+        let rights = Rights::read(["read:orders-*,clicks", "manage"]).unwrap();
+        for principal in [Principal::new("ingest", rights), Principal::anybody()] {
+            assert_eq!(Principal::from_text(&principal.to_text()), Some(principal));
+        }
+        for unknown in ["", "ingest", "ingest\n", "ingest\nfly:orders"] {
+            assert_eq!(Principal::from_text(unknown), None, "{unknown:?}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_says_who_may_not_do_what() {
+        let principal = Principal::new("ingest", Rights::read(["write:clicks"]).unwrap());
+        assert_eq!(principal.check(Right::Write, "clicks"), Ok(()));
+        let refused = principal.check(Right::Read, "clicks").unwrap_err();
+        assert_eq!(refused.to_string(), "PermissionDenied: ingest may not read clicks");
+        let refused = principal.check_all(Right::Manage, &Names::Beginning(String::new())).unwrap_err();
+        assert_eq!(refused.to_string(), "PermissionDenied: ingest may not manage all streams");
+    }
+}

@@ -1,0 +1,183 @@
+//! Every call passes here: it takes its place among the calls of the node, and its bodies are charged.
+
+use super::budget::Budget;
+use super::request::{Message, RequestBody};
+use super::response::{ResponseBody, answer_charge};
+use super::{Limits, Places, Usage};
+use crate::connection::Peer;
+use crate::error::{Class, ServerError};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body::Body as HttpBody;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tonic::server::NamedService;
+use tower::{BoxError, Layer, Service};
+
+/// Calls that last as long as their client wants, by the last part of their path.
+const LONG: [&str; 7] = [
+    "StreamingFetch",
+    "ReadStreamByKey",
+    "ReadStream",
+    "ReadShards",
+    "ReadShardStream",
+    "ReadSingleShardStream",
+    "Watch",
+];
+/// Those of them whose requests keep coming.
+const STREAMING: [&str; 2] = ["StreamingFetch", "ReadStreamByKey"];
+/// A call that holds its request until its answer has ended.
+const HOLDING: &str = "AppendBatches";
+
+/// Calls whose answers grow with what there is on the node.
+const LISTS: [&str; 18] = [
+    "ListStreams",
+    "ListStreamsWithPrefix",
+    "ListShards",
+    "ListShardReaders",
+    "ListSubscriptions",
+    "ListSubscriptionsWithPrefix",
+    "ListConsumers",
+    "GetSubscription",
+    "GetStats",
+    "PerStreamTimeSeriesStats",
+    "PerStreamTimeSeriesStatsAll",
+    "SendAdminCommand",
+    "ListConnectors",
+    "ListQueries",
+    "ListViews",
+    "ExecuteQuery",
+    "ExecuteViewQuery",
+    "ExecuteViewQueryWithNamespace",
+];
+/// What one of them is charged until its size is known; clients take no more than 4 MiB.
+const LIST_BYTES: usize = 4 << 20;
+
+/// Applies the limits of a node to its calls.
+#[derive(Debug, Clone)]
+pub struct CallLimits {
+    short: Arc<Places>,
+    long: Arc<Places>,
+    key_reads: Arc<Places>,
+    requests: Arc<Budget>,
+    lists: Arc<Budget>,
+    most: usize,
+    limits: Limits,
+}
+
+impl CallLimits {
+    /// Takes messages of up to `most` bytes.
+    pub fn new(limits: &Limits, most: usize) -> Self {
+        CallLimits {
+            short: Arc::new(Places::new("short_calls", limits.max_short_calls)),
+            long: Arc::new(Places::new("long_calls", limits.max_long_calls)),
+            key_reads: Arc::new(Places::new("key_reads", limits.max_key_reads)),
+            requests: Budget::new(limits.request_memory, limits.stall),
+            lists: Budget::new(limits.response_memory, limits.stall),
+            most,
+            limits: limits.clone(),
+        }
+    }
+
+    /// How much of each limit is taken.
+    pub fn usage(&self) -> [Usage; 5] {
+        [
+            self.short.usage(),
+            self.long.usage(),
+            self.key_reads.usage(),
+            self.requests.usage("request_memory"),
+            self.lists.usage("list_memory"),
+        ]
+    }
+}
+
+impl<S> Layer<S> for CallLimits {
+    type Service = Limited<S>;
+
+    fn layer(&self, inner: S) -> Limited<S> {
+        Limited { inner, limits: self.clone() }
+    }
+}
+
+/// See [`CallLimits`].
+#[derive(Debug, Clone)]
+pub struct Limited<S> {
+    inner: S,
+    limits: CallLimits,
+}
+
+impl<S: NamedService> NamedService for Limited<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S, B> Service<http::Request<Body>> for Limited<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Self::Response, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let limits = &self.limits;
+        let method = request.uri().path().rsplit('/').next().unwrap_or_default();
+        let long = LONG.contains(&method);
+        let list = LISTS.contains(&method);
+        let (streaming, append) = (STREAMING.contains(&method), method == "Append");
+        let holding = method == HOLDING;
+        let (calls, kind) = match (long, method) {
+            (true, "ReadStreamByKey") => (&limits.key_reads, "reads by key"),
+            (true, _) => (&limits.long, "reads and consumers"),
+            (false, _) => (&limits.short, "short calls"),
+        };
+        let Some(call) = calls.take() else {
+            let most = calls.most();
+            let text = format!("all {most} places for {kind} on this node are taken; try again later");
+            let refused = crate::status::status(ServerError::new(Class::ResourceExhausted, text));
+            return Box::pin(async move { Ok(refused.into_http()) });
+        };
+        let connection = request.extensions().get::<Peer>().map(|peer| peer.close.clone());
+        let charges = Arc::default();
+        let request = request.map(|inner| {
+            Body::new(RequestBody {
+                inner,
+                budget: limits.requests.clone(),
+                charges: Arc::clone(&charges),
+                most: limits.most,
+                complete_within: limits.limits.complete_within,
+                streaming,
+                append,
+                message: Message::default(),
+                waiting: None,
+                deadline: None,
+            })
+        });
+        let lists = list.then(|| limits.lists.clone());
+        let answer = self.inner.call(request);
+        Box::pin(async move {
+            // Nothing of the call has run yet: it runs when it is polled.
+            let list = match lists {
+                Some(lists) => Some(lists.reserve(LIST_BYTES).await),
+                None => None,
+            };
+            let mut response = answer.await?;
+            let request = holding.then(|| Arc::clone(&charges));
+            if !streaming {
+                drop(charges);
+            }
+            let connection = connection.unwrap_or_default();
+            let answer = answer_charge(&mut response).or(list);
+            Ok(response.map(|inner| {
+                let inner = Body::new(inner);
+                Body::new(ResponseBody { inner, connection, answer, _request: request, _call: call })
+            }))
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! Streaming reads: cursors over one or several shards, feeding one response stream.
+
+use super::range::ShardRange;
+use crate::error::{Result, ServerError};
+use crate::limits::{Budget, Charge};
+use futures::future::select_all;
+use hstream_records::cursor::{Cursor, Step};
+use hstream_records::received::{received, received_bytes};
+use hstream_records::{ID_BYTES, MESSAGE_BYTES};
+use hstream_store::{LogStore, ReadLimits, ShardId, StoredBatch};
+use hstreamdb_proto::api::{ReceivedRecord, RecordId};
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// Most batches in one response.
+pub const MAX_BATCHES_PER_MESSAGE: usize = 10;
+
+/// Most bytes of one read, the first batch aside; what a read is charged before it begins.
+const READ_BYTES: usize = 1024 * 1024;
+
+/// Where a call's responses go: messages, then `None` for a good end or an error. Nothing but the channel's
+/// end without either means that the sending task failed.
+pub type Responses<R> = mpsc::Sender<Result<Option<(R, Charge)>>>;
+
+/// What one call reads.
+#[derive(Debug)]
+pub struct ReadPlan {
+    /// Shards and their ranges.
+    pub shards: Vec<(ShardId, ShardRange)>,
+    /// Batches over the whole call; 0 is no limit.
+    pub max_batches: u64,
+    /// The client wants to know what is missing.
+    pub tell_gaps: bool,
+}
+
+/// Reads as planned and sends responses until the end, an error, the receiver's departure or until `ended` says why it has
+/// to end.
+pub async fn run<R: Send>(
+    log: Arc<dyn LogStore>,
+    plan: ReadPlan,
+    memory: Arc<Budget>,
+    ended: impl Future<Output = ServerError> + Send,
+    responses: Responses<R>,
+    respond: impl Fn(Vec<ReceivedRecord>) -> R + Send + Sync,
+) {
+    let outcome = tokio::select! {
+        outcome = feed(&*log, plan, &memory, &responses, respond) => outcome,
+        () = responses.closed() => return,
+        why = ended => Err(why),
+    };
+    finish(&responses, outcome).await;
+}
+
+/// Says how a call ended. Waits for room, at most as long as the client's connection lasts.
+pub(super) async fn finish<R>(responses: &Responses<R>, outcome: Result<()>) {
+    // A receiver that left needs no answer.
+    let _ = responses.send(outcome.map(|()| None)).await;
+}
+
+async fn feed<R: Send>(
+    log: &dyn LogStore,
+    plan: ReadPlan,
+    memory: &Arc<Budget>,
+    responses: &Responses<R>,
+    respond: impl Fn(Vec<ReceivedRecord>) -> R + Send + Sync,
+) -> Result<()> {
+    let mut left = if plan.max_batches == 0 { u64::MAX } else { plan.max_batches };
+    let mut cursors = Vec::with_capacity(plan.shards.len());
+    for (shard, range) in plan.shards {
+        cursors.push(Cursor::open(log, shard, range.start, range.end)?);
+    }
+    while !cursors.is_empty() && left > 0 {
+        let mut idle = true;
+        let mut position = 0;
+        while let Some(cursor) = cursors.get_mut(position) {
+            let most = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
+            let mut charge = memory.reserve(READ_BYTES).await;
+            match cursor.step(log, ReadLimits { max_batches: most, max_bytes: READ_BYTES }).await? {
+                Step::Done => {
+                    cursors.swap_remove(position);
+                    continue;
+                }
+                Step::AtTail => {}
+                Step::Batches(batches) => {
+                    idle = false;
+                    if plan.tell_gaps
+                        && let Some(ids) = cursor.told_gap()
+                        && !tell(responses, charge.split(ids.len() * ID_BYTES), &respond, ids).await
+                    {
+                        return Ok(());
+                    }
+                    left = left.saturating_sub(batches.len() as u64);
+                    let shard = cursor.shard;
+                    if !send(responses, memory, charge, &respond, shard, batches).await {
+                        return Ok(());
+                    }
+                    if left == 0 {
+                        return Ok(());
+                    }
+                }
+            }
+            position += 1;
+        }
+        if idle && !cursors.is_empty() {
+            let waits = cursors.iter_mut().map(|cursor| Box::pin(cursor.wait()));
+            select_all(waits).await.0?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends ids without a batch: what lies between them is missing. False when nobody listens any more.
+async fn tell<R: Send>(
+    responses: &Responses<R>,
+    charge: Charge,
+    respond: &(impl Fn(Vec<ReceivedRecord>) -> R + Sync),
+    ids: [RecordId; 2],
+) -> bool {
+    let message = respond(vec![ReceivedRecord { record_ids: ids.to_vec(), record: None }]);
+    responses.send(Ok(Some((message, charge)))).await.is_ok()
+}
+
+/// Sends batches in as many responses as their size asks for; false when nobody listens any more.
+async fn send<R: Send>(
+    responses: &Responses<R>,
+    memory: &Arc<Budget>,
+    charge: Charge,
+    respond: &(impl Fn(Vec<ReceivedRecord>) -> R + Sync),
+    shard: ShardId,
+    batches: Vec<StoredBatch>,
+) -> bool {
+    let mut message = Vec::new();
+    let mut size = 0;
+    let mut charge = Some(charge);
+    for batch in batches {
+        let bytes = received_bytes(&batch);
+        if !message.is_empty() && size + bytes > MESSAGE_BYTES {
+            let charge = fit(memory, charge.take(), size).await;
+            if responses.send(Ok(Some((respond(std::mem::take(&mut message)), charge)))).await.is_err() {
+                return false;
+            }
+            size = 0;
+        }
+        size += bytes;
+        message.extend(received(shard, &batch));
+    }
+    if message.is_empty() {
+        return true;
+    }
+    let charge = fit(memory, charge, size).await;
+    responses.send(Ok(Some((respond(message), charge)))).await.is_ok()
+}
+
+/// A charge of `bytes`, out of one that was made before the size was known.
+async fn fit(memory: &Arc<Budget>, charge: Option<Charge>, bytes: usize) -> Charge {
+    match charge {
+        Some(mut charge) if charge.bytes() >= bytes => {
+            charge.shrink(bytes);
+            charge
+        }
+        // Given back first: nobody holds a part while waiting for another.
+        charge => {
+            drop(charge);
+            memory.reserve(bytes).await
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! How far a polled reader is, in memory at once and on disk a little later.
+//!
+//! An answer counts as received when the client polls again, or when the node stops in order: what an answer
+//! carried that may have been lost with the node is read again after a restart, never passed over.
+
+use crate::error::{Result, ServerError};
+use bytes::Bytes;
+use futures::stream::{self, StreamExt as _};
+use hstream_cluster::ownership::{Claim, Ownership};
+use hstream_store::{Expect, Lsn, MetaStore, StoreError, Versioned};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tonic::Code;
+
+const PREFIX: &str = "reader-position/";
+/// Positions written at the same time, each under a guard of its own.
+const WRITTEN_AT_ONCE: usize = 64;
+
+/// Position of one reader; what it starts at while it has none is 0.
+#[derive(Debug)]
+pub(super) struct Position {
+    /// Version of the reader's entry: a reader deleted and created again begins anew.
+    reader: u64,
+    /// First LSN that no answer carried.
+    answered: AtomicU64,
+    /// First LSN that no answer carried which is known to have been received.
+    received: AtomicU64,
+    saved: AtomicU64,
+    /// The right to poll it, which guards what is written.
+    claim: Claim,
+    /// Held by one write at a time: an earlier one must not land after a later one.
+    writing: tokio::sync::Mutex<()>,
+}
+
+impl Position {
+    pub(super) fn new(reader: u64, next: Lsn, claim: Claim) -> Self {
+        Position {
+            claim,
+            writing: tokio::sync::Mutex::new(()),
+            reader,
+            answered: AtomicU64::new(next),
+            received: AtomicU64::new(next),
+            saved: AtomicU64::new(next),
+        }
+    }
+
+    /// Version of the reader's entry.
+    pub(super) fn reader(&self) -> u64 {
+        self.reader
+    }
+
+    /// The right to poll it.
+    pub(super) fn claim(&self) -> &Claim {
+        &self.claim
+    }
+
+    /// The last answer arrived; true if that is news.
+    pub(super) fn receive(&self) -> bool {
+        let answered = self.answered.load(Ordering::Relaxed);
+        self.received.swap(answered, Ordering::Relaxed) != answered
+    }
+
+    /// An answer is on its way; the next one begins at `next`.
+    pub(super) fn answer(&self, next: Lsn) {
+        self.answered.store(next, Ordering::Relaxed);
+    }
+
+    fn unsaved(&self) -> Option<Lsn> {
+        let received = self.received.load(Ordering::Relaxed);
+        (received != self.saved.load(Ordering::Relaxed)).then_some(received)
+    }
+
+    /// Reads what an earlier process saved for this reader.
+    pub(super) async fn load(meta: &dyn MetaStore, id: &str, reader: u64) -> Result<Option<Lsn>> {
+        let Some(found) = meta.get(&key(id)).await? else { return Ok(None) };
+        let (its, next) = parse(id, &found)?;
+        Ok((its == reader).then_some(next))
+    }
+
+    /// Writes the positions that moved: all with one sync where nobody else can use the store, else each guarded by
+    /// its claim. One whose reader is polled elsewhere by now is left alone, and its claim ends.
+    pub(super) async fn save<'a>(
+        meta: &dyn MetaStore,
+        ownership: &Ownership,
+        positions: impl Iterator<Item = (&'a str, &'a Position)>,
+    ) -> Result<()> {
+        let moved = positions.filter_map(|(id, position)| Some((id, position, position.unsaved()?)));
+        let (alone, shared): (Vec<_>, Vec<_>) =
+            moved.partition(|(_, position, _)| position.claim.guard().is_none());
+        if !alone.is_empty() {
+            let values = alone.iter().map(|(id, position, next)| position.entry(id, *next)).collect();
+            meta.put_many(values, None).await?;
+            for (_, position, next) in alone {
+                position.saved.store(next, Ordering::Relaxed);
+            }
+        }
+        let writes: Vec<_> =
+            shared.into_iter().map(|(id, position, _)| position.save_guarded(meta, ownership, id)).collect();
+        let written: Vec<Result<()>> = stream::iter(writes).buffer_unordered(WRITTEN_AT_ONCE).collect().await;
+        written.into_iter().collect()
+    }
+
+    async fn save_guarded(&self, meta: &dyn MetaStore, ownership: &Ownership, id: &str) -> Result<()> {
+        let _writing = self.writing.lock().await;
+        let Some(next) = self.unsaved() else { return Ok(()) };
+        match ownership.write(&self.claim, meta, vec![self.entry(id, next)]).await {
+            // If it is polled elsewhere there is nothing more to write here.
+            Ok(()) | Err(StoreError::Conflict { .. }) => {
+                self.saved.store(next, Ordering::Relaxed);
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn entry(&self, id: &str, next: Lsn) -> (String, Bytes) {
+        (key(id), Bytes::from(format!("{} {next}", self.reader)))
+    }
+
+    /// Removes what was saved for a reader.
+    pub(super) async fn forget(meta: &dyn MetaStore, id: &str) -> Result<()> {
+        Ok(meta.delete(&key(id), Expect::Any).await?)
+    }
+
+    /// Removes positions of readers that are gone and returns the others; `readers` are the versions of those there are. What is
+    /// missing there is looked up again under `reader_key`: another node may have created it a moment ago.
+    pub(super) async fn forget_gone(
+        meta: &dyn MetaStore,
+        readers: &HashMap<String, u64>,
+        reader_key: fn(&str) -> String,
+    ) -> Result<HashMap<String, Lsn>> {
+        let mut positions = HashMap::new();
+        for (key, found) in meta.list(PREFIX).await? {
+            let id = key.strip_prefix(PREFIX).unwrap_or_default();
+            let (reader, next) = parse(id, &found)?;
+            if readers.get(id).copied() == Some(reader) {
+                positions.insert(id.to_owned(), next);
+                continue;
+            }
+            if meta.get(&reader_key(id)).await?.is_some_and(|found| found.version == reader) {
+                continue;
+            }
+            match meta.delete(&key, Expect::Version(found.version)).await {
+                Ok(()) | Err(StoreError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(positions)
+    }
+}
+
+fn key(id: &str) -> String {
+    format!("{PREFIX}{id}")
+}
+
+fn parse(id: &str, found: &Versioned) -> Result<(u64, Lsn)> {
+    let parts = std::str::from_utf8(&found.value).ok().and_then(|text| text.split_once(' '));
+    parts.and_then(|(reader, next)| Some((reader.parse().ok()?, next.parse().ok()?))).ok_or_else(|| {
+        ServerError::plain(Code::DataLoss, format!("the saved position of reader {id:?} cannot be read"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hstream_cluster::NodeId;
+    use hstream_cluster::ownership::Kind;
+    use hstream_store::disk::{Disk, FaultDisk};
+    use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+    use hstream_store::staged::{Call, Staged, When};
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    /// A polled reader on a node that shares its store.
+    #[derive(Clone)]
+    struct Reader {
+        staged: Arc<Staged>,
+        ownership: Arc<Ownership>,
+        position: Arc<Position>,
+    }
+
+    impl Reader {
+        async fn new() -> Reader {
+            let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
+            let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
+            let staged = Staged::over(EmbeddedStore::open(disk, options).await.unwrap().meta());
+            let ownership = Ownership::sharing(staged.clone(), NodeId(1)).await;
+            let claim = ownership.claim(Kind::ShardReader, "r").await.unwrap();
+            Reader { staged, ownership, position: Arc::new(Position::new(7, 1, claim)) }
+        }
+
+        /// It received everything before `next`, which is being written.
+        fn polled(&self, next: Lsn) -> tokio::task::JoinHandle<Result<()>> {
+            self.position.answer(next);
+            assert!(self.position.receive());
+            let Reader { staged, ownership, position } = self.clone();
+            tokio::spawn(async move {
+                Position::save(&*staged, &ownership, [("r", &*position)].into_iter()).await
+            })
+        }
+
+        async fn saved(&self) -> Option<Lsn> {
+            Position::load(&*self.staged, "r", 7).await.unwrap()
+        }
+    }
+
+    #[tokio::test]
+    async fn an_earlier_write_does_not_land_after_a_later_one() {
+        let reader = Reader::new().await;
+        let mut writes = reader.staged.stop(When::Before, Call::PutMany, PREFIX);
+        let first = reader.polled(5);
+        writes.reached().await;
+        let mut second = reader.polled(9);
+        // It would be through by then if nothing held it.
+        let through = tokio::time::timeout(Duration::from_millis(100), &mut second).await;
+        writes.go();
+        first.await.unwrap().unwrap();
+        if through.is_err() {
+            second.await.unwrap().unwrap();
+        }
+        assert_eq!(reader.saved().await, Some(9));
+    }
+
+    #[tokio::test]
+    async fn nor_does_a_copy_of_it() {
+        let reader = Reader::new().await;
+        let mut writes = reader.staged.stop(When::Before, Call::PutMany, PREFIX);
+        let first = reader.polled(5);
+        writes.reached().await;
+        let copy = writes.repeat();
+        first.await.unwrap().unwrap();
+        reader.polled(9).await.unwrap().unwrap();
+        assert!(matches!(copy.land().await, Err(StoreError::Conflict { .. })));
+        assert_eq!(reader.saved().await, Some(9));
+    }
+}

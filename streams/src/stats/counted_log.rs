@@ -1,0 +1,53 @@
+//! The door to the log for everybody who reads or writes records of streams.
+
+use super::Stats;
+use hstream_store::{
+    Appended, LogStore, Lsn, NewBatch, ReadChunk, ReadLimits, Result, ShardId, StampError, StoreError,
+};
+use hstream_store::{Layer, Layered};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Takes records for streams only that have not been deleted, and counts what is appended and read, for the stream and for the node.
+#[derive(Debug)]
+pub struct CountedLog {
+    log: Arc<dyn LogStore>,
+    stats: Arc<Stats>,
+}
+
+impl CountedLog {
+    /// The door to a log.
+    pub fn over(log: Arc<dyn LogStore>, stats: Arc<Stats>) -> Arc<dyn LogStore> {
+        Arc::new(Layered(CountedLog { log, stats }))
+    }
+}
+
+impl Layer for CountedLog {
+    fn log(&self) -> &Arc<dyn LogStore> {
+        &self.log
+    }
+
+    async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
+        // The shards of a stream that was deleted under its subscriptions stay until these have read them.
+        let counters = self.stats.taking(shard).ok_or(StoreError::ShardNotFound(shard))?;
+        let (started, bytes) = (Instant::now(), batch.bytes.len());
+        let outcome = self.log.append(shard, batch).await;
+        match &outcome {
+            Ok(appended) => {
+                self.stats.append_latency().record(started.elapsed());
+                counters.append(Some((bytes, appended.records)));
+            }
+            // It comes again behind those that are missing.
+            Err(StoreError::Stamp(StampError::Gap { .. })) => {}
+            Err(_) => counters.append(None),
+        }
+        outcome
+    }
+
+    async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
+        let started = Instant::now();
+        let chunk = self.log.read(shard, from, limits).await?;
+        self.stats.read_log(shard, &chunk.batches, started.elapsed());
+        Ok(chunk)
+    }
+}

@@ -1,0 +1,87 @@
+//! Errors of the domain as statuses of the wire.
+
+use crate::error::ServerError;
+use serde_json::Value;
+use tonic::Status;
+
+/// Longest detail of an error in bytes as they are written into a header. Details quote what a client sent, and clients take
+/// 8 KiB of headers. A valid name, of 255 letters of any script, is never cut.
+const MAX_DETAIL: usize = 4096;
+
+/// A domain error as it goes over the wire.
+pub fn status(mut error: ServerError) -> Status {
+    let mut room = MAX_DETAIL;
+    match &mut error {
+        ServerError::Classified { extra: Value::String(text), .. } | ServerError::Plain { text, .. } => {
+            cut(text, &mut room);
+        }
+        ServerError::Classified { extra: Value::Object(details), .. } => {
+            for detail in details.values_mut() {
+                if let Value::String(text) = detail {
+                    cut(text, &mut room);
+                }
+            }
+        }
+        ServerError::Classified { .. } => {}
+    }
+    let (code, message) = error.to_wire();
+    Status::new(code, message)
+}
+
+/// Leaves what has room.
+fn cut(text: &mut String, room: &mut usize) {
+    let end = text.char_indices().find(|(_, c)| match room.checked_sub(written_len(*c)) {
+        Some(left) => {
+            *room = left;
+            false
+        }
+        None => true,
+    });
+    if let Some((end, _)) = end {
+        text.truncate(end);
+    }
+}
+
+/// Bytes of a character at most, inside of JSON and percent-encoded.
+fn written_len(c: char) -> usize {
+    match c {
+        '"' | '\\' => 2,
+        '%' | '\u{7f}' => 3,
+        ' '..='~' => 1,
+        '\0'..='\u{1f}' => 6,
+        _ => 3 * c.len_utf8(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Class;
+    use http::HeaderMap;
+
+    #[test]
+    fn details_of_any_script_fit_into_the_headers_that_clients_take() {
+        for text in ["x", "\"", "%", "\u{1}", "\n", "é", "流", "𝒳"] {
+            let long = text.repeat(20_000);
+            let classified = ServerError::new(Class::StreamNotFound, long.as_str());
+            let details = serde_json::json!({ "message": long, "detail": long, "result": false });
+            let detailed = ServerError::new(Class::ConnectorCheckFailed, details);
+            for error in [classified, detailed, ServerError::plain(tonic::Code::Unavailable, long)] {
+                let mut headers = HeaderMap::new();
+                status(error).add_header(&mut headers).unwrap();
+                let message = headers.get("grpc-message").unwrap().as_bytes();
+                // Quotes are longer in the encoding of the library than in what is sent.
+                let quotes = message.windows(3).filter(|part| part == b"%22").count() * 2;
+                let length = message.len() - quotes;
+                assert!((1300..4500).contains(&length), "{text:?}: {length}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_valid_name_is_never_cut() {
+        let name = "𝒳".repeat(255);
+        let text = status(ServerError::new(Class::StreamNotFound, name.as_str())).message().to_owned();
+        assert!(text.contains(&name));
+    }
+}

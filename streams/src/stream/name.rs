@@ -1,0 +1,44 @@
+//! Which names resources may have.
+
+use crate::error::{Class, Result, ServerError};
+use hstreamdb_proto::written::name::{self, BadName};
+
+/// Whether a stream belongs to the server itself. Names of clients begin with a letter, so none can name it, and no list shows it.
+pub fn is_hidden(name: &str) -> bool {
+    name.starts_with('.')
+}
+
+/// Checks the name of a stream, subscription, reader, query, view or connector; `class` tells which.
+///
+/// # Errors
+/// `class`, with the sentence published servers answer as its detail.
+pub fn check_name(class: Class, name: &str) -> Result<()> {
+    name::check(name).map_err(|bad| refused(class, bad))
+}
+
+/// The weaker rule of lookups, where an id may begin with a digit.
+///
+/// # Errors
+/// As [`check_name`].
+pub fn check_lookup_id(class: Class, id: &str) -> Result<()> {
+    name::check_id(id).map_err(|bad| refused(class, bad))
+}
+
+fn refused(class: Class, bad: BadName) -> ServerError {
+    ServerError::new(class, bad.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_name_is_told_with_its_class() {
+        let class = Class::InvalidStreamName;
+        for name in ["1a", "a b", ""] {
+            assert_eq!(check_name(class, name).unwrap_err().class(), Some(class), "{name:?}");
+        }
+        assert_eq!(check_lookup_id(class, "1a"), Ok(()));
+        assert_eq!(check_lookup_id(class, "1/a").unwrap_err().class(), Some(class));
+    }
+}

@@ -1,0 +1,410 @@
+//! What one shard of a subscription has delivered and not yet seen acknowledged.
+//!
+//! Batches in flight, or the parts in which a large one goes out, lie in one row in the order of their records, 56 bytes
+//! each; a part keeps its open records only while some of them are acknowledged. What is done between two parts in flight
+//! leaves the row once it makes up half of it: each part remembers the last batch that was delivered before its own, so
+//! the complete prefix still ends right before the oldest one, however many millions of records behind it are done.
+//! Deadlines are a queue, because almost every one is later than all before it; those that are not stand aside.
+
+use super::ConsumerId;
+use super::open_records::OpenRecords;
+use hstream_store::Lsn;
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::ops::{Range, RangeInclusive};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Slots and queued deadlines that may be stale without being cleared away, on top of as many as are not.
+const STALE: usize = 64;
+
+/// Records that went out together for the first time, named by the first of them: a whole batch, or a part of one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Part {
+    pub(super) lsn: Lsn,
+    pub(super) first: u32,
+}
+
+/// To whom a part went, and as which of that consumer's messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Delivery {
+    pub(super) consumer: ConsumerId,
+    pub(super) message: u64,
+}
+
+/// Nanoseconds since the window was made; half the size of an `Instant` and good for 584 years.
+type Tick = u64;
+
+/// Records of a shard that are acknowledged although ones before them are open: batches with ranges of indexes.
+pub(super) type AckedAhead = Vec<(Lsn, Range<u32>)>;
+
+#[derive(Debug)]
+struct Slot {
+    lsn: Lsn,
+    /// The last batch that was delivered or skipped before this one.
+    before: Lsn,
+    last: Delivery,
+    deadline: Tick,
+    /// Index of its first record in the batch.
+    first: u32,
+    records: u32,
+    /// Records not acknowledged; 0 for a part that is done.
+    open: u32,
+    /// Times it went out.
+    deliveries: u32,
+}
+
+impl Slot {
+    fn part(&self) -> Part {
+        Part { lsn: self.lsn, first: self.first }
+    }
+}
+
+/// What one consumer has.
+#[derive(Debug, Default)]
+struct Held {
+    parts: usize,
+    records: u64,
+}
+
+/// Window of one shard; see the module.
+#[derive(Debug)]
+pub(super) struct AckWindow {
+    /// The first one is in flight; later ones may be done.
+    slots: VecDeque<Slot>,
+    /// Slots that are done.
+    done: usize,
+    /// Open records of the parts of which some are acknowledged, counted from the first of the part.
+    partly: HashMap<Part, OpenRecords>,
+    /// Deadlines in order; one that is not its slot's (any more) is stale.
+    queue: VecDeque<(Tick, Part)>,
+    /// Deadlines earlier than one given before them. Never stale.
+    aside: BTreeSet<(Tick, Part)>,
+    /// By the consumer that got a part last.
+    held: HashMap<ConsumerId, Held>,
+    /// Last LSN delivered completely, or skipped.
+    position: Lsn,
+    unacked: u64,
+    epoch: Instant,
+}
+
+impl AckWindow {
+    /// A window in which everything up to and including `done` is acknowledged.
+    pub(super) fn new(done: Lsn, now: Instant) -> Self {
+        AckWindow {
+            slots: VecDeque::new(),
+            done: 0,
+            partly: HashMap::new(),
+            queue: VecDeque::new(),
+            aside: BTreeSet::new(),
+            held: HashMap::new(),
+            position: done,
+            unacked: 0,
+            epoch: now,
+        }
+    }
+
+    /// Everything up to and including this LSN is acknowledged. Never moves back.
+    pub(super) fn committed(&self) -> Lsn {
+        self.slots.front().map_or(self.position, |slot| slot.before)
+    }
+
+    /// Everything up to and including this LSN was delivered completely or skipped.
+    pub(super) fn position(&self) -> Lsn {
+        self.position
+    }
+
+    /// Records in flight.
+    pub(super) fn unacked(&self) -> u64 {
+        self.unacked
+    }
+
+    /// Parts in flight.
+    pub(super) fn parts(&self) -> usize {
+        self.slots.len() - self.done
+    }
+
+    /// The last batch in flight of which a record is not acknowledged.
+    pub(super) fn last_open(&self) -> Option<Lsn> {
+        self.slots.iter().rev().find(|slot| slot.open > 0).map(|slot| slot.lsn)
+    }
+
+    /// Notes records of a batch on their way for the first time; after the last of them [`AckWindow::pass`] follows. Ignored
+    /// unless they lie beyond everything delivered.
+    pub(super) fn deliver(&mut self, lsn: Lsn, records: Range<u32>, to: Delivery, deadline: Instant) {
+        let behind = self
+            .slots
+            .back()
+            .is_some_and(|last| (last.lsn, last.first + last.records) > (lsn, records.start));
+        if lsn <= self.position || behind || records.is_empty() {
+            return;
+        }
+        let (first, records) = (records.start, records.end - records.start);
+        let deadline = self.tick(deadline);
+        let before = self.position;
+        let slot = Slot { lsn, before, last: to, deadline, first, records, open: records, deliveries: 1 };
+        self.slots.push_back(slot);
+        self.queue_deadline(deadline, Part { lsn, first });
+        self.take_hold(to.consumer, records);
+        self.unacked += u64::from(records);
+    }
+
+    /// Nothing up to and including `lsn` is still to be delivered for the first time: what is not in flight counts as
+    /// acknowledged.
+    pub(super) fn pass(&mut self, lsn: Lsn) {
+        self.position = self.position.max(lsn);
+    }
+
+    /// Acknowledges one record. If it was in flight and unacknowledged, says who had it.
+    pub(super) fn ack(&mut self, lsn: Lsn, index: u32) -> Option<ConsumerId> {
+        let at =
+            self.slots.partition_point(|slot| slot.part() <= Part { lsn, first: index }).checked_sub(1)?;
+        let slot = self.slots.get_mut(at)?;
+        if slot.lsn != lsn || slot.open == 0 || index - slot.first >= slot.records {
+            return None;
+        }
+        let index = index - slot.first;
+        if slot.records > 1 {
+            let partly = self.partly.entry(slot.part()).or_insert_with(|| OpenRecords::all(slot.records));
+            if !partly.close(index, slot.records, slot.open) {
+                return None;
+            }
+        }
+        slot.open -= 1;
+        self.unacked -= 1;
+        let (holder, done) = (slot.last.consumer, slot.open == 0);
+        self.let_go(holder, done, 1);
+        if done {
+            self.finish(at);
+        }
+        Some(holder)
+    }
+
+    /// Acknowledges the part that begins with the first of these records if none of it lies behind the last of them: the index of its
+    /// last record, who had it, and how many of its records were not acknowledged.
+    pub(super) fn ack_part(
+        &mut self,
+        lsn: Lsn,
+        records: RangeInclusive<u32>,
+    ) -> Option<(u32, ConsumerId, u32)> {
+        let part = Part { lsn, first: *records.start() };
+        let slot = self.slots.get(self.find(part)?)?;
+        let last = slot.first + (slot.records - 1);
+        if !records.contains(&last) {
+            return None;
+        }
+        let (holder, open) = self.drop_part(part)?;
+        Some((last, holder, open))
+    }
+
+    /// Counts a part as acknowledged; says who had it and how many of its records were not.
+    pub(super) fn drop_part(&mut self, part: Part) -> Option<(ConsumerId, u32)> {
+        let at = self.find(part)?;
+        let slot = self.slots.get_mut(at)?;
+        let (holder, open) = (slot.last.consumer, std::mem::take(&mut slot.open));
+        self.unacked -= u64::from(open);
+        self.let_go(holder, true, open);
+        self.finish(at);
+        Some((holder, open))
+    }
+
+    /// Acknowledged records that lie before an open one of their batch, about `most` runs of them. `rest` names the first
+    /// record of the last batch that was not delivered, if some of it were.
+    pub(super) fn acked_before_open(&self, rest: Option<Part>, most: usize) -> AckedAhead {
+        let mut acked = Vec::new();
+        // Everything before it was looked at.
+        let mut next = Part { lsn: 0, first: 0 };
+        let mut look_at = |lsn: Lsn, open: Range<u32>| {
+            let from = if next.lsn == lsn { next.first } else { 0 };
+            next = Part { lsn, first: open.end };
+            if from < open.start {
+                acked.push((lsn, from..open.start));
+            }
+            acked.len() < most
+        };
+        for slot in self.slots.iter().filter(|slot| slot.open > 0) {
+            let end = slot.first + slot.records;
+            let more = match self.partly.get(&slot.part()) {
+                None => look_at(slot.lsn, slot.first..end),
+                Some(open) => {
+                    let ranges = open.ranges().into_iter();
+                    ranges.fold(true, |_, open| {
+                        look_at(slot.lsn, slot.first + open.start..slot.first + open.end)
+                    })
+                }
+            };
+            if !more {
+                return acked;
+            }
+        }
+        if let Some(rest) = rest {
+            look_at(rest.lsn, rest.first..rest.first);
+        }
+        acked
+    }
+
+    /// Unacknowledged indexes of a part in flight, as they are in its batch.
+    pub(super) fn open(&self, part: Part) -> Option<Vec<Range<u32>>> {
+        let slot = self.slots.get(self.find(part)?)?;
+        let in_batch = |open: Range<u32>| slot.first + open.start..slot.first + open.end;
+        Some(match self.partly.get(&part) {
+            None => std::iter::once(in_batch(0..slot.records)).collect(),
+            Some(open) => open.ranges().into_iter().map(in_batch).collect(),
+        })
+    }
+
+    /// The consumer message a part in flight last went out as.
+    pub(super) fn last_delivery(&self, part: Part) -> Option<Delivery> {
+        self.slots.get(self.find(part)?).map(|slot| slot.last)
+    }
+
+    /// How often a part in flight went out.
+    pub(super) fn deliveries(&self, part: Part) -> u32 {
+        self.find(part).and_then(|at| self.slots.get(at)).map_or(0, |slot| slot.deliveries)
+    }
+
+    /// The part whose deadline passed first.
+    pub(super) fn first_due(&mut self, now: Instant) -> Option<Part> {
+        let now = self.tick(now);
+        self.first_deadline().filter(|(deadline, _)| *deadline <= now).map(|(_, part)| part)
+    }
+
+    /// The first deadline of all, passed or not.
+    pub(super) fn next_deadline(&mut self) -> Option<Instant> {
+        let (deadline, _) = self.first_deadline()?;
+        self.epoch.checked_add(Duration::from_nanos(deadline))
+    }
+
+    /// Gives a part in flight another deadline.
+    pub(super) fn postpone(&mut self, part: Part, deadline: Instant) {
+        let deadline = self.tick(deadline);
+        let Some(slot) = self.find(part).and_then(|at| self.slots.get_mut(at)) else { return };
+        let old = std::mem::replace(&mut slot.deadline, deadline);
+        self.aside.remove(&(old, part));
+        self.queue_deadline(deadline, part);
+    }
+
+    /// Notes that a part in flight went out again; says who had it and how many of its records are open.
+    pub(super) fn redeliver(
+        &mut self,
+        part: Part,
+        to: Delivery,
+        deadline: Instant,
+    ) -> Option<(ConsumerId, u32)> {
+        self.postpone(part, deadline);
+        let slot = self.find(part).and_then(|at| self.slots.get_mut(at))?;
+        let from = std::mem::replace(&mut slot.last, to).consumer;
+        slot.deliveries = slot.deliveries.saturating_add(1);
+        let open = slot.open;
+        self.let_go(from, true, open);
+        self.take_hold(to.consumer, open);
+        Some((from, open))
+    }
+
+    /// Makes every part due that went to `consumer` as message `from` or later, in their order.
+    pub(super) fn expire(&mut self, consumer: ConsumerId, from: u64, now: Instant) {
+        if !self.held.contains_key(&consumer) {
+            return;
+        }
+        let now = self.tick(now);
+        for slot in &mut self.slots {
+            if slot.open > 0 && slot.last.consumer == consumer && slot.last.message >= from {
+                let old = std::mem::replace(&mut slot.deadline, now);
+                self.aside.remove(&(old, slot.part()));
+                self.aside.insert((now, slot.part()));
+            }
+        }
+    }
+
+    /// Consumers that parts in flight went to last.
+    pub(super) fn holders(&self) -> impl Iterator<Item = ConsumerId> {
+        self.held.keys().copied()
+    }
+
+    /// Records in flight that went to `consumer` last.
+    pub(super) fn held_by(&self, consumer: ConsumerId) -> u64 {
+        self.held.get(&consumer).map_or(0, |held| held.records)
+    }
+
+    fn tick(&self, at: Instant) -> Tick {
+        Tick::try_from(at.saturating_duration_since(self.epoch).as_nanos()).unwrap_or(Tick::MAX)
+    }
+
+    /// Position of a part in flight.
+    fn find(&self, part: Part) -> Option<usize> {
+        let at = self.slots.partition_point(|slot| slot.part() < part);
+        self.slots.get(at).filter(|slot| slot.part() == part && slot.open > 0).map(|_| at)
+    }
+
+    fn queue_deadline(&mut self, deadline: Tick, part: Part) {
+        if self.queue.back().is_some_and(|(last, _)| *last > deadline) {
+            self.aside.insert((deadline, part));
+            return;
+        }
+        self.queue.push_back((deadline, part));
+        if self.queue.len() > 2 * self.parts() + STALE {
+            let mut queue = std::mem::take(&mut self.queue);
+            queue.retain(|entry| self.is_current(entry));
+            self.queue = queue;
+        }
+    }
+
+    fn is_current(&self, (deadline, part): &(Tick, Part)) -> bool {
+        self.find(*part).and_then(|at| self.slots.get(at)).is_some_and(|slot| slot.deadline == *deadline)
+    }
+
+    fn first_deadline(&mut self) -> Option<(Tick, Part)> {
+        while let Some(first) = self.queue.front() {
+            if self.is_current(first) {
+                break;
+            }
+            self.queue.pop_front();
+        }
+        let candidates = [self.queue.front(), self.aside.first()];
+        candidates.into_iter().flatten().min().copied()
+    }
+
+    /// Clears away a part of which nothing is open any more.
+    fn finish(&mut self, at: usize) {
+        if let Some(slot) = self.slots.get(at) {
+            self.partly.remove(&slot.part());
+            self.aside.remove(&(slot.deadline, slot.part()));
+        }
+        self.done += 1;
+        while self.slots.front().is_some_and(|slot| slot.open == 0) {
+            self.slots.pop_front();
+            self.done -= 1;
+        }
+        if self.slots.is_empty() {
+            // Whatever is queued is stale, and what a burst needed is given back.
+            self.queue.clear();
+            self.queue.shrink_to(STALE);
+            self.slots.shrink_to(STALE);
+            self.partly.shrink_to(STALE);
+        }
+        // The next part in flight keeps its own `before`: everything between the two is done.
+        if self.done > self.parts() + STALE {
+            self.slots.retain(|slot| slot.open > 0);
+            self.slots.shrink_to(2 * self.slots.len() + STALE);
+            self.done = 0;
+        }
+    }
+
+    fn take_hold(&mut self, consumer: ConsumerId, records: u32) {
+        let held = self.held.entry(consumer).or_default();
+        held.parts += 1;
+        held.records += u64::from(records);
+    }
+
+    fn let_go(&mut self, consumer: ConsumerId, part: bool, records: u32) {
+        if let Some(held) = self.held.get_mut(&consumer) {
+            held.parts -= usize::from(part);
+            held.records -= u64::from(records);
+            if held.parts == 0 {
+                self.held.remove(&consumer);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,152 @@
+//! A stored batch as a consumer receives it: whole, or some of its records.
+
+use hstream_records::ID_BYTES;
+use hstream_records::decoder::{Unpacked, envelope};
+use hstream_records::received::with_ids;
+use hstream_store::{Lsn, ShardId, StoredBatch};
+use hstreamdb_proto::api::{BatchedRecord, StreamingFetchResponse};
+use hstreamdb_proto::id_runs;
+use std::ops::Range;
+
+/// A message, its ids in short, and about how many bytes it takes with all of them.
+#[derive(Debug)]
+pub(super) struct Outgoing {
+    pub(super) message: StreamingFetchResponse,
+    pub(super) bytes: usize,
+}
+
+impl Outgoing {
+    pub(super) fn records(&self) -> usize {
+        records(&self.message)
+    }
+}
+
+/// Records in a message.
+pub(super) fn records(message: &StreamingFetchResponse) -> usize {
+    message.received_records.as_ref().map_or(0, |received| id_runs::count(&received.record_ids))
+}
+
+/// The batch as stored, with its append time.
+///
+/// # Errors
+/// Why it can never be delivered.
+pub(super) fn whole(shard: ShardId, batch: &StoredBatch) -> Result<Outgoing, String> {
+    let record = envelope(batch)?;
+    Ok(outgoing(shard, batch.lsn, record, std::iter::once(0..batch.records)))
+}
+
+/// Some records of a batch, compressed as it is.
+///
+/// # Errors
+/// Why they can never be delivered on their own.
+pub(super) fn part(
+    shard: ShardId,
+    lsn: Lsn,
+    batch: &Unpacked,
+    open: &[Range<u32>],
+) -> Result<Outgoing, String> {
+    Ok(outgoing(shard, lsn, batch.pick(open)?, open.iter().cloned()))
+}
+
+fn outgoing(
+    shard: ShardId,
+    lsn: Lsn,
+    record: BatchedRecord,
+    indexes: impl Iterator<Item = Range<u32>>,
+) -> Outgoing {
+    let payload = record.payload.len();
+    let received = with_ids(shard, lsn, record, indexes);
+    let bytes = payload + id_runs::count(&received.record_ids) * ID_BYTES + 64;
+    Outgoing { message: StreamingFetchResponse { received_records: Some(received) }, bytes }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use hstream_records::MAX_CONTENT;
+    use hstreamdb_proto::api::{BatchHStreamRecords, CompressionType, HStreamRecord, HStreamRecordHeader};
+    use hstreamdb_proto::compression::{compress, decompress};
+    use prost::Message as _;
+
+    fn records(count: u32) -> Vec<HStreamRecord> {
+        (0..count)
+            .map(|i| HStreamRecord {
+                header: Some(HStreamRecordHeader { flag: 1, key: format!("k{i}"), ..Default::default() }),
+                payload: Bytes::from(format!("payload {i}")),
+            })
+            .collect()
+    }
+
+    fn stored(kind: CompressionType, count: u32) -> StoredBatch {
+        let content = Bytes::from(BatchHStreamRecords { records: records(count) }.encode_to_vec());
+        let record = BatchedRecord {
+            compression_type: kind as i32,
+            publish_time: None,
+            batch_size: count,
+            payload: compress(kind, None, content).unwrap(),
+        };
+        StoredBatch { lsn: 77, time_ms: 12_345, records: count, bytes: record.encode_to_vec().into() }
+    }
+
+    fn unpack(outgoing: Outgoing) -> (Vec<u32>, BatchedRecord, Vec<HStreamRecord>) {
+        let received = outgoing.message.received_records.unwrap();
+        let record = received.record.unwrap();
+        let kind = CompressionType::try_from(record.compression_type).unwrap();
+        let content = decompress(kind, &record.payload, MAX_CONTENT).unwrap();
+        let records = BatchHStreamRecords::decode(content).unwrap().records;
+        let ids = id_runs::expanded(received.record_ids);
+        assert!(ids.iter().all(|id| id.shard_id == 5 && id.batch_id == 77));
+        (ids.iter().map(|id| id.batch_index).collect(), record, records)
+    }
+
+    #[test]
+    fn the_first_delivery_is_the_batch_as_stored_with_its_append_time() {
+        let batch = stored(CompressionType::Zstd, 3);
+        let (ids, record, content) = unpack(whole(5, &batch).unwrap());
+        assert_eq!(ids, [0, 1, 2]);
+        assert_eq!(content, records(3));
+        assert_eq!(record.publish_time, Some(prost_types::Timestamp { seconds: 12, nanos: 345_000_000 }));
+        assert_eq!(record.payload, BatchedRecord::decode(batch.bytes).unwrap().payload);
+    }
+
+    #[test]
+    fn a_part_keeps_compression_ids_and_content() {
+        for kind in [CompressionType::None, CompressionType::Gzip, CompressionType::Zstd] {
+            let (ids, record, content) = unpack({
+                let batch = Unpacked::open(&stored(kind, 6)).unwrap();
+                part(5, 77, &batch, &[1..2, 4..6]).unwrap()
+            });
+            assert_eq!(ids, [1, 4, 5]);
+            assert_eq!((record.compression_type, record.batch_size), (kind as i32, 3));
+            let all = records(6);
+            assert_eq!(content, [all[1].clone(), all[4].clone(), all[5].clone()]);
+        }
+    }
+
+    #[test]
+    fn what_is_not_as_it_says_cannot_be_taken_apart() {
+        let unreadable = [(9, 2, "opaque"), (1, 2, "not gzip"), (0, 2, "\u{ff}"), (0, 2, "")];
+        for (compression_type, batch_size, payload) in unreadable {
+            let record = BatchedRecord {
+                compression_type,
+                publish_time: None,
+                batch_size,
+                payload: Bytes::from(payload.to_owned()),
+            };
+            let batch = StoredBatch { lsn: 77, time_ms: 1, records: 2, bytes: record.encode_to_vec().into() };
+            Unpacked::open(&batch).unwrap_err();
+        }
+        let batch = Unpacked::open(&stored(CompressionType::None, 2)).unwrap();
+        part(5, 77, &batch, std::slice::from_ref(&(1..3))).unwrap_err();
+    }
+
+    #[test]
+    fn what_is_no_batch_is_refused() {
+        let batch = StoredBatch { lsn: 1, time_ms: 1, records: 1, bytes: Bytes::from_static(b"\xff") };
+        assert!(whole(5, &batch).is_err());
+        let mut huge = stored(CompressionType::None, 1);
+        huge.records = u32::MAX;
+        assert!(whole(5, &huge).is_err());
+    }
+}

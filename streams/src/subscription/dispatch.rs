@@ -1,0 +1,333 @@
+//! The task that delivers: does what [`State`](super::state::State) decides, one read at a time.
+
+use super::ack_window::Part;
+use super::dead_letter::{self, Burial};
+use super::delivery::{self, Outgoing};
+use super::live::Live;
+use super::shard::NewRecords;
+use super::state::Job;
+use crate::error::{Class, ServerError};
+use futures::FutureExt as _;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use hstream_records::decoder::Unpacked;
+use hstream_store::{GapKind, Lsn, ReadLimits, ShardId, StoreError, StoredBatch, TailWatch};
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+impl Live {
+    /// Delivers until the subscription ends.
+    pub(super) async fn deliver(self: Arc<Self>) {
+        let _end = EndOnDrop(&self);
+        tokio::select! {
+            () = self.stop.cancelled() => {}
+            error = self.dispatch() => {
+                tracing::error!(subscription = self.definition.id, %error, "delivery ended");
+                self.end(error);
+            }
+        }
+    }
+
+    /// Delivers until something makes that impossible.
+    async fn dispatch(&self) -> ServerError {
+        let mut tails = FuturesUnordered::new();
+        let moved = |shard: ShardId, mut tail: TailWatch| async move {
+            let open = tail.moved().await.is_ok();
+            (shard, tail, open)
+        };
+        for &shard in self.definition.start.keys() {
+            match self.log.watch_tail(shard) {
+                Ok(mut tail) => {
+                    self.state().tail(shard, tail.latest());
+                    tails.push(moved(shard, tail));
+                }
+                Err(StoreError::ShardNotFound(_)) => self.lose_shard(shard),
+                Err(error) => return error.into(),
+            }
+        }
+        let note = |shard, mut tail: TailWatch, open: bool| {
+            let last = tail.latest();
+            self.state().tail(shard, last);
+            if !open && matches!(self.log.tail(shard), Err(StoreError::ShardNotFound(_))) {
+                self.lose_shard(shard);
+            }
+            open.then(|| moved(shard, tail))
+        };
+        loop {
+            while let Some(Some((shard, tail, open))) = tails.next().now_or_never() {
+                tails.extend(note(shard, tail, open));
+            }
+            let (job, passed_over) = {
+                let mut state = self.state();
+                (state.next_job(Instant::now()), state.passed_over())
+            };
+            if passed_over {
+                self.dirty.notify_one();
+            }
+            match job {
+                Job::Read { shard, from, limits } => {
+                    let chunk = self.log.read(shard, from, limits).await;
+                    match chunk {
+                        Ok(chunk) => self.state().arrived(shard, chunk, Instant::now()),
+                        Err(error) => {
+                            self.state().failed(shard, Instant::now());
+                            if let Some(error) = self.read_failed(shard, error) {
+                                return error;
+                            }
+                        }
+                    }
+                    // Skipped gaps move the checkpoint without any acknowledgement.
+                    self.dirty.notify_one();
+                }
+                Job::Part { shard, records, open, stored } => {
+                    if let Err(error) = self.deliver_part(shard, records, open, stored).await {
+                        self.state().failed(shard, Instant::now());
+                        if let Some(error) = self.read_failed(shard, error) {
+                            return error;
+                        }
+                    }
+                }
+                Job::Redeliver { shard, part, open } => {
+                    if let Err(error) = self.redeliver(shard, part, open).await {
+                        self.state().not_again(shard, part, Instant::now());
+                        if let Some(error) = self.read_failed(shard, error) {
+                            return error;
+                        }
+                    }
+                }
+                Job::Bury { shard, part, open, deliveries } => {
+                    if let Err(reason) = self.bury(shard, part, open, deliveries).await {
+                        tracing::warn!(
+                            subscription = self.definition.id,
+                            shard,
+                            lsn = part.lsn,
+                            reason,
+                            "records delivered too often cannot go to the dead-letter stream; trying again"
+                        );
+                        self.state().not_again(shard, part, Instant::now());
+                    }
+                }
+                Job::Wait(until) => {
+                    let timer = async {
+                        match until {
+                            Some(at) => tokio::time::sleep_until(at).await,
+                            None => std::future::pending().await,
+                        }
+                    };
+                    // With nobody to deliver to, appends need not wake anybody.
+                    let listened_to = self.state().has_consumers();
+                    tokio::select! {
+                        () = self.wake.notified() => {}
+                        Some((shard, tail, open)) = tails.next(), if listened_to => {
+                            tails.extend(note(shard, tail, open));
+                        }
+                        () = timer => {}
+                    }
+                }
+            }
+            // Reads from memory never wait; give others a turn.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// A batch that is to be delivered, or was before; `None` when it is gone, which counts as acknowledged.
+    async fn read_one(&self, shard: ShardId, lsn: Lsn) -> Result<Option<StoredBatch>, StoreError> {
+        let limits = ReadLimits { max_batches: 1, max_bytes: 0 };
+        let chunk = self.log.read(shard, lsn, limits).await?;
+        let found = chunk.batches.into_iter().next().filter(|batch| batch.lsn == lsn);
+        if found.is_none() && chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
+            tracing::error!(
+                subscription = self.definition.id,
+                shard,
+                lsn,
+                "a batch waiting to be delivered is lost; it counts as acknowledged"
+            );
+        }
+        Ok(found)
+    }
+
+    /// Some records of a batch as a message.
+    async fn cut(
+        &self,
+        shard: ShardId,
+        lsn: Lsn,
+        open: Vec<Range<u32>>,
+        stored: Option<StoredBatch>,
+    ) -> Result<Cut, StoreError> {
+        let kept = match self.unpacked.get(shard, lsn) {
+            // It may have been trimmed since.
+            Some(kept) if self.log.trim_point(shard)? <= lsn => Some(kept),
+            _ => None,
+        };
+        let stored = match (&kept, stored) {
+            (Some(_), _) => None,
+            (None, Some(stored)) => Some(stored),
+            (None, None) => match self.read_one(shard, lsn).await? {
+                Some(stored) => Some(stored),
+                None => return Ok(Cut::Gone),
+            },
+        };
+        let unpacked = self.unpacked.clone();
+        // Taking a batch apart may mean decompressing megabytes.
+        let cut = tokio::task::spawn_blocking(move || {
+            let batch = match (kept, stored) {
+                (Some(kept), _) => kept,
+                (None, Some(stored)) if open.iter().eq([&(0..stored.records)]) => {
+                    return Cut::whole(shard, &stored);
+                }
+                (None, Some(stored)) => match Unpacked::open(&stored) {
+                    Ok(batch) => {
+                        let batch = Arc::new(batch);
+                        unpacked.keep(shard, lsn, batch.clone());
+                        batch
+                    }
+                    Err(reason) => {
+                        tracing::warn!(
+                            shard,
+                            lsn,
+                            reason,
+                            "a batch cannot be taken apart, it goes out whole"
+                        );
+                        return Cut::whole(shard, &stored);
+                    }
+                },
+                (None, None) => return Cut::Gone,
+            };
+            delivery::part(shard, lsn, &batch, &open).map_or_else(Cut::Never, Cut::Part)
+        });
+        let cut = cut.await.map_err(|error| StoreError::Io(error.to_string()))?;
+        if let Cut::Never(reason) = &cut {
+            tracing::error!(
+                subscription = self.definition.id,
+                shard,
+                lsn,
+                reason,
+                "a batch cannot be delivered; it counts as acknowledged"
+            );
+        }
+        Ok(cut)
+    }
+
+    /// Sends new records of a batch that does not fit whole.
+    async fn deliver_part(
+        &self,
+        shard: ShardId,
+        records: NewRecords,
+        open: Vec<Range<u32>>,
+        stored: Option<StoredBatch>,
+    ) -> Result<(), StoreError> {
+        let lsn = records.lsn;
+        match self.cut(shard, lsn, open, stored).await? {
+            Cut::Part(outgoing) => self.state().cut_out(shard, &records, outgoing, Instant::now()),
+            Cut::Whole(outgoing, count) => {
+                let all = NewRecords { lsn, indexes: 0..count };
+                self.state().cut_out(shard, &all, outgoing, Instant::now());
+            }
+            Cut::Gone | Cut::Never(_) => self.state().pass_over(shard, lsn),
+        }
+        if !self.state().is_in_parts(shard) {
+            self.unpacked.forget(shard, lsn);
+        }
+        Ok(())
+    }
+
+    async fn redeliver(&self, shard: ShardId, part: Part, open: Vec<Range<u32>>) -> Result<(), StoreError> {
+        match self.cut(shard, part.lsn, open, None).await? {
+            Cut::Part(outgoing) | Cut::Whole(outgoing, _) => {
+                self.state().again(shard, part, outgoing, Instant::now());
+            }
+            Cut::Gone | Cut::Never(_) => self.gone(shard, part),
+        }
+        Ok(())
+    }
+
+    fn gone(&self, shard: ShardId, part: Part) {
+        self.state().gone(shard, part);
+        self.dirty.notify_one();
+    }
+
+    /// Puts the open records of a batch into the dead-letter stream; they count as acknowledged once that is
+    /// durable. A stop in between, or a move to another node, puts them there twice.
+    async fn bury(
+        &self,
+        shard: ShardId,
+        part: Part,
+        open: Vec<Range<u32>>,
+        deliveries: u32,
+    ) -> Result<(), String> {
+        let target = self.dead_letter().ok_or("the stream was deleted")?;
+        let batch = self.read_one(shard, part.lsn).await.map_err(|error| error.to_string())?;
+        let Some(batch) = batch else {
+            self.gone(shard, part);
+            return Ok(());
+        };
+        let subscription = self.definition.id.clone();
+        let apart = tokio::task::spawn_blocking(move || {
+            let burial = Burial { subscription: &subscription, shard, open: &open, deliveries };
+            dead_letter::batches(&batch, &burial, &target)
+        });
+        for (to, batch) in apart.await.map_err(|error| error.to_string())?? {
+            // The next owner puts aside what it finds open.
+            if !self.owned() {
+                return Err("the subscription moves to another node".to_owned());
+            }
+            self.log.append(to, batch).await.map_err(|error| error.to_string())?;
+        }
+        tracing::warn!(
+            subscription = self.definition.id,
+            shard,
+            lsn = part.lsn,
+            deliveries,
+            "records went to the dead-letter stream"
+        );
+        self.gone(shard, part);
+        Ok(())
+    }
+
+    /// A shard that cannot be read is tried again later, without holding up the others; an error is returned
+    /// when nothing can be read any more.
+    fn read_failed(&self, shard: ShardId, error: StoreError) -> Option<ServerError> {
+        match error {
+            StoreError::Closed => Some(error.into()),
+            StoreError::ShardNotFound(_) => {
+                self.lose_shard(shard);
+                None
+            }
+            error => {
+                tracing::warn!(subscription = self.definition.id, shard, %error, "read failed, trying again");
+                None
+            }
+        }
+    }
+
+    fn lose_shard(&self, shard: ShardId) {
+        tracing::info!(subscription = self.definition.id, shard, "the shard is gone");
+        self.state().remove_shard(shard);
+    }
+}
+
+/// What became of records that were to be cut out of their batch.
+enum Cut {
+    Part(Outgoing),
+    /// The whole batch, with its number of records: it cannot be taken apart.
+    Whole(Outgoing, u32),
+    /// It is not stored any more.
+    Gone,
+    /// It can never be delivered, for this reason.
+    Never(String),
+}
+
+impl Cut {
+    fn whole(shard: ShardId, batch: &StoredBatch) -> Self {
+        delivery::whole(shard, batch).map_or_else(Cut::Never, |outgoing| Cut::Whole(outgoing, batch.records))
+    }
+}
+
+/// Consumers hear about it even if the dispatcher panics.
+struct EndOnDrop<'a>(&'a Live);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.end(ServerError::new(Class::SubscriptionInvalidError, self.0.definition.id.clone()));
+    }
+}

@@ -1,0 +1,173 @@
+//! How far subscriptions are behind their streams.
+
+use super::ack_window::AckedAhead;
+use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition};
+use super::entries::Entry;
+use super::live::{read_acknowledged, read_checkpoints};
+use super::registry::Subscriptions;
+use super::state::Progress;
+use crate::error::Result;
+use hstream_cluster::ownership::Kind;
+use hstream_store::{Lag, Lsn, ShardId, StoreError};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Longest wait for checkpoints when all subscriptions are looked at.
+const CHECKPOINTS_WITHIN: Duration = Duration::from_secs(1);
+
+/// One shard of a subscription against the end of the shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShardLag {
+    /// The shard.
+    pub shard: ShardId,
+    /// Everything up to this LSN is acknowledged.
+    pub committed: Lsn,
+    /// Everything up to this LSN was delivered since the subscription started on this node.
+    pub delivered: Lsn,
+    /// LSN of the last batch in the shard.
+    pub tail: Lsn,
+    /// Batches that are not acknowledged completely, delivered or not; those already trimmed do not count. An
+    /// upper bound where LSNs of the store have gaps.
+    pub batches: u64,
+    /// Records delivered and not acknowledged.
+    pub unacked_records: u64,
+    /// Records not acknowledged, delivered or not.
+    pub lag: Lag,
+}
+
+/// A subscription against the end of its stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubscriptionLag {
+    /// Name of the subscription.
+    pub id: String,
+    /// Records not acknowledged, delivered or not.
+    pub lag: Lag,
+    /// Consumers that are attached.
+    pub consumers: usize,
+}
+
+/// What is stored of all subscriptions, by incarnation and shard.
+#[derive(Default)]
+struct Stored {
+    checkpoints: HashMap<(u64, ShardId), Lsn>,
+    acknowledged: HashMap<(u64, ShardId), AckedAhead>,
+}
+
+impl Subscriptions {
+    /// Lag of every shard whose data is still there, in the order of their ids.
+    ///
+    /// # Errors
+    /// [`Class::SubscriptionNotFound`](crate::error::Class::SubscriptionNotFound); what the stores report.
+    pub async fn lag(&self, id: &str) -> Result<Vec<ShardLag>> {
+        let entry = self.find(id).await?;
+        let progress = match entry.live() {
+            Some(live) => live.progress(),
+            None => {
+                let definition = entry.definition();
+                let stored = futures::future::try_join(
+                    read_checkpoints(&definition, &*self.meta),
+                    read_acknowledged(&definition, &*self.meta),
+                );
+                let (checkpoints, acknowledged) = stored.await?;
+                progress(&definition, |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard)))
+            }
+        };
+        let lags = progress.into_iter().filter_map(|progress| if_there(self.shard_lag(&progress)));
+        Ok(lags.collect::<Result<_, StoreError>>()?)
+    }
+
+    /// Lag of every subscription that this node serves, or would serve if a consumer came now, in name order. What the stores do
+    /// not tell at once is left out.
+    ///
+    /// The store is asked the same few questions, however many subscriptions there are.
+    pub async fn lags(&self) -> Vec<SubscriptionLag> {
+        let mut entries = self.entries();
+        // One that delivers nothing is not behind: clients keep what they need for a while with such ones.
+        entries.retain(|entry| {
+            let definition = entry.definition();
+            definition.max_unacked() > 0 && self.ownership.is_here(Kind::Subscription, &definition.id)
+        });
+        let stored = match entries.iter().any(|entry| entry.live().is_none()) {
+            true => self.all_stored().await,
+            false => Some(Stored::default()),
+        };
+        let mut lags = Vec::with_capacity(entries.len());
+        for entry in entries {
+            lags.extend(self.summary(&entry, stored.as_ref()));
+            // Each may read many shards, and others want to go on.
+            tokio::task::yield_now().await;
+        }
+        lags
+    }
+
+    fn summary(&self, entry: &Arc<Entry>, stored: Option<&Stored>) -> Option<SubscriptionLag> {
+        let definition = entry.definition();
+        let (progress, consumers) = match entry.live() {
+            Some(live) => (live.progress(), live.consumer_count()),
+            None => {
+                let Stored { checkpoints, acknowledged } = stored?;
+                let of_shard = |shard| {
+                    let key = (definition.incarnation, shard);
+                    (checkpoints.get(&key).copied(), acknowledged.get(&key))
+                };
+                (progress(&definition, of_shard), 0)
+            }
+        };
+        let lags = progress.iter().filter_map(|progress| if_there(self.open_records(progress)));
+        let lag = lags.sum::<Result<Lag, StoreError>>().ok()?;
+        Some(SubscriptionLag { id: definition.id.clone(), lag, consumers })
+    }
+
+    async fn all_stored(&self) -> Option<Stored> {
+        let listed = futures::future::try_join(self.meta.list(CHECKPOINTS), self.meta.list(ACKNOWLEDGED));
+        let (checkpoints, acknowledged) = timeout(CHECKPOINTS_WITHIN, listed).await.ok()?.ok()?;
+        let checkpoints = checkpoints.iter().filter_map(|(key, value)| {
+            let lsn = std::str::from_utf8(&value.value).ok()?.parse().ok()?;
+            Some((Definition::parse_checkpoint(key)?, lsn))
+        });
+        let acknowledged = acknowledged.iter().filter_map(|(key, value)| {
+            Some((Definition::parse_checkpoint(key)?, serde_json::from_slice(&value.value).ok()?))
+        });
+        Some(Stored { checkpoints: checkpoints.collect(), acknowledged: acknowledged.collect() })
+    }
+
+    fn shard_lag(&self, progress: &Progress) -> Result<ShardLag, StoreError> {
+        let &Progress { shard, committed, delivered, unacked, .. } = progress;
+        let (tail, readable) = (self.log.tail(shard)?, self.log.trim_point(shard)?);
+        let batches = tail.saturating_sub(committed.max(readable.saturating_sub(1)));
+        let lag = self.open_records(progress)?;
+        Ok(ShardLag { shard, committed, delivered, tail, batches, unacked_records: unacked, lag })
+    }
+
+    /// What is not acknowledged of one shard.
+    fn open_records(&self, progress: &Progress) -> Result<Lag, StoreError> {
+        let &Progress { shard, committed, delivered, begun, unacked, .. } = progress;
+        let open = self.log.lag(shard, committed)?;
+        let new = if delivered == committed { open } else { self.log.lag(shard, delivered)? };
+        let records = unacked + new.records.saturating_sub(begun);
+        Ok(Lag { records, oldest_ms: open.oldest_ms.filter(|_| records > 0) })
+    }
+}
+
+/// Nothing of a shard whose data is gone.
+fn if_there<T>(found: Result<T, StoreError>) -> Option<Result<T, StoreError>> {
+    if matches!(found, Err(StoreError::ShardNotFound(_))) { None } else { Some(found) }
+}
+
+/// How far a subscription is that has no consumers here, as is `stored` of each shard: its checkpoint, and what is acknowledged
+/// behind that.
+pub(super) fn progress<'a>(
+    definition: &Definition,
+    stored: impl Fn(ShardId) -> (Option<Lsn>, Option<&'a AckedAhead>),
+) -> Vec<Progress> {
+    let of_shard = |(&shard, &first): (&ShardId, &Lsn)| {
+        let (checkpoint, acked) = stored(shard);
+        let committed = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
+        let behind = acked.into_iter().flatten().filter(|(lsn, _)| *lsn > committed);
+        let begun = behind.map(|(_, records)| records.len() as u64).sum();
+        Progress { shard, committed, delivered: committed, begun, unacked: 0, open: None }
+    };
+    definition.start.iter().map(of_shard).collect()
+}

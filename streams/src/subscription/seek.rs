@@ -1,0 +1,177 @@
+//! Moving a subscription to another position, forward or back.
+
+use super::ack_window::AckedAhead;
+use super::definition::Definition;
+use super::entries::{Entry, Phase};
+use super::live::{Live, read_acknowledged, read_checkpoints};
+use super::registry::{Subscriptions, in_task};
+use crate::error::{Class, Result, ServerError};
+use hstream_cluster::ownership::Claim;
+use hstream_store::{Lsn, ReadLimits, ShardId, StoreError};
+use hstreamdb_proto::api::RecordId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Where a subscription is to continue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Position {
+    /// At the oldest record that is still stored, on every shard.
+    Earliest,
+    /// Behind what is stored now, on every shard.
+    Latest,
+    /// At the first record appended at or after this time, in milliseconds since 1970, on every shard.
+    Time(u64),
+    /// At this record; other shards stay where they are.
+    Record(RecordId),
+}
+
+/// Where one shard continues.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Place {
+    first: Lsn,
+    /// Records from there on that are not to be delivered.
+    acked: AckedAhead,
+}
+
+impl Place {
+    fn at(first: Lsn) -> Self {
+        Place { first, acked: Vec::new() }
+    }
+
+    /// The first record to deliver.
+    fn record(&self, shard_id: ShardId) -> RecordId {
+        let of_first = self.acked.iter().find(|(lsn, records)| (*lsn, records.start) == (self.first, 0));
+        let batch_index = of_first.map_or(0, |(_, records)| records.end);
+        RecordId { shard_id, batch_id: self.first, batch_index }
+    }
+}
+
+impl Subscriptions {
+    /// Moves a subscription; durable on return. Checkpoints and acknowledgements given so far do not count any more.
+    /// With `force` attached consumers are sent away with UNAVAILABLE, to come back and continue from there;
+    /// otherwise they are a reason to refuse. Answers the first record to deliver per shard, which may be one that is yet to come.
+    ///
+    /// # Errors
+    /// [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::FoundActiveConsumers`],
+    /// [`Class::ShardNotExists`] for a record of another stream, [`Class::WrongServer`], what the stores report. Nothing has
+    /// moved then, except perhaps if a store gave no answer; once consumers attach again it has or never will.
+    pub async fn seek(self: &Arc<Self>, id: &str, position: Position, force: bool) -> Result<Vec<RecordId>> {
+        let (entry, claim) = self.to_change(id).await?;
+        let this = self.clone();
+        in_task(async move { this.seek_now(&entry, &claim, position, force).await }).await
+    }
+
+    async fn seek_now(
+        &self,
+        entry: &Entry,
+        claim: &Claim,
+        position: Position,
+        force: bool,
+    ) -> Result<Vec<RecordId>> {
+        let _turn = entry.turn.lock().await;
+        let definition = entry.definition();
+        let id = &definition.id;
+        let live = match &*entry.phase() {
+            Phase::Deleting => return Err(ServerError::new(Class::SubscriptionIsDeleting, id.clone())),
+            Phase::Running(live) => Some(live.clone()),
+            Phase::Idle => None,
+        };
+        if let Some(live) = live.as_ref().filter(|live| !live.owned()) {
+            // From before it was another node's.
+            live.fenced();
+            live.seal().await;
+        }
+        let live = live.filter(|live| live.owned());
+        // Before anybody is sent away, see that the position makes sense.
+        self.places(&definition, position).await?;
+        if let Some(live) = &live {
+            let moved = || {
+                let text = format!("subscription {id} was moved to another position; attach again");
+                ServerError::new(Class::ServerNotAvailable, text)
+            };
+            if force {
+                live.end(moved());
+            } else if !live.end_if_idle(moved()) {
+                return Err(ServerError::new(Class::FoundActiveConsumers, id.clone()));
+            }
+            // What was acknowledged decides where the shards continue that do not move.
+            live.flush().await?;
+            live.seal().await;
+            // Nothing can be written for it any more, whatever fails below.
+            *entry.phase() = Phase::Idle;
+        }
+        let places = self.places(&definition, position).await?;
+        let start = places.iter().map(|(&shard, place)| (shard, place.first)).collect();
+        let moved = Definition { incarnation: rand::random(), start, ..(*definition).clone() };
+        let acked: Vec<(ShardId, AckedAhead)> = places
+            .iter()
+            .filter(|(_, place)| !place.acked.is_empty())
+            .map(|(&shard, place)| (shard, place.acked.clone()))
+            .collect();
+        // The definition decides, so a stop finds the subscription moved or not at all. The old checkpoints belong to the old
+        // incarnation. If a stop loses what is acknowledged behind the new start, those records are delivered again.
+        let outcome = entry.redefine(moved, &acked, &*self.meta, &self.ownership, claim).await;
+        *entry.phase() = Phase::Idle;
+        outcome?;
+        Live::forget_checkpoints(&definition, &*self.meta).await;
+        Ok(places.iter().map(|(&shard, place)| place.record(shard)).collect())
+    }
+
+    async fn places(&self, definition: &Definition, position: Position) -> Result<BTreeMap<ShardId, Place>> {
+        if let Position::Record(id) = position
+            && !definition.start.contains_key(&id.shard_id)
+        {
+            let text = format!("shard {} does not belong to subscription {}", id.shard_id, definition.id);
+            return Err(ServerError::new(Class::ShardNotExists, text));
+        }
+        let stored = futures::future::try_join(
+            read_checkpoints(definition, &*self.meta),
+            read_acknowledged(definition, &*self.meta),
+        );
+        let (checkpoints, mut acknowledged) = stored.await?;
+        if !matches!(position, Position::Time(_)) {
+            self.log.catch_up(&definition.start.keys().copied().collect::<Vec<_>>()).await?;
+        }
+        let mut places = BTreeMap::new();
+        for (&shard, &first) in &definition.start {
+            let at = match position {
+                Position::Earliest => self.log.trim_point(shard).map(Place::at),
+                Position::Latest => self.log.tail(shard).map(|tail| Place::at(tail.saturating_add(1))),
+                Position::Time(ms) => self.log.find_time(shard, ms).await.map(Place::at),
+                Position::Record(id) if id.shard_id == shard => self.place_of(id).await,
+                Position::Record(_) => {
+                    let checkpoint = checkpoints.get(&shard);
+                    let first = checkpoint.map_or(first, |done| first.max(done.saturating_add(1)));
+                    let mut acked = acknowledged.remove(&shard).unwrap_or_default();
+                    acked.retain(|(lsn, _)| *lsn >= first);
+                    Ok(Place { first, acked })
+                }
+            };
+            match at {
+                Ok(at) => places.insert(shard, at),
+                // Deleted with its stream; it delivers nothing wherever it starts.
+                Err(StoreError::ShardNotFound(_)) => places.insert(shard, Place::at(first)),
+                Err(error) => return Err(error.into()),
+            };
+        }
+        Ok(places)
+    }
+
+    /// The place of a record, or of the first one behind it that is stored.
+    async fn place_of(&self, id: RecordId) -> Result<Place, StoreError> {
+        let end = self.log.tail(id.shard_id)?.saturating_add(1);
+        // Nothing is known of what is to come: who waits for that would miss what comes before.
+        let first = id.batch_id.clamp(1, end);
+        if id.batch_index == 0 || first != id.batch_id || first == end {
+            return Ok(Place::at(first));
+        }
+        let chunk = self.log.read(id.shard_id, first, ReadLimits { max_batches: 1, max_bytes: 0 }).await?;
+        Ok(match chunk.batches.first().filter(|batch| batch.lsn == first) {
+            Some(batch) if id.batch_index < batch.records => {
+                Place { first, acked: vec![(first, 0..id.batch_index)] }
+            }
+            Some(_) => Place::at(first.saturating_add(1)),
+            None => Place::at(first),
+        })
+    }
+}

@@ -1,0 +1,164 @@
+//! One shard of a subscription: how far it was read, delivered and acknowledged.
+
+use super::ack_window::{AckWindow, AckedAhead, Part};
+use hstream_store::{Lsn, StoredBatch};
+use std::collections::VecDeque;
+use std::ops::Range;
+use tokio::time::Instant;
+
+/// Most runs of acknowledged records that are written beside a checkpoint, some 40 bytes each.
+const MOST_REMEMBERED: usize = 1000;
+
+/// New records of one batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct NewRecords {
+    pub(super) lsn: Lsn,
+    pub(super) indexes: Range<u32>,
+}
+
+impl NewRecords {
+    pub(super) fn count(&self) -> u32 {
+        self.indexes.end - self.indexes.start
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Shard {
+    pub(super) window: AckWindow,
+    /// Where the next read begins.
+    pub(super) next: Lsn,
+    pub(super) tail: Lsn,
+    /// What is left of a batch that goes out in parts; it comes before everything that was read ahead.
+    rest: Option<NewRecords>,
+    /// Read, but not delivered yet.
+    ahead: VecDeque<StoredBatch>,
+    ahead_bytes: usize,
+    /// Until then new records wait for what an earlier owner has not acknowledged.
+    pub(super) yields_until: Option<Instant>,
+    /// Left alone until then, after something failed.
+    pub(super) retry_at: Option<Instant>,
+    /// The last checkpoint known to be durable; `None` before the first.
+    pub(super) persisted: Option<Lsn>,
+    /// What was written last of acknowledgements behind the checkpoint.
+    pub(super) remembered: AckedAhead,
+    /// Where delivery began; a checkpoint below says nothing new.
+    started_after: Lsn,
+}
+
+impl Shard {
+    /// A shard of which everything up to and including `done` is acknowledged.
+    pub(super) fn new(done: Lsn, checkpoint: Option<Lsn>, now: Instant) -> Self {
+        Shard {
+            window: AckWindow::new(done, now),
+            next: done.saturating_add(1),
+            tail: 0,
+            rest: None,
+            ahead: VecDeque::new(),
+            ahead_bytes: 0,
+            yields_until: None,
+            retry_at: None,
+            persisted: checkpoint,
+            remembered: Vec::new(),
+            started_after: done,
+        }
+    }
+
+    /// True if there is something behind what was delivered.
+    pub(super) fn has_data(&self) -> bool {
+        self.rest.is_some() || !self.ahead.is_empty() || self.next <= self.tail
+    }
+
+    /// When it has to be looked at although nothing new comes.
+    pub(super) fn timer(&mut self) -> Option<Instant> {
+        self.retry_at.or_else(|| self.window.next_deadline().into_iter().chain(self.yields_until).min())
+    }
+
+    /// Whether a record was never delivered since the subscription started here.
+    pub(super) fn is_new(&self, lsn: Lsn, index: u32) -> bool {
+        match &self.rest {
+            Some(rest) if rest.lsn == lsn => index >= rest.indexes.start,
+            _ => lsn > self.window.position(),
+        }
+    }
+
+    /// A checkpoint that is ahead of the durable one.
+    pub(super) fn unsaved(&self) -> Option<Lsn> {
+        let committed = self.window.committed();
+        (committed > self.persisted.unwrap_or(self.started_after)).then_some(committed)
+    }
+
+    /// Acknowledgements that no checkpoint can cover yet, because their batch has open records as well. `None` if they were
+    /// written already.
+    pub(super) fn unremembered(&self) -> Option<AckedAhead> {
+        let rest = self.rest.as_ref().map(|rest| Part { lsn: rest.lsn, first: rest.indexes.start });
+        let acked = self.window.acked_before_open(rest, MOST_REMEMBERED);
+        (!acked.is_empty() && acked != self.remembered).then_some(acked)
+    }
+
+    /// Keeps what a read brought until it can be delivered.
+    pub(super) fn read_ahead(&mut self, batches: Vec<StoredBatch>) {
+        self.ahead_bytes += batches.iter().map(|batch| batch.bytes.len()).sum::<usize>();
+        self.ahead.extend(batches);
+    }
+
+    /// What comes next, if it is known.
+    pub(super) fn upcoming(&self) -> Option<NewRecords> {
+        let of_whole = |batch: &StoredBatch| NewRecords { lsn: batch.lsn, indexes: 0..batch.records };
+        self.rest.clone().or_else(|| self.ahead.front().map(of_whole))
+    }
+
+    /// True if the next batch has begun to go out in parts, or has to be read again.
+    pub(super) fn is_in_parts(&self) -> bool {
+        self.rest.is_some()
+    }
+
+    /// Records of the next batch that were delivered, or count as acknowledged.
+    pub(super) fn begun(&self) -> u32 {
+        self.rest.as_ref().map_or(0, |rest| rest.indexes.start)
+    }
+
+    /// Takes the next batch to deliver it whole.
+    pub(super) fn take_ahead(&mut self) -> Option<StoredBatch> {
+        let batch = self.ahead.pop_front()?;
+        self.ahead_bytes -= batch.bytes.len();
+        Some(batch)
+    }
+
+    /// Begins to deliver the next batch in parts; returns it, unless it has to be read again.
+    pub(super) fn begin_parts(&mut self) -> Option<StoredBatch> {
+        if self.rest.is_some() {
+            return None;
+        }
+        self.rest = self.upcoming();
+        self.take_ahead()
+    }
+
+    /// Notes that the records of a batch that goes out in parts were delivered, or count as acknowledged, up to `end`.
+    pub(super) fn went_up_to(&mut self, end: u32) {
+        let Some(rest) = &mut self.rest else { return };
+        rest.indexes.start = end;
+        if rest.indexes.is_empty() {
+            self.window.pass(rest.lsn);
+            self.rest = None;
+        }
+    }
+
+    /// Gives back what was read ahead; it is read again later.
+    pub(super) fn drop_ahead(&mut self) {
+        // The size of the next one is kept: reading it is no use before there is room.
+        if self.rest.is_none() {
+            self.rest = self.upcoming();
+            self.take_ahead();
+        }
+        if let Some(first) = self.ahead.front() {
+            self.next = first.lsn;
+        }
+        self.ahead = VecDeque::new();
+        self.ahead_bytes = 0;
+    }
+
+    /// Bytes that were read and are not delivered.
+    pub(super) fn ahead_bytes(&self) -> usize {
+        self.ahead_bytes
+    }
+}

@@ -1,0 +1,170 @@
+//! Consumers that come and go.
+
+use super::State;
+use crate::error::{Class, ServerError};
+use crate::limits::Budget;
+use crate::subscription::ConsumerId;
+use crate::subscription::outbox::Outbox;
+use hstream_store::ShardId;
+use hstreamdb_proto::api::Consumer;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long new records of a shard that was taken over wait for those that its former owner has: long enough for one that
+/// works to finish and acknowledge, too short to matter if it never does.
+pub(super) const HANDOVER: Duration = Duration::from_secs(1);
+
+/// A consumer as it introduces itself.
+#[derive(Debug, Clone, Default)]
+pub(in crate::subscription) struct Introduction {
+    pub(in crate::subscription) name: String,
+    pub(in crate::subscription) uri: String,
+    pub(in crate::subscription) user_agent: String,
+    /// It wants to know which checkpoints are durable.
+    pub(in crate::subscription) confirm: bool,
+    /// What tells it from others of its name.
+    pub(in crate::subscription) instance: Option<String>,
+    /// Batches it takes before it allows more; without a number it takes any.
+    pub(in crate::subscription) credit: Option<u64>,
+    /// Records it takes altogether. Such a consumer comes for a moment: what it was sent is in other hands when it leaves.
+    pub(in crate::subscription) record_limit: Option<u64>,
+    /// Memory for what is on its way to it; without one, only the limits of its outbox hold.
+    pub(in crate::subscription) memory: Option<Arc<Budget>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Attached {
+    pub(super) introduction: Introduction,
+    pub(super) outbox: Arc<Outbox>,
+    /// The shard whose next batch waits until a part of it is worth sending, and since when. The consumer's other shards
+    /// wait behind it, or their smaller batches would take all that becomes free.
+    pub(super) waiting: Option<(ShardId, Instant)>,
+    /// Its call is over, and its last acknowledgements are being read.
+    departing: bool,
+}
+
+impl State {
+    /// Adds a consumer; `None` when one of that name is attached. An earlier call of the same consumer, which this node has
+    /// not seen end, is over by that: no client reads it any more.
+    pub(in crate::subscription) fn attach(
+        &mut self,
+        introduction: Introduction,
+        now: Instant,
+    ) -> Option<(ConsumerId, Arc<Outbox>)> {
+        let mut others = self.consumers.iter();
+        if let Some((&id, other)) = others.find(|(_, other)| other.introduction.name == introduction.name) {
+            let same =
+                introduction.instance.is_some() && other.introduction.instance == introduction.instance;
+            if !same && !other.departing {
+                return None;
+            }
+            let outbox = other.outbox.clone();
+            self.detach(id, now);
+            outbox.end(Err(ServerError::new(Class::ServerNotAvailable, "the consumer has called again")));
+        }
+        let id = ConsumerId(self.next_consumer);
+        self.next_consumer += 1;
+        let outbox = Arc::new(Outbox::new(introduction.memory.clone(), introduction.credit));
+        if introduction.confirm {
+            for (shard, state) in &self.shards {
+                if let Some(checkpoint) = state.persisted {
+                    outbox.confirm(*shard, checkpoint);
+                }
+            }
+        }
+        let record_limit = introduction.record_limit;
+        self.consumers
+            .insert(id, Attached { introduction, outbox: outbox.clone(), waiting: None, departing: false });
+        let moved = self.assignment.attach(id);
+        self.shares.attach(id);
+        if let Some(records) = record_limit {
+            self.shares.limit(id, records);
+        }
+        self.shares.share_among(|consumer| self.assignment.owns(consumer));
+        self.hand_over(moved, now);
+        Some((id, outbox))
+    }
+
+    /// Notes that a consumer's call is over. Its name is free, and it is not listed any more.
+    pub(in crate::subscription) fn depart(&mut self, id: ConsumerId) {
+        if let Some(consumer) = self.consumers.get_mut(&id) {
+            consumer.departing = true;
+        }
+    }
+
+    /// Removes a consumer that is lost. What never left its outbox is due at once, the rest when its time is up, or at
+    /// once as well if the subscription asks for that.
+    pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
+        let is_brief = |consumer: &Attached| consumer.introduction.record_limit.is_some();
+        let keeps = self.consumers.get(&id).is_some_and(is_brief);
+        self.remove(id, now, self.rules.redeliver_on_disconnect && !keeps);
+    }
+
+    /// Removes a consumer that said that it acknowledges nothing more. What it still has, most of which its application never
+    /// saw, is due at once, if the consumer has a name of its own: otherwise others may speak for it. Where deliveries are limited
+    /// it waits for its time: a few restarts would bury records that no consumer has handled.
+    pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
+        let named = self.consumers.get(&id).is_some_and(|consumer| consumer.introduction.instance.is_some());
+        let at_once = named && self.rules.max_deliveries == 0;
+        self.remove(id, now, at_once || self.rules.redeliver_on_disconnect);
+    }
+
+    fn remove(&mut self, id: ConsumerId, now: Instant, all_is_due: bool) {
+        let Some(consumer) = self.consumers.remove(&id) else { return };
+        self.stats.not_sent(consumer.outbox.records());
+        let first_unsent = consumer.outbox.close();
+        let from = if all_is_due { 0 } else { first_unsent };
+        let mut touched = Vec::new();
+        for (shard, state) in &mut self.shards {
+            if state.window.held_by(id) > 0 {
+                // With what is due already, or it would come behind that, and a shard's batches out of order.
+                let due = state.window.next_deadline().map_or(now, |first| first.min(now));
+                state.window.expire(id, from, due);
+                touched.push(*shard);
+            }
+        }
+        touched.into_iter().for_each(|shard| self.note(shard));
+        let moved = self.assignment.detach(id);
+        self.shares.detach(id);
+        self.shares.share_among(|consumer| self.assignment.owns(consumer));
+        self.hand_over(moved, now);
+    }
+
+    /// Lets new records of shards that have another owner now wait a moment for what attached consumers have of them.
+    fn hand_over(&mut self, shards: Vec<ShardId>, now: Instant) {
+        for id in shards {
+            let foreign = self.is_held_by_others(id);
+            if let Some(shard) = self.shards.get_mut(&id) {
+                shard.yields_until = foreign.then(|| now + HANDOVER);
+                self.note(id);
+            }
+        }
+    }
+
+    /// Whether an attached consumer that does not own the shard has unacknowledged records of it.
+    pub(super) fn is_held_by_others(&self, id: ShardId) -> bool {
+        let owner = self.assignment.owner(id);
+        let is_other = |holder| Some(holder) != owner && self.consumers.contains_key(&holder);
+        self.shards.get(&id).is_some_and(|shard| shard.window.holders().any(is_other))
+    }
+
+    pub(in crate::subscription) fn consumers(&self) -> Vec<Consumer> {
+        let here = self.consumers.values().filter(|consumer| !consumer.departing);
+        let list = here.map(|Attached { introduction, .. }| Consumer {
+            name: introduction.name.clone(),
+            uri: introduction.uri.clone(),
+            user_agent: introduction.user_agent.clone(),
+        });
+        list.collect()
+    }
+
+    pub(in crate::subscription) fn has_consumers(&self) -> bool {
+        self.consumer_count() > 0
+    }
+
+    /// How many consumers are attached.
+    pub(in crate::subscription) fn consumer_count(&self) -> usize {
+        self.consumers.values().filter(|consumer| !consumer.departing).count()
+    }
+}

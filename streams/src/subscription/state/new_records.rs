@@ -1,0 +1,311 @@
+//! Records that go out for the first time: how many, to whom, and which shard has its turn.
+//!
+//! `maxUnackedRecords` is never exceeded. A batch that does not fit into what its consumer may have goes out in parts. Those
+//! are cut outside the lock ([`Job::Part`]); whole batches leave as they were stored.
+
+use super::{Job, NEVER, RETRY, State};
+use crate::subscription::ConsumerId;
+use crate::subscription::ack_window::Delivery;
+use crate::subscription::delivery::{self, Outgoing};
+use crate::subscription::shard::NewRecords;
+use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, ShardId, StoredBatch};
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Most parts in flight, so that the memory of a subscription is bounded whatever `maxUnackedRecords` says.
+const MAX_IN_FLIGHT: usize = 1 << 20;
+/// Most batches of one read.
+const READ_BATCHES: usize = 100;
+/// Batches that are read even if the window has room for fewer.
+const READ_AHEAD: usize = 16;
+/// Most bytes of one read, the first batch aside.
+const READ_BYTES: usize = 512 << 10;
+/// Most bytes that were read and wait because the window is full.
+const AHEAD_BYTES: usize = 4 << 20;
+/// How long a batch waits until a part of it is worth sending; then it takes whatever is free.
+pub(super) const PATIENCE: Duration = Duration::from_millis(100);
+/// Most shards that are looked at to find out among how many a consumer's room is shared.
+const RIVALS: usize = 32;
+
+impl State {
+    /// Sends what was read of a shard, and says what has to be done for more of it.
+    pub(super) fn send_new(&mut self, id: ShardId, now: Instant) -> Option<Job> {
+        if !self.send_whole(id, now) {
+            return None;
+        }
+        let (messages, bytes) = self.may_send(id, now)?;
+        let shard = self.shards.get(&id)?;
+        if let Some(next) = shard.upcoming() {
+            let fits = u64::from(next.count()) <= self.shares.room(self.assignment.owner(id)?);
+            let count = if fits { next.count() } else { self.grant(id, next.count(), now)? };
+            return self.begin_part(id, next, count);
+        }
+        if shard.next > shard.tail {
+            return None;
+        }
+        let window = usize::try_from(self.shares.free()).unwrap_or(usize::MAX);
+        // A window that opens by one record at a time should not mean one read per record.
+        let least = if self.ahead_bytes < AHEAD_BYTES / 2 { READ_AHEAD } else { 1 };
+        let limits = ReadLimits {
+            max_batches: self.turn(id, messages).min(READ_BATCHES).min(window.max(least)),
+            max_bytes: bytes.min(READ_BYTES),
+        };
+        Some(Job::Read { shard: id, from: shard.next, limits })
+    }
+
+    /// Messages of a shard before the next one of its owner has its turn, out of those that the owner has room for.
+    fn turn(&self, id: ShardId, messages: usize) -> usize {
+        let owner = self.assignment.owner(id);
+        let rivals = self.agenda.with_data().take(RIVALS);
+        let rivals = match self.consumers.len() {
+            1 => rivals.len(),
+            _ => rivals.filter(|shard| self.assignment.owner(*shard) == owner).count(),
+        };
+        (messages / rivals.max(1)).max(1)
+    }
+
+    /// Room in messages and bytes for new records of a shard, if any may be sent now.
+    fn may_send(&self, id: ShardId, now: Instant) -> Option<(usize, usize)> {
+        let owner = self.assignment.owner(id)?;
+        if self.in_flight >= MAX_IN_FLIGHT || self.shares.room(owner) == 0 {
+            return None;
+        }
+        if self
+            .consumers
+            .get(&owner)?
+            .waiting
+            .is_some_and(|(first, _)| first != id && self.waits(first, owner, now))
+        {
+            return None;
+        }
+        self.room_for(id, now)
+    }
+
+    /// Whether a shard that waits for room still keeps others of its owner from going first.
+    fn waits(&self, id: ShardId, owner: ConsumerId, now: Instant) -> bool {
+        self.assignment.owner(id) == Some(owner)
+            && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
+            && self.room_for(id, now).is_some()
+    }
+
+    /// Whether a consumer can take no new records now, unless of the shard that it waits for.
+    pub(super) fn is_full(&self, id: ConsumerId, now: Instant) -> bool {
+        let Some(consumer) = self.consumers.get(&id) else { return true };
+        self.shares.room(id) == 0
+            || consumer.outbox.room().is_none()
+            || consumer.waiting.is_some_and(|(first, _)| self.waits(first, id, now))
+    }
+
+    /// Room for new records of a shard at its owner, whatever the window says.
+    fn room_for(&self, id: ShardId, now: Instant) -> Option<(usize, usize)> {
+        let shard = self.shards.get(&id)?;
+        let yields = shard.yields_until.is_some_and(|until| now < until) && self.is_held_by_others(id);
+        if shard.retry_at.is_some() || yields {
+            return None;
+        }
+        self.consumers.get(&self.assignment.owner(id)?)?.outbox.room()
+    }
+
+    /// How many records of a batch that does not fit whole may go to the shard's owner now; `None` while it is better to wait.
+    fn grant(&mut self, id: ShardId, records: u32, now: Instant) -> Option<u32> {
+        let owner = self.assignment.owner(id)?;
+        let (room, step) = (self.shares.room(owner), self.shares.step().min(self.shares.wants(owner)));
+        let consumer = self.consumers.get_mut(&owner)?;
+        let since = consumer.waiting.filter(|(waiting, _)| *waiting == id).map_or(now, |(_, since)| since);
+        if room < step.min(u64::from(records)) && now < since + PATIENCE {
+            consumer.waiting = Some((id, since));
+            return None;
+        }
+        Some(u32::try_from(room.min(step)).unwrap_or(u32::MAX).min(records))
+    }
+
+    /// When a batch that waits takes whatever is free.
+    pub(super) fn patience_ends(&self, now: Instant) -> Option<Instant> {
+        let ends = self.consumers.values().filter_map(|consumer| Some(consumer.waiting?.1 + PATIENCE));
+        ends.filter(|end| *end > now).min()
+    }
+
+    /// Sends batches of a shard that were read and fit whole. False if its turn is over with that.
+    fn send_whole(&mut self, id: ShardId, now: Instant) -> bool {
+        let (mut messages, mut records) = (None, self.shares.step());
+        while let Some((room, _)) = self.may_send(id, now) {
+            let left = messages.get_or_insert_with(|| self.turn(id, room));
+            if *left == 0 || records == 0 {
+                return false;
+            }
+            *left -= 1;
+            let Some((owner, batch)) = self.take_whole(id) else { return true };
+            records = records.saturating_sub(u64::from(batch.records));
+            self.send(id, owner, &batch, now);
+        }
+        true
+    }
+
+    /// The next batch of a shard with the consumer it can go to as it was stored.
+    fn take_whole(&mut self, id: ShardId) -> Option<(ConsumerId, StoredBatch)> {
+        let owner = self.assignment.owner(id)?;
+        let shard = self.shards.get_mut(&id).filter(|shard| !shard.is_in_parts())?;
+        let next = shard.upcoming()?;
+        let fits = u64::from(next.count()) <= self.shares.room(owner);
+        if !fits || !self.early.among(id, next.lsn, &next.indexes).is_empty() {
+            return None;
+        }
+        let batch = shard.take_ahead()?;
+        self.ahead_bytes -= batch.bytes.len();
+        Some((owner, batch))
+    }
+
+    fn send(&mut self, id: ShardId, owner: ConsumerId, batch: &StoredBatch, now: Instant) {
+        self.sent = true;
+        let Some(consumer) = self.consumers.get(&owner) else { return };
+        match delivery::whole(id, batch) {
+            Ok(Outgoing { message, bytes }) => {
+                // A consumer that went away this moment gets it marked as sent, never, which is due at once.
+                let (message, deadline) = match consumer.outbox.push(message, bytes) {
+                    Some(number) => (number, now + self.rules.ack_timeout),
+                    None => {
+                        self.stats.not_sent(batch.records as usize);
+                        (NEVER, now)
+                    }
+                };
+                let to = Delivery { consumer: owner, message };
+                self.deliver(id, &NewRecords { lsn: batch.lsn, indexes: 0..batch.records }, to, deadline);
+            }
+            Err(reason) => tracing::error!(
+                subscription = self.rules.subscription,
+                shard = id,
+                lsn = batch.lsn,
+                reason,
+                "a stored batch cannot be delivered and counts as acknowledged"
+            ),
+        }
+        if let Some(shard) = self.shards.get_mut(&id) {
+            shard.window.pass(batch.lsn);
+        }
+    }
+
+    /// Notes records that are on their way, without those that were acknowledged before.
+    fn deliver(&mut self, id: ShardId, records: &NewRecords, to: Delivery, deadline: Instant) {
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        if let Some(consumer) = self.consumers.get_mut(&to.consumer) {
+            consumer.waiting.take_if(|(waiting, _)| *waiting == id);
+        }
+        let (unacked, parts) = (shard.window.unacked(), shard.window.parts());
+        shard.window.deliver(records.lsn, records.indexes.clone(), to, deadline);
+        for index in self.early.among(id, records.lsn, &records.indexes).into_iter().flatten() {
+            shard.window.ack(records.lsn, index);
+            self.passed_over = true;
+        }
+        self.early.forget(id, records.lsn, records.indexes.end);
+        self.shares.take(to.consumer, shard.window.unacked() - unacked);
+        self.in_flight += shard.window.parts() - parts;
+    }
+
+    /// Decides what to cut out of the next batch of a shard: its first `count` new records, without those that were
+    /// acknowledged before.
+    fn begin_part(&mut self, id: ShardId, next: NewRecords, count: u32) -> Option<Job> {
+        let indexes = next.indexes.start..next.indexes.start + count;
+        let open = without(&indexes, self.early.among(id, next.lsn, &indexes));
+        let stored = self.shards.get_mut(&id)?.begin_parts();
+        self.ahead_bytes -= stored.as_ref().map_or(0, |batch| batch.bytes.len());
+        if open.is_empty() {
+            self.early.forget(id, next.lsn, indexes.end);
+            self.shards.get_mut(&id)?.went_up_to(indexes.end);
+            self.passed_over = true;
+            self.sent = true;
+            return None;
+        }
+        Some(Job::Part { shard: id, records: NewRecords { lsn: next.lsn, indexes }, open, stored })
+    }
+
+    /// Takes the result of a [`Job::Part`].
+    pub(in crate::subscription) fn cut_out(
+        &mut self,
+        id: ShardId,
+        records: &NewRecords,
+        outgoing: Outgoing,
+        now: Instant,
+    ) {
+        let Some(owner) = self.assignment.owner(id) else { return };
+        let Some(consumer) = self.consumers.get(&owner) else { return };
+        let count = outgoing.records();
+        if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
+            self.deliver(id, records, Delivery { consumer: owner, message }, now + self.rules.ack_timeout);
+            if let Some(shard) = self.shards.get_mut(&id) {
+                shard.went_up_to(records.indexes.end);
+            }
+        } else {
+            self.stats.not_sent(count);
+        }
+        self.note(id);
+    }
+
+    /// A batch that goes out in parts cannot be read any more, or never be delivered: what is left of it counts as
+    /// acknowledged.
+    pub(in crate::subscription) fn pass_over(&mut self, id: ShardId, lsn: Lsn) {
+        if let Some(shard) = self.shards.get_mut(&id)
+            && let Some(rest) = shard.upcoming().filter(|rest| rest.lsn == lsn)
+        {
+            shard.went_up_to(rest.indexes.end);
+            self.passed_over = true;
+            self.note(id);
+        }
+    }
+
+    /// Takes the result of a [`Job::Read`].
+    pub(in crate::subscription) fn arrived(&mut self, id: ShardId, chunk: ReadChunk, now: Instant) {
+        if self.ended.is_some() {
+            return;
+        }
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        if let Some(gap) = chunk.gap {
+            if gap.kind == GapKind::DataLoss {
+                tracing::error!(
+                    subscription = self.rules.subscription,
+                    shard = id,
+                    from = gap.from,
+                    to = gap.to,
+                    "acknowledged data is lost; the gap counts as acknowledged"
+                );
+            }
+            shard.window.pass(gap.to);
+        }
+        let stuck = chunk.gap.is_none() && chunk.batches.is_empty() && chunk.next <= shard.next;
+        shard.next = shard.next.max(chunk.next);
+        let before = shard.ahead_bytes();
+        shard.read_ahead(chunk.batches);
+        self.ahead_bytes += shard.ahead_bytes() - before;
+        if stuck {
+            // The tail says there is something, the read says there is not: never spin on that.
+            shard.retry_at = Some(now + RETRY);
+        }
+        self.send_whole(id, now);
+        self.limit_ahead(id);
+        self.note(id);
+    }
+
+    /// Gives back what was read too far ahead; it is read again later.
+    fn limit_ahead(&mut self, id: ShardId) {
+        if self.ahead_bytes <= AHEAD_BYTES {
+            return;
+        }
+        if let Some(shard) = self.shards.get_mut(&id) {
+            self.ahead_bytes -= shard.ahead_bytes();
+            shard.drop_ahead();
+        }
+    }
+}
+
+/// The indexes that are not among `known`, which is in order.
+fn without(indexes: &Range<u32>, known: Vec<Range<u32>>) -> Vec<Range<u32>> {
+    let mut open = Vec::with_capacity(known.len() + 1);
+    let mut start = indexes.start;
+    for range in known {
+        open.push(start..range.start);
+        start = range.end;
+    }
+    open.push(start..indexes.end);
+    open.retain(|range| !range.is_empty());
+    open
+}

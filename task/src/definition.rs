@@ -1,0 +1,44 @@
+//! What the stored definitions of all tasks have.
+
+use hstream_store::StoreError;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+/// Identity of what a new task keeps, a random UUID: a task created again under the same name has another one.
+pub fn new_task() -> String {
+    let random: u128 = rand::random();
+    let uuid = (random & !(0xf << 76) & !(0x3 << 62)) | (0x4 << 76) | (0x2 << 62);
+    let text = format!("{uuid:032x}");
+    let part = |range: std::ops::Range<usize>| text.get(range).unwrap_or_default();
+    [part(0..8), part(8..12), part(12..16), part(16..20), part(20..32)].join("-")
+}
+
+/// Id of the stamps of its appends: its identity as a number, never 0.
+pub fn producer(task: &str) -> u128 {
+    let digits: String = task.chars().filter(char::is_ascii_hexdigit).collect();
+    u128::from_str_radix(&digits, 16).unwrap_or(1).max(1)
+}
+
+/// Reads a definition in JSON, whose member `format` is at most `newest`. `what` names such a task.
+///
+/// # Errors
+/// [`StoreError::Corrupt`] with a sentence, without any part of the value.
+pub fn decode_definition<T: DeserializeOwned>(
+    key: &str,
+    value: &[u8],
+    newest: u32,
+    what: &str,
+) -> Result<T, StoreError> {
+    #[derive(Deserialize)]
+    struct Format {
+        format: u32,
+    }
+    // The words of a JSON error can hold a part of the value.
+    let unreadable = |_| StoreError::Corrupt(format!("{key:?} is no definition of a {what}"));
+    let Format { format } = serde_json::from_slice(value).map_err(unreadable)?;
+    if format > newest {
+        let text = format!("{key:?} was written by a later release, which alone can run this {what}");
+        return Err(StoreError::Corrupt(text));
+    }
+    serde_json::from_slice(value).map_err(unreadable)
+}

@@ -1,0 +1,98 @@
+//! The runs of one task, as others see and end them.
+
+use super::progress::Progress;
+use hstream_cluster::ownership::Claim;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+/// The runs of one task. Dropping it ends them at once.
+#[derive(Debug)]
+pub struct Runner {
+    claim: Claim,
+    progress: Arc<Progress>,
+    halt: Halt,
+    /// Cancelled once they have ended and nothing is left of them.
+    ended: CancellationToken,
+}
+
+/// How runs are told to end.
+#[derive(Debug, Clone)]
+pub struct Halt {
+    /// In order. Cancelled with the claim, too.
+    pub stop: CancellationToken,
+    /// Now.
+    pub cut: CancellationToken,
+}
+
+impl Runner {
+    /// Starts `runs`, which tell `progress` what they do and end when they are told to.
+    pub fn start<F: Future<Output = ()> + Send + 'static>(
+        claim: Claim,
+        progress: Arc<Progress>,
+        runs: impl FnOnce(Halt) -> F,
+    ) -> Runner {
+        let halt = Halt { stop: claim.lost().child_token(), cut: CancellationToken::new() };
+        let ended = CancellationToken::new();
+        let (runs, when_dropped) = (runs(halt.clone()), ended.clone().drop_guard());
+        tokio::spawn(async move {
+            let _ended = when_dropped;
+            runs.await;
+        });
+        Runner { claim, progress, halt, ended }
+    }
+
+    /// What the task does.
+    pub fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// Whether what it reports is still so: another node may have the task otherwise.
+    pub fn is_current(&self) -> bool {
+        self.claim.is_valid()
+    }
+
+    /// Whether further runs follow, or one is under way.
+    pub fn is_active(&self) -> bool {
+        !self.halt.stop.is_cancelled() && !self.has_ended()
+    }
+
+    /// Whether nothing of them is left.
+    pub fn has_ended(&self) -> bool {
+        self.ended.is_cancelled()
+    }
+
+    /// Resolves when nothing of them is left.
+    pub async fn ended(&self) {
+        self.ended.cancelled().await;
+    }
+
+    /// Tells the present run to end in order and returns at once. It is cut off after `patience`.
+    pub fn wind_down(&self, patience: Duration) {
+        self.halt.stop.cancel();
+        // Only these: the runs end with the node, and so with the last holder of this.
+        let (ended, cut) = (self.ended.clone(), self.halt.cut.clone());
+        tokio::spawn(async move {
+            if timeout(patience, ended.cancelled()).await.is_err() {
+                cut.cancel();
+            }
+        });
+    }
+
+    /// Ends the present run in order, within `patience`, and then all the same. Nothing of it is left on return.
+    pub async fn end(&self, patience: Duration) {
+        self.halt.stop.cancel();
+        if timeout(patience, self.ended()).await.is_err() {
+            self.halt.cut.cancel();
+            self.ended().await;
+        }
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        self.halt.cut.cancel();
+        self.halt.stop.cancel();
+    }
+}
