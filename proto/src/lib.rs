@@ -14,6 +14,7 @@ pub mod metadata;
 pub mod partition;
 mod record_id;
 pub mod structure;
+mod unary;
 pub mod written;
 
 pub use record_id::ParseRecordIdError;

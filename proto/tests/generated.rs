@@ -17,7 +17,29 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         ["hstream/extension/append.proto", "hstream/extension/read.proto"],
         ["."],
     )?)?;
+    for service in ["hstream.server.rs", "hstream.internal.rs"] {
+        let file = folder.join(service);
+        std::fs::write(&file, with_shared_unary_calls(&std::fs::read_to_string(&file)?))?;
+    }
     Ok(())
+}
+
+/// Leads calls with one request and one response through `src/unary.rs`. The code of each call begins with its codec.
+fn with_shared_unary_calls(code: &str) -> String {
+    const CODEC: &str = "let codec = tonic_prost::ProstCodec::default();";
+    const CALLS: [(&str, &str); 2] = [
+        (
+            "self.inner.unary(req, path, codec).await",
+            "crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)",
+        ),
+        ("grpc.unary(method, req)", "grpc.unary(crate::unary::Handler::of(method), req)"),
+    ];
+    let mut parts = code.split(CODEC);
+    let head = parts.next().unwrap_or_default().to_owned();
+    parts.fold(head, |code, call| match CALLS.iter().find(|(typed, _)| call.contains(typed)) {
+        Some((typed, shared)) => code + "let codec = crate::unary::Untyped;" + &call.replace(typed, shared),
+        None => code + CODEC + call,
+    })
 }
 
 #[test]

@@ -265,14 +265,14 @@ pub mod node_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.internal.Node/Hello",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.internal.Node", "Hello"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Exchanges what two nodes know about all members.
         pub async fn push_pull(
@@ -287,14 +287,14 @@ pub mod node_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.internal.Node/PushPull",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.internal.Node", "PushPull"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// A consumer that came to another node than the owner of its subscription; metadata as the client sent it.
         pub async fn streaming_fetch(
@@ -336,14 +336,14 @@ pub mod node_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.internal.Node/CreateConnector",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.internal.Node", "CreateConnector"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_connector_spec(
             &mut self,
@@ -360,14 +360,14 @@ pub mod node_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.internal.Node/GetConnectorSpec",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.internal.Node", "GetConnectorSpec"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// The lines of a connector's log that this node has, whichever node runs the connector now.
         pub async fn get_connector_logs(
@@ -385,14 +385,14 @@ pub mod node_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.internal.Node/GetConnectorLogs",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.internal.Node", "GetConnectorLogs"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// What a node counts about what it serves, for a page that shows the whole cluster; with the token of the page's reader.
         pub async fn get_figures(
@@ -407,14 +407,14 @@ pub mod node_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.internal.Node/GetFigures",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.internal.Node", "GetFigures"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
     }
 }
@@ -590,7 +590,7 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HelloSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -600,7 +600,7 @@ pub mod node_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -633,7 +633,7 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PushPullSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -643,7 +643,7 @@ pub mod node_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -726,7 +726,7 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateConnectorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -736,7 +736,7 @@ pub mod node_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -771,7 +771,7 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetConnectorSpecSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -781,7 +781,7 @@ pub mod node_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -816,7 +816,7 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetConnectorLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -826,7 +826,7 @@ pub mod node_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -859,7 +859,7 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetFiguresSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -869,7 +869,7 @@ pub mod node_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

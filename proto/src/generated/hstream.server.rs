@@ -1681,14 +1681,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CreateStream",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "CreateStream"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn delete_stream(
             &mut self,
@@ -1702,14 +1702,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DeleteStream",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "DeleteStream"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_stream(
             &mut self,
@@ -1726,14 +1726,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetStream",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetStream"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_streams(
             &mut self,
@@ -1750,14 +1750,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListStreams",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ListStreams"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_streams_with_prefix(
             &mut self,
@@ -1774,7 +1774,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListStreamsWithPrefix",
             );
@@ -1783,7 +1783,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "ListStreamsWithPrefix"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_shards(
             &mut self,
@@ -1800,14 +1800,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListShards",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ListShards"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn trim_stream(
             &mut self,
@@ -1821,14 +1821,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/TrimStream",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "TrimStream"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn trim_shard(
             &mut self,
@@ -1842,14 +1842,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/TrimShard",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "TrimShard"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn trim_shards(
             &mut self,
@@ -1866,14 +1866,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/TrimShards",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "TrimShards"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_tail_record_id(
             &mut self,
@@ -1890,14 +1890,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetTailRecordId",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetTailRecordId"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn append(
             &mut self,
@@ -1911,14 +1911,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/Append",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "Append"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Readers.
         pub async fn create_shard_reader(
@@ -1936,7 +1936,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CreateShardReader",
             );
@@ -1945,7 +1945,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "CreateShardReader"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn read_shard(
             &mut self,
@@ -1962,14 +1962,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ReadShard",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ReadShard"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_shard_readers(
             &mut self,
@@ -1986,7 +1986,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListShardReaders",
             );
@@ -1995,7 +1995,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "ListShardReaders"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn delete_shard_reader(
             &mut self,
@@ -2009,7 +2009,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DeleteShardReader",
             );
@@ -2018,7 +2018,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "DeleteShardReader"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn read_shard_stream(
             &mut self,
@@ -2135,7 +2135,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CreateSubscription",
             );
@@ -2144,7 +2144,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "CreateSubscription"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_subscription(
             &mut self,
@@ -2161,14 +2161,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetSubscription",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetSubscription"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_subscriptions(
             &mut self,
@@ -2185,7 +2185,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListSubscriptions",
             );
@@ -2194,7 +2194,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "ListSubscriptions"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_subscriptions_with_prefix(
             &mut self,
@@ -2211,7 +2211,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListSubscriptionsWithPrefix",
             );
@@ -2223,7 +2223,7 @@ pub mod h_stream_api_client {
                         "ListSubscriptionsWithPrefix",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_consumers(
             &mut self,
@@ -2240,14 +2240,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListConsumers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ListConsumers"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn check_subscription_exist(
             &mut self,
@@ -2264,7 +2264,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CheckSubscriptionExist",
             );
@@ -2276,7 +2276,7 @@ pub mod h_stream_api_client {
                         "CheckSubscriptionExist",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn delete_subscription(
             &mut self,
@@ -2290,7 +2290,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DeleteSubscription",
             );
@@ -2299,7 +2299,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "DeleteSubscription"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn streaming_fetch(
             &mut self,
@@ -2340,14 +2340,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/Echo",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "Echo"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn describe_cluster(
             &mut self,
@@ -2364,14 +2364,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DescribeCluster",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "DescribeCluster"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn lookup_shard(
             &mut self,
@@ -2388,14 +2388,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/LookupShard",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "LookupShard"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn lookup_key(
             &mut self,
@@ -2409,14 +2409,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/LookupKey",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "LookupKey"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn lookup_resource(
             &mut self,
@@ -2430,14 +2430,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/LookupResource",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "LookupResource"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn lookup_subscription(
             &mut self,
@@ -2454,7 +2454,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/LookupSubscription",
             );
@@ -2463,7 +2463,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "LookupSubscription"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn lookup_shard_reader(
             &mut self,
@@ -2480,7 +2480,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/LookupShardReader",
             );
@@ -2489,7 +2489,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "LookupShardReader"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn send_admin_command(
             &mut self,
@@ -2506,7 +2506,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/SendAdminCommand",
             );
@@ -2515,7 +2515,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "SendAdminCommand"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Statistics.
         pub async fn per_stream_time_series_stats(
@@ -2533,7 +2533,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/PerStreamTimeSeriesStats",
             );
@@ -2545,7 +2545,7 @@ pub mod h_stream_api_client {
                         "PerStreamTimeSeriesStats",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn per_stream_time_series_stats_all(
             &mut self,
@@ -2562,7 +2562,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/PerStreamTimeSeriesStatsAll",
             );
@@ -2574,7 +2574,7 @@ pub mod h_stream_api_client {
                         "PerStreamTimeSeriesStatsAll",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_stats(
             &mut self,
@@ -2591,14 +2591,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetStats",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetStats"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Queries, views and schemas.
         pub async fn execute_query(
@@ -2616,14 +2616,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ExecuteQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ExecuteQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn create_query(
             &mut self,
@@ -2637,14 +2637,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CreateQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "CreateQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn create_query_with_namespace(
             &mut self,
@@ -2658,7 +2658,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CreateQueryWithNamespace",
             );
@@ -2670,7 +2670,7 @@ pub mod h_stream_api_client {
                         "CreateQueryWithNamespace",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_queries(
             &mut self,
@@ -2687,14 +2687,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListQueries",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ListQueries"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_query(
             &mut self,
@@ -2708,14 +2708,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn terminate_query(
             &mut self,
@@ -2729,14 +2729,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/TerminateQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "TerminateQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn delete_query(
             &mut self,
@@ -2750,14 +2750,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DeleteQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "DeleteQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn resume_query(
             &mut self,
@@ -2771,14 +2771,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ResumeQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ResumeQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn pause_query(
             &mut self,
@@ -2792,14 +2792,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/PauseQuery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "PauseQuery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn parse_sql(
             &mut self,
@@ -2816,14 +2816,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ParseSql",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ParseSql"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_views(
             &mut self,
@@ -2840,14 +2840,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListViews",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ListViews"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_view(
             &mut self,
@@ -2861,14 +2861,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetView",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetView"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn delete_view(
             &mut self,
@@ -2882,14 +2882,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DeleteView",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "DeleteView"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn execute_view_query(
             &mut self,
@@ -2906,7 +2906,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ExecuteViewQuery",
             );
@@ -2915,7 +2915,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "ExecuteViewQuery"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn execute_view_query_with_namespace(
             &mut self,
@@ -2932,7 +2932,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ExecuteViewQueryWithNamespace",
             );
@@ -2944,7 +2944,7 @@ pub mod h_stream_api_client {
                         "ExecuteViewQueryWithNamespace",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn register_schema(
             &mut self,
@@ -2958,14 +2958,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/RegisterSchema",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "RegisterSchema"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_schema(
             &mut self,
@@ -2979,14 +2979,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetSchema",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetSchema"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn unregister_schema(
             &mut self,
@@ -3000,7 +3000,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/UnregisterSchema",
             );
@@ -3009,7 +3009,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "UnregisterSchema"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Connectors.
         pub async fn create_connector(
@@ -3024,14 +3024,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/CreateConnector",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "CreateConnector"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn list_connectors(
             &mut self,
@@ -3048,14 +3048,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ListConnectors",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ListConnectors"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_connector(
             &mut self,
@@ -3069,14 +3069,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetConnector",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "GetConnector"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_connector_spec(
             &mut self,
@@ -3093,7 +3093,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetConnectorSpec",
             );
@@ -3102,7 +3102,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "GetConnectorSpec"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn get_connector_logs(
             &mut self,
@@ -3119,7 +3119,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/GetConnectorLogs",
             );
@@ -3128,7 +3128,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "GetConnectorLogs"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn delete_connector(
             &mut self,
@@ -3142,14 +3142,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/DeleteConnector",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "DeleteConnector"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn pause_connector(
             &mut self,
@@ -3163,14 +3163,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/PauseConnector",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "PauseConnector"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn resume_connector(
             &mut self,
@@ -3184,14 +3184,14 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/ResumeConnector",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.server.HStreamApi", "ResumeConnector"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         pub async fn alter_connector_config(
             &mut self,
@@ -3205,7 +3205,7 @@ pub mod h_stream_api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
                 "/hstream.server.HStreamApi/AlterConnectorConfig",
             );
@@ -3214,7 +3214,7 @@ pub mod h_stream_api_client {
                 .insert(
                     GrpcMethod::new("hstream.server.HStreamApi", "AlterConnectorConfig"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
     }
 }
@@ -3741,7 +3741,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3751,7 +3751,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3786,7 +3786,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3796,7 +3796,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3831,7 +3831,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3841,7 +3841,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3876,7 +3876,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListStreamsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3886,7 +3886,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3922,7 +3922,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListStreamsWithPrefixSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3932,7 +3932,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3967,7 +3967,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListShardsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3977,7 +3977,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4012,7 +4012,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4022,7 +4022,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4057,7 +4057,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimShardSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4067,7 +4067,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4102,7 +4102,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimShardsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4112,7 +4112,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4147,7 +4147,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetTailRecordIdSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4157,7 +4157,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4190,7 +4190,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AppendSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4200,7 +4200,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4236,7 +4236,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateShardReaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4246,7 +4246,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4281,7 +4281,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadShardSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4291,7 +4291,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4326,7 +4326,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListShardReadersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4336,7 +4336,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4372,7 +4372,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteShardReaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4382,7 +4382,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4605,7 +4605,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateSubscriptionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4615,7 +4615,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4650,7 +4650,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSubscriptionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4660,7 +4660,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4695,7 +4695,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSubscriptionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4705,7 +4705,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4747,7 +4747,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSubscriptionsWithPrefixSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4757,7 +4757,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4792,7 +4792,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListConsumersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4802,7 +4802,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4838,7 +4838,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckSubscriptionExistSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4848,7 +4848,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4884,7 +4884,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteSubscriptionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4894,7 +4894,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4975,7 +4975,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EchoSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4985,7 +4985,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5015,7 +5015,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5025,7 +5025,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5060,7 +5060,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LookupShardSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5070,7 +5070,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5105,7 +5105,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LookupKeySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5115,7 +5115,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5150,7 +5150,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LookupResourceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5160,7 +5160,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5196,7 +5196,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LookupSubscriptionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5206,7 +5206,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5242,7 +5242,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LookupShardReaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5252,7 +5252,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5287,7 +5287,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SendAdminCommandSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5297,7 +5297,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5338,7 +5338,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PerStreamTimeSeriesStatsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5348,7 +5348,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5390,7 +5390,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PerStreamTimeSeriesStatsAllSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5400,7 +5400,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5435,7 +5435,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetStatsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5445,7 +5445,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5478,7 +5478,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExecuteQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5488,7 +5488,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5523,7 +5523,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5533,7 +5533,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5574,7 +5574,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateQueryWithNamespaceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5584,7 +5584,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5619,7 +5619,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListQueriesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5629,7 +5629,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5664,7 +5664,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5674,7 +5674,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5709,7 +5709,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TerminateQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5719,7 +5719,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5754,7 +5754,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5764,7 +5764,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5799,7 +5799,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResumeQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5809,7 +5809,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5844,7 +5844,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PauseQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5854,7 +5854,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5889,7 +5889,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ParseSqlSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5899,7 +5899,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5934,7 +5934,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListViewsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5944,7 +5944,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5979,7 +5979,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetViewSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5989,7 +5989,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6024,7 +6024,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteViewSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6034,7 +6034,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6069,7 +6069,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExecuteViewQuerySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6079,7 +6079,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6121,7 +6121,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExecuteViewQueryWithNamespaceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6131,7 +6131,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6164,7 +6164,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RegisterSchemaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6174,7 +6174,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6209,7 +6209,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSchemaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6219,7 +6219,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6254,7 +6254,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UnregisterSchemaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6264,7 +6264,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6299,7 +6299,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateConnectorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6309,7 +6309,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6344,7 +6344,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListConnectorsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6354,7 +6354,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6389,7 +6389,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetConnectorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6399,7 +6399,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6434,7 +6434,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetConnectorSpecSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6444,7 +6444,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6479,7 +6479,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetConnectorLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6489,7 +6489,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6524,7 +6524,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteConnectorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6534,7 +6534,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6569,7 +6569,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PauseConnectorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6579,7 +6579,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6614,7 +6614,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResumeConnectorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6624,7 +6624,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6660,7 +6660,7 @@ pub mod h_stream_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AlterConnectorConfigSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6670,7 +6670,7 @@ pub mod h_stream_api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -1,0 +1,114 @@
+//! Calls with one request and one response pass tonic without the types of their messages.
+//!
+//! The compiler makes one copy of tonic's code for each pair of types, and the protocol has 66 such calls. With this module the generated
+//! clients and servers share one copy. `tests/generated.rs` makes them use it.
+
+use bytes::{Buf as _, Bytes};
+use prost::{EncodeError, Message};
+use std::future::ready;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codegen::BoxFuture;
+use tonic::server::UnaryService;
+use tonic::{Request, Response, Status};
+
+/// A message of any type that is to be sent.
+pub(crate) type Outgoing = Box<dyn Encode>;
+
+/// The part of [`Message`] that a trait object can have.
+pub(crate) trait Encode: Send + Sync {
+    fn write_to(&self, buffer: &mut EncodeBuf<'_>) -> Result<(), EncodeError>;
+}
+
+impl<M: Message> Encode for M {
+    fn write_to(&self, buffer: &mut EncodeBuf<'_>) -> Result<(), EncodeError> {
+        self.encode(buffer)
+    }
+}
+
+/// Encodes any message, and leaves received ones encoded. It copies no more than a codec with types.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Untyped;
+
+impl Codec for Untyped {
+    type Encode = Outgoing;
+    type Decode = Bytes;
+    type Encoder = Untyped;
+    type Decoder = Untyped;
+
+    fn encoder(&mut self) -> Untyped {
+        Untyped
+    }
+
+    fn decoder(&mut self) -> Untyped {
+        Untyped
+    }
+}
+
+impl Encoder for Untyped {
+    type Item = Outgoing;
+    type Error = Status;
+
+    fn encode(&mut self, message: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        message.write_to(buffer).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl Decoder for Untyped {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
+
+/// The request of a client, for [`Untyped`].
+pub(crate) fn request<M: Message + 'static>(request: Request<M>) -> Request<Outgoing> {
+    request.map(|message| Box::new(message) as Outgoing)
+}
+
+/// The response that a client has received through [`Untyped`].
+pub(crate) fn response<M: Message + Default>(response: Response<Bytes>) -> Result<Response<M>, Status> {
+    let (metadata, encoded, extensions) = response.into_parts();
+    Ok(Response::from_parts(metadata, decode(encoded)?, extensions))
+}
+
+/// What answers one call of a server, for [`Untyped`].
+pub(crate) struct Handler(Box<dyn FnMut(Request<Bytes>) -> Answer + Send>);
+
+type Answer = BoxFuture<Response<Outgoing>, Status>;
+
+impl Handler {
+    pub(crate) fn of<M, S>(mut service: S) -> Handler
+    where
+        M: Message + Default,
+        S: UnaryService<M, Response: Message + 'static, Future: Send + 'static> + Send + 'static,
+    {
+        Handler(Box::new(move |request| {
+            let (metadata, extensions, encoded) = request.into_parts();
+            let answer = match decode(encoded) {
+                Ok(message) => service.call(Request::from_parts(metadata, extensions, message)),
+                Err(status) => return refusal(status),
+            };
+            Box::pin(async move { Ok(answer.await?.map(|message| Box::new(message) as Outgoing)) })
+        }))
+    }
+}
+
+impl UnaryService<Bytes> for Handler {
+    type Response = Outgoing;
+    type Future = Answer;
+
+    fn call(&mut self, request: Request<Bytes>) -> Answer {
+        (self.0)(request)
+    }
+}
+
+fn refusal(status: Status) -> Answer {
+    Box::pin(ready(Err(status)))
+}
+
+/// gRPC has INTERNAL for a message that cannot be parsed.
+fn decode<M: Message + Default>(encoded: Bytes) -> Result<M, Status> {
+    M::decode(encoded).map_err(|error| Status::internal(error.to_string()))
+}
