@@ -13,15 +13,18 @@ pub use log_queue::{LogLevel, LogLine, LogQueue};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
+use futures::future::BoxFuture;
 use std::{
     fmt,
-    marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::runtime::{Builder, Handle};
+use tokio::{
+    runtime::{Builder, Handle},
+    task::JoinHandle,
+};
 use tokio_util::sync::CancellationToken;
 
 /// How a [`Runtime`] is started.
@@ -126,14 +129,24 @@ impl Runtime {
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let done = Done::new(done);
+        self.spawn_boxed(limit, cancel, Box::pin(future), Done(Some(Box::new(done))));
+    }
+
+    /// Compiled once for each kind of result, and not for each call of a binding.
+    fn spawn_boxed<T: Send + 'static>(
+        &self,
+        limit: Option<Duration>,
+        cancel: &CancelToken,
+        future: BoxFuture<'static, Result<T>>,
+        done: Done<T>,
+    ) {
         if let Err(error) = self.check_process() {
             done.call(Err(error));
             return;
         }
         let cancel = cancel.clone();
         let closed_token = self.closed.clone();
-        self.handle.spawn(async move {
+        spawn_on(&self.handle, async move {
             let result = {
                 let changes = Changes::default();
                 let call_limit = limit.map(CallLimit::new);
@@ -208,7 +221,7 @@ impl Runtime {
     pub fn spawn_detached(&self, future: impl Future<Output = ()> + Send + 'static) -> Result<()> {
         self.check_process()?;
         let closed = self.closed.clone();
-        self.handle.spawn(async move {
+        spawn_on(&self.handle, async move {
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}
@@ -262,27 +275,30 @@ impl fmt::Debug for Runtime {
     }
 }
 
-/// A callback that is called once whatever happens: the task it lives in may be dropped unpolled at shutdown.
-struct Done<T, D: FnOnce(Result<T>)> {
-    callback: Option<D>,
-    result: PhantomData<fn(T)>,
+/// Starts a task. The future is boxed, because tokio's code for tasks is compiled four times for each type of future.
+pub(crate) fn spawn_on<T: Send + 'static>(
+    runtime: &Handle,
+    work: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    runtime.spawn::<BoxFuture<'static, T>>(Box::pin(work))
 }
 
-impl<T, D: FnOnce(Result<T>)> Done<T, D> {
-    fn new(callback: D) -> Self {
-        Done { callback: Some(callback), result: PhantomData }
-    }
+/// A callback that is called once whatever happens: the task it lives in may be dropped unpolled at shutdown.
+struct Done<T>(Option<Callback<T>>);
 
+type Callback<T> = Box<dyn FnOnce(Result<T>) + Send>;
+
+impl<T> Done<T> {
     fn call(mut self, result: Result<T>) {
-        if let Some(callback) = self.callback.take() {
+        if let Some(callback) = self.0.take() {
             callback(result);
         }
     }
 }
 
-impl<T, D: FnOnce(Result<T>)> Drop for Done<T, D> {
+impl<T> Drop for Done<T> {
     fn drop(&mut self) {
-        if let Some(callback) = self.callback.take() {
+        if let Some(callback) = self.0.take() {
             callback(Err(closed("the runtime was shut down")));
         }
     }

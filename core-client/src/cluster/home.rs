@@ -9,7 +9,7 @@ use super::Cluster;
 use crate::{
     error::Result,
     lock::Mutex,
-    runtime::{Runtime, RuntimeOptions},
+    runtime::{Runtime, RuntimeOptions, spawn_on},
 };
 use std::{
     pin::Pin,
@@ -60,7 +60,7 @@ impl Home {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.runtime().spawn(work)
+        spawn_on(self.runtime(), work)
     }
 
     /// Whether the client has left the runtime that it was made in.

@@ -39,6 +39,7 @@ use crate::cluster::{Closable, Trouble, with_timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
+use crate::runtime::spawn_on;
 use demand::{Credits, pump};
 use futures::future::BoxFuture;
 use settings::Settings;
@@ -326,7 +327,7 @@ async fn start(
         misled: 0,
         without: None,
     };
-    handle.runtime.spawn(worker.run());
+    spawn_on(&handle.runtime, worker.run());
 
     let mut state = shared.state.subscribe();
     let settled = state.wait_for(|state| *state != ConsumerState::Connecting);
@@ -344,7 +345,7 @@ async fn start(
         return Err(error);
     }
     if let Some(sink) = sink {
-        handle.runtime.spawn(pump(Arc::clone(&shared), Arc::clone(&handle.credits), sink));
+        spawn_on(&handle.runtime, pump(Arc::clone(&shared), Arc::clone(&handle.credits), sink));
     }
     Ok(Consumer(handle))
 }

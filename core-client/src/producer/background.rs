@@ -1,5 +1,6 @@
 //! Work that a call leaves to the runtime.
 
+use crate::runtime::spawn_on;
 use std::thread;
 use tokio::{runtime::Handle, sync::oneshot};
 
@@ -7,7 +8,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// there: never inside the call that leaves it here, which may hold a lock that the application's completion takes.
 pub(super) fn run(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
     let (sender, receiver) = oneshot::channel();
-    drop(runtime.spawn(async move {
+    drop(spawn_on(runtime, async move {
         if let Ok(work) = receiver.await {
             work.await;
         }

@@ -20,6 +20,7 @@ use crate::{
     lock::Mutex,
     retry::RetryPolicy,
     routing::ShardMap,
+    runtime::spawn_on,
 };
 use futures::future::BoxFuture;
 use std::{
@@ -268,7 +269,7 @@ impl Shared {
             return;
         }
         let shared = self.clone();
-        drop(self.runtime.spawn(async move {
+        drop(spawn_on(&self.runtime, async move {
             if let Err(error) = shared.refresh_shards().await {
                 tracing::debug!(stream = %shared.stream, %error, "the shards could not be asked for");
             }

@@ -5,6 +5,7 @@ use super::gathering::{Added, Arrived, Part, Waiting};
 use super::incoming::{Incoming, asking};
 use super::source::Verdict;
 use crate::error::{Error, ErrorKind, Result};
+use crate::runtime::spawn_on;
 use futures::future::join_all;
 use hstreamdb_proto::api::{ReadShardStreamRequest, ReadStreamResponse, ReceivedRecord};
 use hstreamdb_proto::extension::{READ_SHARDS, ReadShardsRequest};
@@ -12,6 +13,7 @@ use http::uri::PathAndQuery;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tonic::{Response, Status, Streaming};
@@ -58,10 +60,10 @@ impl SharedRead {
 pub(super) fn read(line: &Arc<Line>, read: ReadShardStreamRequest) -> SharedRead {
     let (parts, received) = mpsc::channel(1);
     match line.gathering.add(Waiting { read, parts }) {
-        Added::Full(reads) => drop(tokio::spawn(serve(line.clone(), reads))),
+        Added::Full(reads) => drop(spawn_on(&Handle::current(), serve(line.clone(), reads))),
         Added::First => {
             let line = line.clone();
-            drop(tokio::spawn(async move {
+            drop(spawn_on(&Handle::current(), async move {
                 sleep(MOMENT).await;
                 let reads = line.gathering.take();
                 serve(line, reads).await;

@@ -3,7 +3,9 @@
 
 use crate::consumer::handlers::Handlers;
 use crate::consumer::shared::Shared;
+use crate::runtime::spawn_on;
 use std::sync::{Arc, Weak};
+use tokio::runtime::Handle;
 
 tokio::task_local! {
     /// The handler that the task runs.
@@ -43,7 +45,7 @@ pub(crate) fn complete_behind_handler(call: impl Future<Output = ()> + Send + 's
     let consumer = HANDLER.try_with(|handler| handler.consumer.upgrade()).ok().flatten();
     // Made here: a task that never runs drops it, too.
     let counted = consumer.map(Handlers::begin_call);
-    tokio::spawn(async move {
+    spawn_on(&Handle::current(), async move {
         let _counted = counted;
         call.await;
     });
