@@ -15,6 +15,7 @@ import rows
 import servers
 from queries import show_queries
 from rest import Rest, number
+from takeover import show_takeovers
 
 OURS, TEXT, FLINK = "HStreamDB", "HStreamDB, JSON as text", "Flink SQL"
 #: How the lines of the server's REST calls differ from those of a file.
@@ -196,4 +197,5 @@ def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
     figures: Dict[str, Any] = dict(measure(settings, folder))
     if any(part.lower() in OURS.lower() for part in settings.only):
         figures["queries"] = show_queries(settings, folder)
+        figures["takeover"] = show_takeovers(settings, folder)
     return figures

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../.."
 . benches/parts.sh
 case " $* " in *" --help "* | *" -h "*) exec python3 benches/compare/compare.py --help ;; esac
 mkdir -p .setup/bench
-programs=()
+programs=(--nats "${HSTREAM_NATS_SERVER:-.setup/py/bin/nats-server}")
 
 # fetch NAME: the libraries of a program that runs on Java, to .setup/bench/NAME.
 fetch() {
@@ -27,13 +27,13 @@ fetch() {
 if [[ " $* " = *" --sql "* ]]; then
     fetch flink
     build_sql_server
-    exec python3 benches/compare/compare.py --sql-server target/release/hstream-server-sql --flink .setup/bench/flink "$@"
+    exec python3 benches/compare/compare.py --sql-server target/release/hstream-server-sql --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
 fetch kafka
 build_server
 cargo build -q --release --locked --manifest-path benches/compare/peers/Cargo.toml --target-dir target/peers
 programs+=(--server target/release/hstream-server --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
-    --peers target/peers/release/peers --kafka .setup/bench/kafka --nats "${HSTREAM_NATS_SERVER:-.setup/py/bin/nats-server}")
+    --peers target/peers/release/peers --kafka .setup/bench/kafka)
 if [[ " $* " = *" --cluster "* ]]; then
     exec python3 benches/compare/compare.py "${programs[@]}" "$@"
 fi

@@ -80,7 +80,7 @@ def hstream(program: str, folder: str, http_port: str = "none", place: Optional[
     return server
 
 
-def hstream_nodes(program: str, folder: str, peers: List[Server]) -> List[Server]:
+def hstream_nodes(program: str, folder: str, peers: List[Server], http_port: str = "none") -> List[Server]:
     """As many nodes as there are NATS peers, which are their store."""
     ports = [free_port() for _ in peers]
     seeds = ",".join("127.0.0.1:%d" % port for port in ports)
@@ -91,7 +91,7 @@ def hstream_nodes(program: str, folder: str, peers: List[Server]) -> List[Server
         own = os.path.join(folder, "node-%d" % number)
         os.mkdir(own)
         place = ["--server-id", str(number), "--internal-port", str(ports[number - 1]), *common]
-        return hstream(program, own, place=place)
+        return hstream(program, own, http_port, place)
 
     return together(start, len(peers))
 

@@ -96,6 +96,9 @@ pub(crate) struct Journal {
     /// What stands in it and was not trimmed: where, and how long it is.
     lengths: VecDeque<(Lsn, usize)>,
     len: usize,
+    /// The same for entries and their changes.
+    entries: VecDeque<(Lsn, usize)>,
+    changes: usize,
 }
 
 impl Journal {
@@ -110,12 +113,32 @@ impl Journal {
     ) -> Journal {
         let (stamp, most) =
             (ProducerStamp { id: query, epoch: run, sequence: 0 }, most.saturating_sub(FRAME).max(FRAME));
-        Journal { log, shard, stamp, most, figures, lengths: VecDeque::new(), len: 0 }
+        Journal {
+            log,
+            shard,
+            stamp,
+            most,
+            figures,
+            lengths: VecDeque::new(),
+            len: 0,
+            entries: VecDeque::new(),
+            changes: 0,
+        }
     }
 
     /// Bytes that stand in it.
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    /// Changes that stand in it. The time that a later run takes to begin grows with them, however well they are compressed.
+    pub fn changes(&self) -> usize {
+        self.changes
+    }
+
+    fn count(&mut self, begun: Lsn, entry: &Entry) {
+        self.entries.push_back((begun, entry.changes.len()));
+        self.changes += entry.changes.len();
     }
 
     /// Where it ends.
@@ -144,7 +167,9 @@ impl Journal {
             self.len += len;
             first.get_or_insert(lsn);
         }
-        Ok(first.unwrap_or(FIRST_LSN))
+        let begun = first.unwrap_or(FIRST_LSN);
+        self.count(begun, entry);
+        Ok(begun)
     }
 
     async fn append_piece(&self, batch: NewBatch) -> Result<Lsn, Failure> {
@@ -172,6 +197,7 @@ impl Journal {
         let mut pieces: Vec<Bytes> = Vec::new();
         let mut begun = next;
         (self.lengths, self.len) = (VecDeque::new(), 0);
+        (self.entries, self.changes) = (VecDeque::new(), 0);
         while next <= up_to {
             let chunk = self.log.read(self.shard, next, AT_ONCE).await?;
             if chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
@@ -195,7 +221,9 @@ impl Journal {
                 }
                 pieces.push(content);
                 if index + 1 == of {
-                    each(begun, unpack(std::mem::take(&mut pieces), compressed)?);
+                    let entry = unpack(std::mem::take(&mut pieces), compressed)?;
+                    self.count(begun, &entry);
+                    each(begun, entry);
                 }
             }
         }
@@ -208,12 +236,16 @@ impl Journal {
     /// What the store reports.
     pub async fn trim(&mut self, before: Lsn) -> Result<(), Failure> {
         self.log.trim(self.shard, before.saturating_sub(1)).await?;
-        while let Some((_, len)) = self.lengths.front().filter(|(lsn, _)| *lsn < before) {
-            self.len -= len;
-            self.lengths.pop_front();
-        }
+        self.len -= take_before(&mut self.lengths, before);
+        self.changes -= take_before(&mut self.entries, before);
         Ok(())
     }
+}
+
+/// Removes the amounts before a place, and gives their sum.
+fn take_before(amounts: &mut VecDeque<(Lsn, usize)>, before: Lsn) -> usize {
+    let count = amounts.partition_point(|(lsn, _)| *lsn < before);
+    amounts.drain(..count).map(|(_, amount)| amount).sum()
 }
 
 fn pack(entry: &Entry) -> Result<(Bytes, bool), Failure> {

@@ -15,6 +15,7 @@
 //! | `clock` | its time |
 //! | `journal` | entries in a shard of their own, durable before anything follows from them |
 //! | `table` | what the journal adds up to |
+//! | `states` | states of an engine on their way back from the journal |
 //! | `results` | results on their way into their stream, each once |
 //! | `standstill` | runs that stand still for a moment, for a backup |
 //! | `status`, `failure` | what a query tells; why a run ends |
@@ -33,6 +34,7 @@ mod results;
 mod run;
 mod serve;
 mod standstill;
+mod states;
 mod status;
 mod table;
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::journal::{Change, Entry, Journal};
 use crate::results::{Kind, Results, Shards};
 use crate::standstill::Standstill;
+use crate::states::States;
 use crate::status::{Figures, Loss};
 use crate::table::{About, PARTS, Table};
 use bytes::Bytes;
@@ -20,9 +21,11 @@ use tokio::time::Instant;
 
 /// The journal may be so much longer than what a query knows, before parts of that are written anew.
 const SLACK: usize = if cfg!(test) { 512 } else { 1 << 20 };
-/// Most bytes of parts that are written at once.
+/// The same for the number of its changes and the number of states.
+const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
+/// Bytes of parts that are written at once, unless the step before has changed more states than these have.
 const REWRITTEN: usize = 256 << 10;
-/// How often the journal is trimmed at most.
+/// How often the journal is trimmed at most, unless it has too many changes.
 const TRIM_EVERY: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
 /// Positions without results may be read again, so they are written this late.
 const IDLE: Duration = Duration::from_secs(1);
@@ -84,6 +87,9 @@ struct Losses {
     why: String,
 }
 
+/// Values by key; none for one that is gone.
+type Pending = BTreeMap<Bytes, Option<Bytes>>;
+
 /// See the module.
 pub struct Run {
     journal: Journal,
@@ -100,11 +106,13 @@ pub struct Run {
     standstill: Standstill,
     /// Where each part of the table was written last, as a whole.
     parts: Vec<Lsn>,
+    /// How many states each part had then, or when the run began.
+    counts: Vec<usize>,
     trimmed: Instant,
     /// Last entry when the journal was trimmed.
     trimmed_at: Lsn,
     /// Changes that nothing follows from, and since when they wait.
-    pending: (BTreeMap<Bytes, Option<Bytes>>, Option<Instant>),
+    pending: (Pending, Option<Instant>),
 }
 
 impl std::fmt::Debug for Run {
@@ -118,7 +126,7 @@ impl Run {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn begin(start: RunStart, mut work: Box<dyn Work>) -> Result<Run, Failure> {
+    pub async fn begin(start: RunStart, work: Box<dyn Work>) -> Result<Run, Failure> {
         let RunStart { log, query, number, journal, mut sources, results, .. } = start;
         let RunStart { dead_letters, max_batch_bytes, figures, standstill, .. } = start;
         let (puts_aside, dead_letters) =
@@ -128,24 +136,29 @@ impl Run {
         let mut results = Results::new(log.clone(), query, into, max_batch_bytes, figures.clone());
         let opening = journal.append(&Entry { opening: true, ..Entry::default() }).await?;
         let (mut table, mut parts) = (Table::default(), vec![FIRST_LSN; PARTS as usize]);
+        let mut states = States::default();
         journal
             .replay(opening, |lsn, entry| {
                 for part in &entry.parts {
                     table.clear(*part);
+                    states.clear(*part);
                     parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
                 }
-                entry.changes.into_iter().for_each(|change| table.set(change.key, change.value));
+                for Change { key, value } in entry.changes {
+                    match About::State.of(&key) {
+                        Some(key) => states.set(key, value.as_deref()),
+                        // A slice would keep the whole entry in memory.
+                        None => table
+                            .set(Bytes::copy_from_slice(&key), value.as_deref().map(Bytes::copy_from_slice)),
+                    }
+                }
                 results.replay(lsn, &entry.renumbered, entry.results);
             })
             .await?;
         results.restore(table.about(About::Results))?;
-        let mut pending = (BTreeMap::new(), None);
-        for (key, state) in table.take_states() {
-            if !work.restore(About::State.of(&key).unwrap_or_default(), &state)? {
-                pending.0.insert(key, None);
-                pending.1 = Some(Instant::now());
-            }
-        }
+        let (work, forgotten, counts) = restore(work, states).await?;
+        let since = (!forgotten.is_empty()).then(Instant::now);
+        let pending = (forgotten, since);
         let clock = table
             .get(&About::Clock.key(&[]))
             .and_then(|time| Some(u64::from_be_bytes(time[..].try_into().ok()?)));
@@ -166,6 +179,7 @@ impl Run {
             puts_aside,
             standstill,
             parts,
+            counts,
             trimmed: Instant::now(),
             trimmed_at: opening,
             pending,
@@ -363,7 +377,7 @@ impl Run {
         self.take_in(&entry);
         self.results.add(lsn, entry.results);
         self.renumber(forgotten).await?;
-        self.make_room().await
+        self.make_room(entry.changes.len()).await
     }
 
     fn take_in(&mut self, entry: &Entry) {
@@ -388,24 +402,26 @@ impl Run {
         Ok(())
     }
 
-    /// Writes parts of what is known anew, the oldest first, and lets go what stands before.
-    async fn make_room(&mut self) -> Result<(), Failure> {
+    /// Writes parts of what is known anew, the oldest first, and lets go what stands before. It keeps pace with a step that has
+    /// `changed` so many states.
+    async fn make_room(&mut self, changed: usize) -> Result<(), Failure> {
         let Some(work) = &self.work else { return Ok(()) };
         let known = self.table.bytes() + work.held_bytes();
         self.figures.status().held_bytes = known;
-        if self.journal.len() < 2 * known + SLACK {
+        let has_too_many = self.journal.changes() >= 2 * self.counts.iter().sum::<usize>() + SLACK_CHANGES;
+        if !has_too_many && self.journal.len() < 2 * known + SLACK {
             return Ok(());
         }
         // Until the next trim no part is written twice.
         let mut oldest: Vec<(Lsn, u32)> =
             self.parts.iter().copied().zip(0..).filter(|(at, _)| *at <= self.trimmed_at).collect();
-        if oldest.is_empty() && self.trimmed.elapsed() < TRIM_EVERY {
+        if oldest.is_empty() && !has_too_many && self.trimmed.elapsed() < TRIM_EVERY {
             return Ok(());
         }
         oldest.sort_unstable();
         let (mut entry, mut bytes) = (Entry::default(), 0);
-        for (_, part) in oldest {
-            if bytes > REWRITTEN {
+        for &(_, part) in &oldest {
+            if bytes > REWRITTEN && entry.changes.len() >= changed {
                 break;
             }
             entry.parts.push(part);
@@ -414,22 +430,44 @@ impl Run {
             work.part(part, &mut |key, state| {
                 changes.push((About::State.key(key), Bytes::copy_from_slice(state)));
             });
+            self.counts.get_mut(part as usize).into_iter().for_each(|count| *count = changes.len());
             bytes += changes.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             entry.changes.extend(changes.into_iter().map(|(key, value)| Change { key, value: Some(value) }));
         }
+        let is_due =
+            self.trimmed.elapsed() >= TRIM_EVERY || (has_too_many && entry.parts.len() == oldest.len());
         if !entry.parts.is_empty() {
             let lsn = self.journal.append(&entry).await?;
             for part in entry.parts {
                 self.parts.get_mut(part as usize).into_iter().for_each(|at| *at = lsn);
             }
         }
-        if self.trimmed.elapsed() >= TRIM_EVERY && !self.standstill.keeps_journals() {
+        if is_due && !self.standstill.keeps_journals() {
             (self.trimmed, self.trimmed_at) = (Instant::now(), self.journal.last());
             let needed = self.parts.iter().copied().chain(self.results.oldest()).min();
             self.journal.trim(needed.unwrap_or(FIRST_LSN)).await?;
         }
         Ok(())
     }
+}
+
+/// Gives the states back to the engine. Beside it stand the changes that remove those for which it has no use, and how many states each
+/// part has.
+async fn restore(
+    mut work: Box<dyn Work>,
+    states: States,
+) -> Result<(Box<dyn Work>, Pending, Vec<usize>), Failure> {
+    apart(move || {
+        let mut forgotten = Pending::new();
+        let counts = states.hand_over(|key, state| {
+            if !work.restore(key, state)? {
+                forgotten.insert(About::State.key(key), None);
+            }
+            Ok(())
+        })?;
+        Ok((work, forgotten, counts))
+    })
+    .await
 }
 
 fn too_large_result(output: &Output) -> Dropped {

@@ -100,14 +100,6 @@ impl Table {
         self.values.range(first..).take_while(move |(key, _)| about.of(key).is_some())
     }
 
-    /// Takes all states of the engine out.
-    pub fn take_states(&mut self) -> Vec<(Bytes, Bytes)> {
-        let states: Vec<(Bytes, Bytes)> =
-            self.about(About::State).map(|(key, value)| (key.clone(), value.clone())).collect();
-        states.iter().for_each(|(key, _)| self.set(key.clone(), None));
-        states
-    }
-
     /// Bytes of keys and values.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::engine::{Output, Rows, SqlError, Step, Work};
+use crate::journal::Journal;
 use crate::numbering::{Numbers, check};
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hstream_records::decoder::Unpacked;
@@ -19,6 +21,7 @@ use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -285,6 +288,61 @@ async fn windows_end_without_further_rows_also_if_one_step_does_not_end_all() {
         ended = ended => assert_eq!(ended, ["4", "3", "2", "1", "0"]),
         served = serving => panic!("{served:?}"),
     }
+}
+
+/// Changes a tenth of its states in each step. They take far more memory than journal, as groups do.
+#[derive(Clone, Default)]
+struct Groups {
+    states: Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>,
+    steps: u32,
+}
+
+impl Groups {
+    const COUNT: u32 = 2000;
+}
+
+impl Work for Groups {
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        self.states.lock().unwrap().insert(key.to_vec(), state.to_vec());
+        Ok(true)
+    }
+
+    fn step(&mut self, _: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
+        self.steps += 1;
+        let (mut step, state) = (Step::default(), self.steps.to_be_bytes());
+        for key in (self.steps % 10..Groups::COUNT).step_by(10).map(u32::to_be_bytes) {
+            self.restore(&key, &state)?;
+            step.changes.push((Bytes::copy_from_slice(&key), Some(Bytes::copy_from_slice(&state))));
+        }
+        Ok(step)
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        let states = self.states.lock().unwrap();
+        states.iter().filter(|(key, _)| part_of(key) == part).for_each(|(key, state)| each(key, state));
+    }
+
+    fn held_bytes(&self) -> usize {
+        1 << 30
+    }
+}
+
+#[tokio::test]
+async fn the_next_run_reads_a_few_changes_for_each_state_however_long_the_query_has_run() {
+    let world = World::new(ProducerLimits::default()).await;
+    let (before, after) = (Groups::default(), Groups::default());
+    let mut run = Run::begin(world.start(1, &world.log), Box::new(before.clone())).await.unwrap();
+    for step in 0..200 {
+        run.step(Vec::new()).await.unwrap();
+        let mut journal = Journal::new(world.log.clone(), JOURNAL, 77, 1, 1 << 20, Figures::default());
+        let mut changes = 0;
+        let count = |_, entry: journal::Entry| changes += entry.changes.len();
+        journal.replay(world.log.tail(JOURNAL).unwrap(), count).await.unwrap();
+        assert!(changes < 5 * Groups::COUNT as usize, "{changes} changes after step {step}");
+    }
+    Run::begin(world.start(2, &world.log), Box::new(after.clone())).await.unwrap();
+    assert_eq!(after.states.lock().unwrap().len(), Groups::COUNT as usize);
+    assert_eq!(*after.states.lock().unwrap(), *before.states.lock().unwrap());
 }
 
 #[tokio::test]
