@@ -6,7 +6,9 @@ pub(crate) const MOST_EXACT: u64 = 1 << 53;
 /// The integer that a number is.
 pub(crate) fn whole(number: f64) -> Option<i64> {
     const RANGE: std::ops::Range<f64> = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
-    (number.fract() == 0.0 && RANGE.contains(&number)).then_some(number as i64)
+    // `fract` is a call into the C library on processors without SSE 4.1.
+    let integer = number as i64;
+    (integer as f64 == number && RANGE.contains(&number)).then_some(integer)
 }
 
 /// A whole number as an integer.

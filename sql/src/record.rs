@@ -4,8 +4,10 @@ use crate::value::{Value, quoted};
 use crate::wire::{self, Field};
 use bytes::Bytes;
 use chrono::DateTime;
+use hashbrown::{DefaultHashBuilder, HashTable};
 use hstream_query::engine::{Output, Rows};
 use hstreamdb_proto::api::RecordId;
+use std::hash::{BuildHasher as _, Hasher as _};
 use std::ops::Range;
 
 /// What an expression can name of a record. Unquoted names of members do not begin with `@`.
@@ -70,7 +72,7 @@ impl<'a> Records<'a> {
         mut left_out: impl FnMut(Place, String),
     ) -> Records<'a> {
         let mut records = Records { rows: Vec::new(), converted: Vec::new() };
-        let is_wanted = |name: &str| wanted.is_none_or(|columns| columns.member(name).is_some());
+        let is_wanted = |name: &str| wanted.is_none_or(|columns| columns.member(name.as_bytes()).is_some());
         for batch in batches {
             for (index, record) in (batch.first..).zip(batch.records) {
                 match members_of(record, &mut records.converted, &is_wanted) {
@@ -98,10 +100,7 @@ impl<'a> Records<'a> {
 
     /// About the size of a row.
     pub(crate) fn bytes(&self, row: usize) -> usize {
-        match &self.rows[row].members {
-            Members::Stored(members) => members.len(),
-            Members::Converted(range) => range.len(),
-        }
+        self.fields(row).len()
     }
 
     /// The partition key of a row.
@@ -115,10 +114,15 @@ impl<'a> Records<'a> {
 
     /// Every member of a row: its name and its value, still encoded. `None` where it is damaged.
     pub(crate) fn members(&self, row: usize) -> impl Iterator<Item = Option<(&str, &[u8])>> {
-        wire::members(match &self.rows[row].members {
+        wire::members(self.fields(row))
+    }
+
+    /// A row as a Struct.
+    fn fields(&self, row: usize) -> &[u8] {
+        match &self.rows[row].members {
             Members::Stored(members) => members,
             Members::Converted(range) => &self.converted[range.clone()],
-        })
+        }
     }
 
     /// Reads the columns of a row that a query names, into `values`.
@@ -132,11 +136,13 @@ impl<'a> Records<'a> {
         values: &mut Vec<Value<'v>>,
     ) -> Result<(), String> {
         values.clear();
-        values.resize(columns.count, Value::Null);
-        for member in self.members(row) {
+        values.resize_with(columns.count, || Value::Null);
+        for member in wire::entries(self.fields(row)) {
             let (name, value) = member.ok_or(DAMAGED)?;
-            if let Some(place) = columns.member(name) {
-                values[place] = read_member(name, value)?;
+            match columns.member(name) {
+                Some((name, place)) => values[*place] = read_member(name, value)?,
+                None if name.is_ascii() || std::str::from_utf8(name).is_ok() => {}
+                None => return Err(DAMAGED.into()),
             }
         }
         for (column, place) in &columns.others {
@@ -174,8 +180,8 @@ impl<'a> Records<'a> {
 /// The columns that a query names, for [`Records::columns`].
 #[derive(Debug)]
 pub(crate) struct Columns {
-    /// Sorted by [`by_length`].
-    members: Vec<(String, usize)>,
+    members: HashTable<(String, usize)>,
+    hasher: DefaultHashBuilder,
     others: Vec<(Column, usize)>,
     count: usize,
 }
@@ -183,34 +189,44 @@ pub(crate) struct Columns {
 impl Columns {
     /// Those of `columns` that are wanted.
     pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
-        let (mut members, mut others) = (Vec::new(), Vec::new());
+        let (mut members, mut others, hasher) = (HashTable::new(), Vec::new(), DefaultHashBuilder::default());
         for (place, column) in columns.iter().enumerate().filter(|(place, _)| wanted[*place]) {
             match column {
-                Column::Member(name) => members.push((name.clone(), place)),
+                Column::Member(name) => {
+                    let hash = |(name, _): &(String, usize)| hash(&hasher, name.as_bytes());
+                    let member = (name.clone(), place);
+                    members.insert_unique(hash(&member), member, hash);
+                }
                 other => others.push((other.clone(), place)),
             }
         }
-        members.sort_unstable_by(|(left, _), (right, _)| by_length(left).cmp(&by_length(right)));
-        Columns { members, others, count: columns.len() }
+        Columns { members, hasher, others, count: columns.len() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty() && self.others.is_empty()
     }
 
-    /// The place of a member, if it is wanted.
-    fn member(&self, name: &str) -> Option<usize> {
-        let found = self.members.binary_search_by_key(&by_length(name), |(name, _)| by_length(name));
-        found.ok().and_then(|found| self.members.get(found)).map(|(_, place)| *place)
+    /// Name and place of a member, if it is wanted.
+    #[inline(always)]
+    fn member(&self, name: &[u8]) -> Option<&(String, usize)> {
+        // Names are short: a call of `memcmp` takes longer than this.
+        let is_it = |(known, _): &(String, usize)| {
+            known.len() == name.len() && known.bytes().zip(name).all(|(one, other)| one == *other)
+        };
+        self.members.find(hash(&self.hasher, name), is_it)
     }
 }
 
-/// An order of names that seldom looks at more than their length.
-fn by_length(name: &str) -> (usize, &str) {
-    (name.len(), name)
+#[inline(always)]
+fn hash(hasher: &DefaultHashBuilder, name: &[u8]) -> u64 {
+    let mut hasher = hasher.build_hasher();
+    hasher.write(name);
+    hasher.finish()
 }
 
 /// Reads the value of a member.
+#[inline(always)]
 pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
     wire::read(value).ok_or_else(|| format!("{name} is damaged"))
 }

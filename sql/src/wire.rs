@@ -68,11 +68,17 @@ pub(crate) fn write_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// The members of a Struct: names and encoded values. `None` where it is damaged.
-pub(crate) fn members(mut fields: &[u8]) -> impl Iterator<Item = Option<(&str, &[u8])>> {
+pub(crate) fn members(fields: &[u8]) -> impl Iterator<Item = Option<(&str, &[u8])>> {
+    entries(fields).map(|entry| entry.and_then(with_text))
+}
+
+/// The same with names that may be any bytes.
+#[inline]
+pub(crate) fn entries(mut fields: &[u8]) -> impl Iterator<Item = Option<(&[u8], &[u8])>> {
     std::iter::from_fn(move || {
         while !fields.is_empty() {
             match field(&mut fields) {
-                Some((1, Field::Bytes(entry))) => return Some(member(entry)),
+                Some((1, Field::Bytes(found))) => return Some(entry(found)),
                 Some(_) => {}
                 None => {
                     fields = &[];
@@ -85,7 +91,28 @@ pub(crate) fn members(mut fields: &[u8]) -> impl Iterator<Item = Option<(&str, &
 }
 
 /// Name and value of an entry of a map.
-pub(crate) fn member(mut entry: &[u8]) -> Option<(&str, &[u8])> {
+pub(crate) fn member(found: &[u8]) -> Option<(&str, &[u8])> {
+    entry(found).and_then(with_text)
+}
+
+fn with_text<'a>((name, value): (&'a [u8], &'a [u8])) -> Option<(&'a str, &'a [u8])> {
+    Some((std::str::from_utf8(name).ok()?, value))
+}
+
+#[inline(always)]
+fn entry(entry: &[u8]) -> Option<(&[u8], &[u8])> {
+    // Almost all have a short name and a short value, in this order.
+    if let [0x0a, length @ ..=0x7f, rest @ ..] = entry
+        && let Some((name, [0x12, length @ ..=0x7f, value @ ..])) =
+            rest.split_at_checked(usize::from(*length))
+        && value.len() == usize::from(*length)
+    {
+        return Some((name, value));
+    }
+    any_entry(entry)
+}
+
+fn any_entry(mut entry: &[u8]) -> Option<(&[u8], &[u8])> {
     let (mut name, mut value) = (&entry[..0], &entry[..0]);
     while !entry.is_empty() {
         match field(&mut entry)? {
@@ -94,11 +121,18 @@ pub(crate) fn member(mut entry: &[u8]) -> Option<(&str, &[u8])> {
             _ => {}
         }
     }
-    Some((std::str::from_utf8(name).ok()?, value))
+    Some((name, value))
 }
 
 /// Reads a `google.protobuf.Value`.
+#[inline(always)]
 pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
+    // Most are a number and nothing else.
+    if let [0x11, number @ ..] = value
+        && let Ok(number) = number.try_into()
+    {
+        return Some(Value::of_number(f64::from_le_bytes(number)));
+    }
     read_within(value, 0)
 }
 
@@ -279,8 +313,12 @@ pub(crate) fn write_wanted(
 
 fn write_members(out: &mut Vec<u8>, json: &[u8], form: Form<'_>) -> Result<(), serde_json::Error> {
     let start = out.len();
-    let mut parser = serde_json::Deserializer::from_slice(json);
-    let written = Members { out, depth: 0, form }.deserialize(&mut parser).and_then(|()| parser.end());
+    let members = Members { out, depth: 0, form };
+    // One check of the whole text is faster than one of each name and string.
+    let written = match std::str::from_utf8(json) {
+        Ok(json) => members.of_whole(serde_json::Deserializer::from_str(json)),
+        Err(_) => members.of_whole(serde_json::Deserializer::from_slice(json)),
+    };
     if written.is_err() {
         out.truncate(start);
     }
@@ -384,6 +422,17 @@ struct Members<'a> {
     out: &'a mut Vec<u8>,
     depth: usize,
     form: Form<'a>,
+}
+
+impl Members<'_> {
+    /// Writes the object of a text that has nothing else.
+    fn of_whole<'de>(
+        self,
+        mut json: serde_json::Deserializer<impl serde_json::de::Read<'de>>,
+    ) -> Result<(), serde_json::Error> {
+        self.deserialize(&mut json)?;
+        json.end()
+    }
 }
 
 impl<'de> DeserializeSeed<'de> for Members<'_> {
@@ -522,6 +571,22 @@ mod tests {
 
     proptest! {
         #![proptest_config(hstream_testkit::sample::seeded())]
+
+        #[test]
+        fn short_ways_give_what_the_long_ones_give(name: Vec<u8>, number: f64, place: usize, byte: u8, is_damaged: bool) {
+            let value = [&[0x11][..], &number.to_le_bytes()].concat();
+            let mut found = Vec::new();
+            nested(&mut found, 1, |out| out.extend_from_slice(&name));
+            nested(&mut found, 2, |out| out.extend_from_slice(&value));
+            if is_damaged {
+                let place = place % found.len();
+                found[place] = byte;
+            }
+            prop_assert_eq!(entry(&found), any_entry(&found));
+            if let Some((_, value)) = entry(&found) {
+                prop_assert_eq!(read(value), read_within(value, 0));
+            }
+        }
 
         #[test]
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {

@@ -115,6 +115,9 @@ impl Table {
 
     /// Adds a group that has seen nothing.
     pub(super) fn begin(&mut self, row: Row<'_>, span: Span) -> u32 {
+        if self.free.is_empty() && self.index.len() == self.index.capacity() {
+            self.grow_index();
+        }
         let group = self.free.pop().unwrap_or_else(|| {
             let group = self.keys.len();
             self.keys.push(None);
@@ -141,6 +144,15 @@ impl Table {
         self.find_part(group);
         self.touch(group);
         group
+    }
+
+    /// Doubles the index while every number has a group. By itself the index would read the keys in an order that the cache cannot follow.
+    fn grow_index(&mut self) {
+        let mut index = HashTable::with_capacity(2 * self.keys.len());
+        for group in 0..self.keys.len() as u32 {
+            index.insert_unique(self.hash_of(group), group, |group| self.hash_of(*group));
+        }
+        self.index = index;
     }
 
     fn hash(&self, key: u64, span: Span) -> u64 {
