@@ -71,13 +71,12 @@ def take_over(case: Case, settings: argparse.Namespace, folder: str) -> Dict[str
         first.sql("CREATE STREAM rides;")
         first.sql(case.statement)
         owner = first.query("result")["node"]
-        # Rows pass another node, so that the memory of the owner is that of the query.
         rest = Rest(nodes[owner % NODES + 1])
-        empty, lines = nodes[owner].memory(), list(blocks(case.groups))
+        lines = list(blocks(case.groups))
         for count in range(1, case.rows + 1):
             rest.fill("rides", lines)
             case.check(rest, count)
-        held = nodes[owner].memory() - empty
+        before = {place: node.memory() for place, node in nodes.items()}
         nodes[owner].stop()
         killed = time.monotonic()
         rest.append("rides", {"id": 0, "a": 1})
@@ -87,7 +86,13 @@ def take_over(case: Case, settings: argparse.Namespace, folder: str) -> Dict[str
             time.sleep(0.02)
         moved = time.monotonic()
         case.check(rest, case.rows + 1)
-        return {"moved": moved - killed, "goes on": time.monotonic() - moved, "MB": held / 1e6}
+        done, successor = time.monotonic(), rest.query("result")["node"]
+        return {
+            "moved": moved - killed,
+            "goes on": done - moved,
+            "MB of the first node": before[owner] / 1e6,
+            "MB more at the next node": (nodes[successor].memory() - before[successor]) / 1e6,
+        }
 
 
 def has_moved(rest: Rest, nodes: Dict[int, servers.Server], owner: int) -> bool:
@@ -100,7 +105,8 @@ def show_takeovers(settings: argparse.Namespace, folder: str) -> Dict[str, List[
     for place, case in enumerate(cases(ROWS_OF_BLOCK if settings.quick else 1_000_000)):
         folders = [os.path.join(folder, "takeover-%d-%d" % (place, turn)) for turn in range(settings.rounds)]
         rounds = found[case.name] = [take_over(case, settings, each) for each in folders]
-        moved, goes_on, held = ([each[what] for each in rounds] for what in ("moved", "goes on", "MB"))
-        cells = (case.name, median(moved), max(moved), median(goes_on), max(goes_on), median(held))
-        print("  %s: %.1f (at most %.1f), then %.2f (at most %.2f); it took %.0f MB of memory" % cells)
+        print("  %s, median (most):" % case.name)
+        for what in rounds[0]:
+            values = [each[what] for each in rounds]
+            print("    %-26s%7.1f (%.1f)" % (what, median(values), max(values)))
     return found

@@ -6,7 +6,7 @@
 use crate::table::{PARTS, part_of};
 use hstream_store::varint;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, HashMap};
 
 /// A key, and its state unless that is gone.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -44,12 +44,14 @@ impl States {
     pub fn hand_over<E>(self, mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>) -> Result<Vec<usize>, E> {
         let (sorted, counts): (Vec<Vec<u8>>, Vec<usize>) = self.parts.into_iter().map(sort).unzip();
         let mut parts: Vec<_> = sorted.iter().map(|part| changes(part)).collect();
-        let first =
-            parts.iter_mut().enumerate().filter_map(|(part, rest)| Some(Reverse((rest.next()?, part))));
-        let mut next: BinaryHeap<_> = first.collect();
-        while let Some(Reverse(((key, state), part))) = next.pop() {
-            each(key, state.unwrap_or_default())?;
-            next.extend(parts.get_mut(part).and_then(Iterator::next).map(|change| Reverse((change, part))));
+        let mut of_part = |part: usize| {
+            let (key, state) = parts.get_mut(part)?.next()?;
+            Some(Reverse((ordered(key), state.unwrap_or_default(), part)))
+        };
+        let mut next: BinaryHeap<_> = (0..sorted.len()).filter_map(&mut of_part).collect();
+        while let Some(Reverse(((_, key), state, part))) = next.pop() {
+            each(key, state)?;
+            next.extend(of_part(part));
         }
         Ok(counts)
     }
@@ -57,17 +59,24 @@ impl States {
 
 /// The states that the changes of a part leave, in the order of their keys, and how many they are.
 fn sort(part: Vec<u8>) -> (Vec<u8>, usize) {
-    let mut all: Vec<Change<'_>> = changes(&part).collect();
-    // Stable: the last change of a key stays the last.
-    all.sort_by_key(|(key, _)| *key);
-    let last = all.chunk_by(|one, other| one.0 == other.0).filter_map(<[_]>::last);
-    let (mut sorted, mut count) = (Vec::new(), 0);
-    for change in last.filter(|(_, state)| state.is_some()) {
-        write(&mut sorted, *change);
-        count += 1;
+    let mut last = HashMap::new();
+    for (key, state) in changes(&part) {
+        last.insert(key, state);
     }
+    let mut states: Vec<_> =
+        last.into_iter().filter_map(|(key, state)| Some((ordered(key), state?))).collect();
+    states.sort_unstable();
+    let mut sorted = Vec::new();
+    states.iter().for_each(|((_, key), state)| write(&mut sorted, (key, Some(state))));
     sorted.shrink_to_fit();
-    (sorted, count)
+    (sorted, states.len())
+}
+
+/// A key behind its first bytes as a number. That has the same order, and spares most calls of `memcmp`.
+fn ordered(key: &[u8]) -> (u128, &[u8]) {
+    let mut first = [0; 16];
+    first.iter_mut().zip(key).for_each(|(to, byte)| *to = *byte);
+    (u128::from_be_bytes(first), key)
 }
 
 /// The length of the key, the key, 0 or the length of the state plus 1, the state.
@@ -100,8 +109,9 @@ mod tests {
             let mut random = StdRng::seed_from_u64(seed);
             let (mut states, mut expected) = (States::default(), BTreeMap::<Vec<u8>, Vec<u8>>::new());
             for _ in 0..5000 {
-                let key: Vec<u8> =
-                    (0..random.random_range(0..4)).map(|_| random.random_range(0..9)).collect();
+                // Some differ behind their first 16 bytes only.
+                let mut key = vec![0; [0, 15][random.random_range(0..2)]];
+                key.extend((0..random.random_range(0..4)).map(|_| random.random_range(0..9_u8)));
                 let state = vec![random.random(); random.random_range(0..200)];
                 match random.random_range(0..100) {
                     0 => {
