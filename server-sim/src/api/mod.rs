@@ -30,6 +30,7 @@ mod view;
 
 pub(crate) use for_others::ForOthers;
 pub(crate) use hstream_streams::status;
+pub(crate) use statement::VIEW_ROW;
 pub(crate) use undecoded::Undecoded;
 
 use self::status::status;

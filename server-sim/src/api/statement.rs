@@ -141,6 +141,9 @@ async fn run(node: &Access, statement: Statement, text: String) -> Result<Vec<Va
     }
 }
 
+/// The one member of each row in the answer to a `SELECT` from a view, as published servers have it.
+pub(crate) const VIEW_ROW: &str = "SELECTVIEW";
+
 /// The rows of a view.
 async fn selected(node: &Access, query: &Query) -> Result<Vec<Value>> {
     let name = query.sources.concat();
@@ -153,7 +156,7 @@ async fn selected(node: &Access, query: &Query) -> Result<Vec<Value>> {
             let text = format!("{name} is a stream: end the statement with EMIT CHANGES to read what comes");
             Err(ServerError::new(Class::InvalidSqlStatement, text))
         }
-        rows => Ok(rows?.into_iter().map(|row| json!({"SELECTVIEW": json_of(row)})).collect()),
+        rows => Ok(rows?.into_iter().map(|row| json!({VIEW_ROW: json_of(row)})).collect()),
     }
 }
 

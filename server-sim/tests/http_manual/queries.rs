@@ -96,6 +96,14 @@ impl Server {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_gives_plain_rows() {
+    let Some(server) = Server::start().await else { return };
+    server.sql("CREATE VIEW worst AS SELECT line, MAX(delay) AS top FROM rides GROUP BY line;").await;
+    server.ride(&[100, 410]).await;
+    assert_eq!(server.sql("SELECT * FROM worst;").await, json!([{"line": "U2", "top": 410}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_is_made_paused_resumed_terminated_and_deleted() {
     let Some(server) = Server::start().await else { return };
     let (post, delete) = (Method::POST, Method::DELETE);

@@ -7,6 +7,7 @@ use super::input::{bad, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
 use super::refusal::refused;
 use super::row::Object;
+use crate::api::VIEW_ROW;
 use crate::api::status::status;
 use crate::http::HttpContext;
 use crate::http::problem::Problem;
@@ -18,6 +19,7 @@ use axum::response::{IntoResponse as _, Response};
 use hstream_query::engine::Statement;
 use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::written::encoding;
+use prost_types::{Struct, value::Kind};
 use serde::Deserialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -84,5 +86,13 @@ pub(super) async fn execute(calls: &Calls, sql: String) -> Result<Vec<Object>, P
     let call = |mut client: Client, request| async move { client.execute_query(request).await };
     // It may be about a connector.
     let answer = calls.at(me, OF_PROGRAMS, message, call).await?;
-    Ok(answer.result_set.into_iter().map(Object).collect())
+    Ok(answer.result_set.into_iter().map(unwrapped).map(Object).collect())
+}
+
+/// A row of a view without the member that the published protocol puts around it.
+fn unwrapped(mut row: Struct) -> Struct {
+    match row.fields.get_mut(VIEW_ROW).and_then(|value| value.kind.as_mut()) {
+        Some(Kind::StructValue(inner)) => std::mem::take(inner),
+        _ => row,
+    }
 }
