@@ -17,6 +17,14 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
     if version(&info.version).is_none_or(|version| version < OLDEST_PARTS) {
         return Err(OpenError::TooOld { server: server(), found: info.version.clone() }.into());
     }
+    if is_faulty(&info.version) {
+        tracing::warn!(
+            "the NATS server {} has version {}, which refuses the appends of connectors and can stop answering during a backup; \
+             upgrade it to the newest 2.12 or a later version",
+            server(),
+            info.version
+        );
+    }
     let needed = options.max_batch_bytes.saturating_add(FRAME_ROOM);
     if info.max_payload < needed {
         return Err(OpenError::SmallPayload { server: server(), found: info.max_payload, needed }.into());
@@ -45,6 +53,11 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
     }
 }
 
+/// Whether it is 2.12.0 or a candidate for it. Clusters without connectors run on it, so it is not refused.
+fn is_faulty(version: &str) -> bool {
+    version.trim_start_matches('v').split('-').next() == Some("2.12.0")
+}
+
 /// The first two parts of a version.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut parts = text.trim_start_matches('v').split('.');
@@ -55,6 +68,12 @@ fn version(text: &str) -> Option<(u32, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_release_of_2_12_is_faulty() {
+        let versions = ["2.12.0", "v2.12.0-RC.3", "2.12.1", "2.12.10", "2.15.0"];
+        assert_eq!(versions.map(is_faulty), [true, true, false, false, false]);
+    }
 
     #[test]
     fn versions_are_compared_as_numbers() {
