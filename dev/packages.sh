@@ -57,6 +57,8 @@ erlang)
     exit 2
     ;;
 esac
+# What `hstream-server --version` names.
+export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
 # The module of Python works with every version, so none is asked. dev/workspace-hack tells of `single_build`.
 RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build" PYO3_NO_PYTHON=1 cargo build --locked --profile quick "${packages[@]}"
 mkdir -p "$dist"

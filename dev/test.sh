@@ -33,7 +33,7 @@ limit=${full:+5h}
 limit=${limit:-30m}
 
 # Packages are built as for a release, but not optimised, which takes a third of the time.
-[ -n "$full" ] || export CARGO_PROFILE_DIST_LTO=off CARGO_PROFILE_DIST_OPT_LEVEL=0 CARGO_PROFILE_DIST_CODEGEN_UNITS=256
+[ -n "$full" ] || export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
 
 # size FEW MANY: how much of something there is.
 size() {

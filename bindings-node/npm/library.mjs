@@ -21,7 +21,7 @@ if (platform === undefined) {
 }
 
 const file = path.join(here, name, 'hstreamdb.node')
-const options = ['--locked', '--profile', 'dist', '--target']
+const options = ['--locked', '--release', '--target']
 if (platform.os === 'linux') {
   const zig = execFileSync(path.join(here, '..', '..', 'dev', 'zig.sh'), { encoding: 'utf8' }).trim()
   const env = { ...process.env, PATH: `${zig}:${process.env.PATH}` }

@@ -25,7 +25,7 @@ _QUICK_BUILDS = {
     "CARGO_PROFILE_DEV_DEBUG": "0",
     **{
         f"CARGO_PROFILE_{profile}_{name}": value
-        for profile in ("DIST", "QUICK", "RELEASE")
+        for profile in ("QUICK", "RELEASE")
         for name, value in {"LTO": "off", "OPT_LEVEL": "0", "CODEGEN_UNITS": "256"}.items()
     },
 }

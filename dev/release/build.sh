@@ -13,7 +13,7 @@ if [ -z "$target" ]; then
     exit 2
 fi
 version=$(python3 dev/release/version.py show)
-built=${CARGO_TARGET_DIR:-$PWD/target}/$target/dist
+built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
 dist=$PWD/dist
 server_crates=(store jetstream records cluster streams task connectors query server-sim sql)
 scratch=$(mktemp -d)
@@ -42,7 +42,9 @@ compile() (
     linux-*) build=(cargo zigbuild --target "$target") ;;
     *) build=(cargo build --target "$target") ;;
     esac
-    build+=(--locked --profile dist)
+    build+=(--locked --release)
+    # dev/workspace-hack tells of `single_build`.
+    export RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build"
     PATH=$(dev/zig.sh):$PATH
     # The module of Python works with every version, so none is asked; otherwise it is compiled again when PATH is another one.
     export PYO3_NO_PYTHON=1
@@ -52,7 +54,7 @@ compile() (
     if [[ $platform = *-musl ]]; then
         "${build[@]}" "${programs[@]}"
         # Rust links musl into everything unless told otherwise, and a library like that cannot be loaded.
-        export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=-crt-static"
+        RUSTFLAGS+=" -C target-feature=-crt-static"
         programs=()
     fi
     "${build[@]}" "${programs[@]}" "${libraries[@]}"
