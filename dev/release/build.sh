@@ -3,7 +3,7 @@
 #
 # Parts for one kind of machine: programs container wheel node erlang server. For all machines: sdist crates chart.
 # PLATFORM names another machine than linux-x64-gnu, as bindings-node/npm/platforms.json does; only that one is tested.
-# One cargo call compiles all programs and libraries, and only what has changed; packing takes seconds.
+# One cargo call compiles all programs and libraries, and only what has changed. A whole release that is there already is not packed again.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 platform=${PLATFORM:-linux-x64-gnu}
@@ -14,7 +14,8 @@ if [ -z "$target" ]; then
 fi
 version=$(python3 dev/release/version.py show)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
-dist=$PWD/dist
+root=$PWD
+dist=$root/dist
 server_crates=(store jetstream records cluster streams task connectors query server-sim sql)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -62,7 +63,7 @@ compile() (
 
 # archive NAME FOLDER ENTRY: dist/NAME.tar.gz of what is in a folder.
 archive() {
-    tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" -C "$2" -cf - "$3" | gzip -9n >"$dist/$1.tar.gz"
+    tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" -C "$2" -cf - "$3" | gzip -n >"$dist/$1.tar.gz"
 }
 
 # install_server FOLDER: the server, under the name that users know. It is the one that has SQL.
@@ -158,6 +159,14 @@ make_chart() {
     "$(tools)" -c 'import helm_python, sys; helm_python.package(sys.argv[1], destination=sys.argv[2])' deploy/helm/hstream "$dist"
 }
 
+# What a whole release was packed from, and what came of it.
+packed() {
+    echo "$platform $time"
+    git -C "$root" ls-files -z --cached --others --exclude-standard | (cd "$root" && xargs -0 sha256sum 2>&1) || true
+    find "$built" -maxdepth 1 -type f -printf '%p %s %T@\n' | sort
+    [ ! -d "$dist" ] || find "$dist" -type f -printf '%p %s %T@\n' | sort
+}
+
 parts=("$@")
 [ $# -gt 0 ] || parts=(programs container wheel node erlang server sdist crates chart)
 for part in "${parts[@]}"; do
@@ -167,6 +176,10 @@ for part in "${parts[@]}"; do
     fi
 done
 case " ${parts[*]} " in *" programs "* | *" container "* | *" wheel "* | *" node "* | *" erlang "* | *" server "*) compile ;; esac
+if [ $# = 0 ] && cmp -s "$built.packed" <(packed); then
+    echo "Nothing has changed since dist/ was written." >&2
+    exec cat "$dist/CONTENTS.md"
+fi
 # What an earlier release has left is no part of this one.
 [ $# -gt 0 ] || rm -rf "$dist"
 mkdir -p "$dist"
@@ -202,3 +215,4 @@ files=$(find . -maxdepth 1 -type f | sed 's|^\./||' | sort)
 } | tee CONTENTS.md
 # shellcheck disable=SC2086
 sha256sum $files >SHA256SUMS
+[ $# -gt 0 ] || packed >"$built.packed"
