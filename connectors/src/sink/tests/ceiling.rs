@@ -1,6 +1,6 @@
 //! What a sink costs on this machine: not run by itself, because nothing follows from a time on a busy one.
 //!
-//! `cargo test --release -p hstream-server --lib io::sink::tests::ceiling -- --ignored --nocapture --test-threads 1`
+//! `cargo test --release -p hstream-connectors --lib sink::tests::ceiling -- --ignored --nocapture --test-threads 1`
 
 use super::*;
 use std::time::Instant;

@@ -1,6 +1,6 @@
 //! What a source costs on this machine: not run by itself, because nothing follows from a time on a busy one.
 //!
-//! `cargo test --release -p hstream-server --lib io::source::tests::ceiling -- --ignored --nocapture --test-threads 1`
+//! `cargo test --release -p hstream-connectors --lib source::tests::ceiling -- --ignored --nocapture --test-threads 1`
 
 use super::bench::Bench;
 use super::*;

@@ -1,7 +1,7 @@
 //! What the replicated engine costs beside the embedded one and beside publishing the same batches to JetStream with nothing
 //! around it.
 //!
-//! `cargo bench -p hstream-server --bench engines [-- SHAPE ...]` with shapes such as `1x64` (one shard, 64 KiB batches); all
+//! `cargo bench -p hstream-jetstream --bench engines [-- SHAPE ...]` with shapes such as `1x64` (one shard, 64 KiB batches); all
 //! without one. It starts NATS servers of its own: `make setup` installs the binary.
 //!
 //! | variable | default | meaning |
@@ -13,10 +13,10 @@
 
 use async_nats::jetstream::{self, stream};
 use bytes::Bytes;
-use hstream_server::store::disk::{Disk, LocalDisk};
-use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
-use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore};
-use hstream_server::store::{FIRST_LSN, LogStore, NewBatch, ReadLimits, ShardSpec};
+use hstream_jetstream::{JetStreamOptions, JetStreamStore};
+use hstream_store::disk::{Disk, LocalDisk};
+use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+use hstream_store::{FIRST_LSN, LogStore, NewBatch, ReadLimits, ShardSpec};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use std::path::PathBuf;
 use std::sync::Arc;
