@@ -49,12 +49,25 @@ nats_binary() {
     printf '%s\n' "$found"
 }
 
+# began PID: when a process began, as a time of day.
+began() { ps -o lstart= -p "$1" | xargs; }
+
+# mark PID: what tells a process from a later one with its number. On Linux the time of day is not enough: it moves when the clock is set.
+mark() {
+    if [ -r "/proc/$1/stat" ]; then
+        echo "$(cat /proc/sys/kernel/random/boot_id) $(sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f 20)"
+    else
+        began "$1"
+    fi
+}
+
 # runs WHAT: whether the process that was started under this name is still there.
 runs() {
     local pid since
     { read -r pid && read -r since; } 2>/dev/null <"$dir/$1.pid" || return 1
     # A number that somebody else has by now is none of ours, and one that has ended does not run, awaited or not.
-    [ "$(ps -o lstart= -p "$pid" | xargs)" = "$since" ] && ! ps -o stat= -p "$pid" | grep -q Z
+    # Release 0.6 wrote the time of day.
+    { [ "$(mark "$pid")" = "$since" ] || [ "$(began "$pid")" = "$since" ]; } && ! ps -o stat= -p "$pid" | grep -q Z
 }
 
 # launch WHAT COMMAND...: in the background, on its own, with a log and a file with its number.
@@ -62,7 +75,7 @@ launch() {
     local what=$1
     shift
     setsid nohup "$@" </dev/null >>"$dir/$what.log" 2>&1 &
-    printf '%s\n%s\n' $! "$(ps -o lstart= -p $! | xargs)" >"$dir/$what.pid"
+    printf '%s\n%s\n' $! "$(mark $!)" >"$dir/$what.pid"
 }
 
 # ask PORT PATH: the answer to a GET, with nothing but bash.
