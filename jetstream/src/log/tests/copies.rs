@@ -41,11 +41,15 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     };
     let expected = [missing(1, 1, false), missing(2, 3, true)];
     eventually("both are told", SOON, || async { (log.missing_copies() == expected).then_some(()) }).await;
-    // 9 would lie in the same lane.
-    assert_eq!(log.away(&[spec(9), spec(10), copied(9)]).await, [9]);
+    // 9 would lie in the same lane. No lane answers while the servers elect a leader among themselves.
+    eventually("only the lane of 9 is away", SOON, || async {
+        (log.away(&[spec(9), spec(10), copied(9)]).await == [9]).then_some(())
+    })
+    .await;
     nats.restart(only).unwrap();
     eventually("nothing is missing", SOON, || async { log.missing_copies().is_empty().then_some(()) }).await;
-    assert_eq!(log.away(&[spec(9)]).await, [0; 0]);
+    eventually("no lane is away", SOON, || async { log.away(&[spec(9)]).await.is_empty().then_some(()) })
+        .await;
 }
 
 /// As an operator does it who does not replace a server.
