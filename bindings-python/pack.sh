@@ -22,6 +22,7 @@ fi
 "$tools/bin/maturin" pep517 write-dist-info --metadata-directory "$scratch" >/dev/null
 sed -i.old '/^Tag: /d' "$scratch"/*.dist-info/WHEEL
 rm "$scratch"/*.dist-info/WHEEL.old
+# shellcheck disable=SC2086 # One line for each tag.
 printf 'Tag: cp37-abi3-%s\n' ${2//./ } >>"$(echo "$scratch"/*.dist-info/WHEEL)"
 git ls-files -z --cached --others --exclude-standard python/hstreamdb | tar -C "$PWD" --null -T - -cf - | tar -C "$scratch" -xf -
 mv "$scratch/python/hstreamdb" "$scratch"
