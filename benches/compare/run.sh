@@ -33,7 +33,7 @@ fetch kafka
 build_server
 cargo build -q --release --locked --manifest-path benches/compare/peers/Cargo.toml --target-dir target/peers
 programs+=(--server target/release/hstream-server --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
-    --peers target/peers/release/peers --kafka .setup/bench/kafka)
+--peers target/peers/release/peers --kafka .setup/bench/kafka)
 if [[ " $* " = *" --cluster "* ]]; then
     exec python3 benches/compare/compare.py "${programs[@]}" "$@"
 fi
