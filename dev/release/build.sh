@@ -178,7 +178,8 @@ done
 case " ${parts[*]} " in *" programs "* | *" container "* | *" wheel "* | *" node "* | *" erlang "* | *" server "*) compile ;; esac
 if [ $# = 0 ] && cmp -s "$built.packed" <(packed); then
     echo "Nothing has changed since dist/ was written." >&2
-    exec cat "$dist/CONTENTS.md"
+    cat "$dist/CONTENTS.md"
+    exit
 fi
 # What an earlier release has left is no part of this one.
 [ $# -gt 0 ] || rm -rf "$dist"

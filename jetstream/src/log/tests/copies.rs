@@ -48,8 +48,7 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     .await;
     nats.restart(only).unwrap();
     eventually("nothing is missing", SOON, || async { log.missing_copies().is_empty().then_some(()) }).await;
-    eventually("no lane is away", SOON, || async { log.away(&[spec(9)]).await.is_empty().then_some(()) })
-        .await;
+    assert_eq!(log.away(&[spec(9)]).await, [0; 0]);
 }
 
 /// As an operator does it who does not replace a server.
