@@ -155,8 +155,15 @@ impl Lane {
     }
 
     /// Looks how its copies are. Gives it more if it was created while too few servers were there.
-    async fn look(&self) {
-        let found = self.place().await.ok();
+    async fn look(&self, is_followed: bool) {
+        let found = match self.place().await {
+            // It has no shard yet, and was asked for while the servers did not answer.
+            Err(failure) if failure.is_no_stream() && !is_followed => {
+                self.copies().fault = None;
+                return;
+            }
+            found => found.ok(),
+        };
         let configured = found.as_ref().filter(|place| place.leader.is_some()).map(|place| place.configured);
         self.note(found);
         if configured.is_some_and(|configured| configured < u64::from(self.id.replicas)) {
@@ -227,7 +234,10 @@ pub async fn watch(engine: Weak<Engine>, interval: Duration, end: CancellationTo
         let is_watched = |arrivals: &&Arc<Arrivals>| {
             arrivals.followed.initialized() || arrivals.lane.copies().fault.is_some()
         };
-        let looks = lanes.iter().filter(is_watched).map(|arrivals| arrivals.lane.look());
+        let looks = lanes
+            .iter()
+            .filter(is_watched)
+            .map(|arrivals| arrivals.lane.look(arrivals.followed.initialized()));
         let looks = futures::future::join_all(looks);
         tokio::select! {
             () = end.cancelled() => return,

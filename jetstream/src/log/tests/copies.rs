@@ -51,6 +51,19 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     assert_eq!(log.away(&[spec(9)]).await, [0; 0]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lane_without_shards_takes_some_again_when_the_servers_answer_again() {
+    let (nats, world) = three(String::new()).await;
+    let log = world.node().await;
+    (0..3).for_each(|peer| nats.pause(peer).unwrap());
+    assert_eq!(log.away(&[copied(1)]).await, [1]);
+    (0..3).for_each(|peer| nats.resume(peer).unwrap());
+    eventually("it is no longer away", SOON, || async {
+        log.away(&[copied(1)]).await.is_empty().then_some(())
+    })
+    .await;
+}
+
 /// As an operator does it who does not replace a server.
 async fn take_out(nats: &Nats, peer: usize) {
     nats.kill(peer).unwrap();
