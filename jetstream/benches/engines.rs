@@ -11,8 +11,11 @@
 //! | `HSTREAM_BENCH_PEERS` | 1,3 | a lone server with one copy, three peers with three copies |
 //! | `HSTREAM_BENCH_SYNC` | default,always | `sync_interval` of the servers |
 
+mod common;
+
 use async_nats::jetstream::{self, stream};
 use bytes::Bytes;
+use common::{KIB, MIB, created, list, median, payload, setting};
 use hstream_jetstream::{JetStreamOptions, JetStreamStore};
 use hstream_store::disk::{Disk, LocalDisk};
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
@@ -22,8 +25,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const KIB: usize = 1 << 10;
-const MIB: u64 = 1 << 20;
 /// Bytes that a consumer of the plain stream asks for at a time: far less than what makes the servers cut it off.
 const ASKED_FOR: usize = 8 << 20;
 
@@ -60,15 +61,6 @@ fn main() {
             runtime.block_on(compare(peers.parse().expect("a number of peers"), &sync, &shapes));
         }
     }
-}
-
-fn list(name: &str, default: &str) -> Vec<String> {
-    let text = std::env::var(name).unwrap_or_else(|_| default.to_owned());
-    text.split(',').map(str::to_owned).collect()
-}
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
 async fn compare(peers: usize, sync: &str, shapes: &[Shape]) {
@@ -122,23 +114,6 @@ async fn compare(peers: usize, sync: &str, shapes: &[Shape]) {
 /// The geometric mean, which is right for ratios: twice as fast and half as fast make one.
 fn mean(ratios: &[f64]) -> f64 {
     (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp()
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or_default()
-}
-
-/// Bytes that do not compress, different for each caller.
-fn payload(len: usize, seed: u64) -> Bytes {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let words = std::iter::repeat_with(|| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    });
-    Bytes::from(words.take(len.div_ceil(8)).flatten().take(len).collect::<Vec<u8>>())
 }
 
 fn rate(shape: Shape, batches: u64, took: Duration) -> f64 {
@@ -228,17 +203,6 @@ async fn plain(nats: &Nats, shape: Shape, number: u32) -> (f64, f64) {
     drop(messages);
     context.delete_stream(format!("PLAIN_{number}")).await.expect("is deleted");
     (written.rate, read)
-}
-
-/// Peers that came up a moment ago may leave the first request without an answer; asking again changes nothing.
-async fn created(context: &jetstream::Context, config: stream::Config) -> stream::Stream {
-    for _ in 0..10 {
-        match context.create_stream(config.clone()).await {
-            Err(error) if error.kind() == jetstream::context::CreateStreamErrorKind::TimedOut => {}
-            answer => return answer.expect("a stream"),
-        }
-    }
-    panic!("no answer when a stream was to be created")
 }
 
 async fn append_all(log: &Arc<dyn LogStore>, shape: Shape) -> Appended {
