@@ -10,14 +10,10 @@
 # A suite that ends badly without saying how many tests failed counts as one failure, and so does one that is not done in time.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
-passed=0
-failed=0
 scratch=$(mktemp -d)
-running=""
-manual=""
-trap '[ -z "$manual" ] || kill "$manual" 2>/dev/null; rm -rf "$scratch"' EXIT
-# `timeout` passes it on to all that it has started.
-trap '[ -z "$running$manual" ] || kill $running $manual 2>/dev/null; exit 130' INT TERM
+# `timeout` passes the signal on to all that it has started.
+trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch"' EXIT
+trap 'exit 130' INT TERM
 # Every suite adds a line for each of its tests: seconds, suite, name.
 export HSTREAM_TEST_TIMES=$scratch/tests
 : >"$HSTREAM_TEST_TIMES"
@@ -32,6 +28,8 @@ full=${HSTREAM_TEST_FULL:-}
 limit=${full:+5h}
 limit=${limit:-30m}
 
+# What the compiler writes down for the next change costs time, and a run of all tests is no loop of small changes.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # Packages are built as for a release, but not optimised, which takes a third of the time.
 [ -n "$full" ] || export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
 
@@ -43,27 +41,25 @@ size() {
 # suite NAME COMMAND...: adds up the lines `WHAT: P passed, F failed` and `test result: ok. P passed; F failed; ...` (cargo) of
 # the output. They begin at the left: cargo-nextest indents its summary and what a failed test has printed.
 suite() {
-    local name=$1 status shown p f began=$SECONDS
+    local name=$1 log=$scratch/$1.log status running shown p f began=$SECONDS
     shift
     printf '\n== %s\n' "$name"
-    : >"$scratch/log"
+    : >"$log"
     # In the background, where a shell lets programs ignore Ctrl-C; some tests are about it.
-    env --default-signal=INT timeout --kill-after=30 "$limit" "$@" >"$scratch/log" 2>&1 &
+    env --default-signal=INT timeout --kill-after=30 "$limit" "$@" >"$log" 2>&1 &
     running=$!
     # Not a pipe: a process that outlives its suite would keep it open.
-    tail -n +1 -s 0.2 -f --pid="$running" "$scratch/log" &
+    tail -n +1 -s 0.2 -f --pid="$running" "$log" &
     shown=$!
     wait "$running"
     status=$?
-    running=""
     wait "$shown"
     [ "$status" != 124 ] || echo "$name: not done after $limit"
-    read -r p f < <(sed -nE 's/^([a-zA-Z][^:]*: |test result: [a-zA-Z]+\. )([0-9]+) passed(, ([0-9]+) failed|; ([0-9]+) failed;.*)$/\2 \4\5/p' "$scratch/log" |
+    read -r p f < <(sed -nE 's/^([a-zA-Z][^:]*: |test result: [a-zA-Z]+\. )([0-9]+) passed(, ([0-9]+) failed|; ([0-9]+) failed;.*)$/\2 \4\5/p' "$log" |
         awk '{ p += $1; f += $2 } END { print p + 0, f + 0 }')
     [ "$status" = 0 ] || [ "$f" -gt 0 ] || f=1
     [ "$((p + f))" -gt 0 ] || f=1
-    passed=$((passed + p))
-    failed=$((failed + f))
+    echo "$p $f" >>"$scratch/counts"
     printf '%6d s  %s\n' "$((SECONDS - began))" "$name" >>"$scratch/suites"
 }
 
@@ -76,39 +72,65 @@ fi
 sql=(-p hstream-sql)
 [ "${HSTREAM_TEST_SQL:-}" != 0 ] || sql=()
 
-# What several suites use. One that fails to build fails again below, with its name.
-began=$SECONDS
-dev/build.sh -p hstream-server "${sql[@]}" -p hstream-destination -p hstream-conformance -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
-cargo test -q --locked --no-run
-printf '%6d s  %s\n' "$((SECONDS - began))" "building" >>"$scratch/suites"
-suite rust dev/rust-tests.sh rust
-[ ${#sql[@]} = 0 ] || suite sql dev/sql.sh
-suite destination dev/rust-tests.sh destination -p hstream-destination
-# Published connectors: one of each direction, all in `make test-all`.
-suite connectors dev/connectors.sh ${HSTREAM_TEST_ALL:+all}
-suite "examples in the documentation" cargo test -q --locked --doc
-# The same server on a replicated store.
-suite jetstream dev/jetstream.sh
-suite helm dev/helm.sh
-for language in python node erlang; do
-    suite "$language" bash "bindings-$language/test.sh"
-done
+# These share the report of cargo-nextest, and so run one after the other.
+rust_suites() {
+    suite rust dev/rust-tests.sh rust
+    [ ${#sql[@]} = 0 ] || suite sql dev/sql.sh
+    suite destination dev/rust-tests.sh destination -p hstream-destination
+    # Published connectors: one of each direction, all in `make test-all`.
+    suite connectors dev/connectors.sh ${HSTREAM_TEST_ALL:+all}
+    suite "examples in the documentation" cargo test -q --locked --doc
+    # The same server on a replicated store.
+    suite jetstream dev/jetstream.sh
+    suite helm dev/helm.sh
+}
 
-# Every language against the same scenarios; the packages are those the suites above have built.
-HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
-export HSTREAM_CONFORMANCE_PYTHON
+# These share the packages that they build.
+language_suites() {
+    for language in python node erlang; do
+        suite "$language" bash "bindings-$language/test.sh"
+    done
+    HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
+    export HSTREAM_CONFORMANCE_PYTHON
+    # The published Python client, unmodified, and mixed with ours.
+    suite published compat/python/test.sh
+}
 
-# The published Python client, unmodified, and mixed with ours.
-suite published compat/python/test.sh
-all=raw,rust,python,node,erlang
-if [ -z "${HSTREAM_TEST_ALL:-}" ]; then
+# Every language against the same scenarios, and kills under load, briefly.
+brief_suites() {
     suite conformance target/debug/conformance --languages "$all"
     # The store is the server's business: the wire and the core see all of it.
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages raw,rust
-    # Kills under load, briefly.
     suite failover target/debug/failover --languages rust,python,node,erlang --seconds 25 --faults kill
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
+}
+
+# All is built before the first test: cargo lets one build run at a time. What fails to build fails again below, with its name.
+began=$SECONDS
+dev/build.sh -p hstream-server "${sql[@]}" -p hstream-cli -p hstream-destination -p hstream-conformance \
+    -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
+cargo test -q --locked --no-run
+cargo test -q --locked --no-run "${sql[@]}" -p hstream-destination
+printf '%6d s  %s\n' "$((SECONDS - began))" "building" >>"$scratch/suites"
+
+all=raw,rust,python,node,erlang
+if [ -z "${HSTREAM_TEST_ALL:-}" ]; then
+    # Two suites at a time, since each leaves a part of the processors idle. The output of the second kind is shown after the first.
+    : >"$scratch/beside"
+    (
+        trap 'kill $(jobs -p) 2>/dev/null; exit 130' TERM
+        language_suites
+        brief_suites
+    ) >>"$scratch/beside" 2>&1 &
+    beside=$!
+    rust_suites
+    tail -n +1 -s 0.2 -f --pid="$beside" "$scratch/beside" &
+    wait "$!"
+    # What it had not come to would otherwise go uncounted.
+    wait "$beside" || echo "0 1" >>"$scratch/counts"
 else
+    rust_suites
+    language_suites
     suite conformance target/debug/conformance --broken --languages "$all"
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages "$(size raw,rust "$all")"
     suite failover env FAILOVER_SECONDS="$(size 60 300)" dev/failover.sh
@@ -130,5 +152,6 @@ printf '\nTime per suite\n'
 sort -rn "$scratch/suites"
 printf '\nThe slowest tests\n'
 sort -rn "$HSTREAM_TEST_TIMES" | head -n 10 | awk -F'\t' '{ printf "%8.1f s  %s: %s\n", $1, $2, $3 }'
+read -r passed failed < <(awk '{ p += $1; f += $2 } END { print p + 0, f + 0 }' "$scratch/counts")
 printf '\n%s passed, %s failed\n' "$passed" "$failed"
 [ "$failed" = 0 ]
