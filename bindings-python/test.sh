@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the wheel, installs it for every CPython found (PATH and pyenv, 3.7 and newer) and runs the tests there against a
+# Builds the wheel, installs it for the CPythons found (PATH and pyenv, 3.7 and newer) and runs the tests there against a
 # real server; checks the types with the first one. Ends with `python: N passed, N failed`.
 #
-# The default interpreter and the oldest one run all tests, the others those that depend on the interpreter.
-# HSTREAM_TEST_ALL=1 runs all tests everywhere; PYTHONS="python3 /path/python3.9" chooses the interpreters.
+# The default interpreter and the oldest one run all tests, the newest one those that depend on the interpreter.
+# HSTREAM_TEST_ALL=1 runs all tests with every version; PYTHONS="python3 /path/python3.9" chooses the interpreters.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 # Loops, threads, signals, forks, exits, and what becomes of values on their way.
@@ -35,7 +35,7 @@ candidates() {
                 break
             fi
         done
-    done
+    done | if [ -n "${HSTREAM_TEST_ALL:-}" ]; then cat; else sed -n '1p;$p'; fi
 }
 
 # install PYTHON ENVIRONMENT EXTRA...: the wheel, and packages that some tests are about; these are skipped without.
@@ -49,7 +49,7 @@ install() {
     "$environment/bin/python" -m pip install -q --disable-pip-version-check --no-index --force-reinstall \
         .setup/wheel/hstreamdb-*.whl || return 1
     for extra in "$@"; do
-        "$environment/bin/python" -m pip install -q --disable-pip-version-check --only-binary :all: "$extra" 2>/dev/null ||
+        "$environment/bin/python" -m pip install -q --disable-pip-version-check --no-compile --only-binary :all: "$extra" 2>/dev/null ||
             echo "no $extra for this version"
     done
 }

@@ -29,7 +29,7 @@ install() { # install NAME
     rm -rf "$folder"
     # What all of them run on.
     "$uv" venv -q --python '>=3.10,<3.12' "$folder"
-    "$uv" pip install -q --python "$folder" --compile-bytecode -r "$wanted"
+    "$uv" pip install -q --python "$folder" -r "$wanted"
     cp "$wanted" "$folder/installed.txt"
 }
 

@@ -30,6 +30,8 @@ limit=${limit:-30m}
 
 # What the compiler writes down for the next change costs time, and a run of all tests is no loop of small changes.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# An Erlang VM that has nothing to do would spin on a processor that another suite needs.
+export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 # Packages are built as for a release, but not optimised, which takes a third of the time.
 [ -n "$full" ] || export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
 

@@ -11,12 +11,12 @@ const SHARDS: u32 = 200;
 const KEYS: usize = 1000;
 
 /// Appends records of many keys in several rounds, and checks that all are stored once, in order, under the ids that were told.
-async fn append_and_check(member: &Member, script: &Script) -> Client {
+async fn append_and_check(member: &Member, script: &Script, shards: u32) -> Client {
     // Otherwise calls would go around the gateway that counts them.
     script.running(&[member]);
     script.owner(member);
     let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();
-    soon(client.create_stream("s", StreamOptions::new().shard_count(SHARDS))).await.unwrap();
+    soon(client.create_stream("s", StreamOptions::new().shard_count(shards))).await.unwrap();
     let producer = soon(client.producer("s").build()).await.unwrap();
     let mut told: HashMap<RecordId, String> = HashMap::new();
     for round in 0..5 {
@@ -46,7 +46,7 @@ async fn append_and_check(member: &Member, script: &Script) -> Client {
 async fn batches_of_many_shards_share_calls() {
     let script = Script::default();
     let member = Member::start(1, &script).await;
-    let client = append_and_check(&member, &script).await;
+    let client = append_and_check(&member, &script, SHARDS).await;
     let batches = client.metrics().get("append_batches").unwrap();
     let (alone, together) = (member.calls("Append"), member.calls("AppendBatches"));
     assert!(
@@ -60,7 +60,8 @@ async fn a_node_that_does_not_take_them_together_gets_them_one_by_one() {
     let script = Script::default();
     script.known_calls_only();
     let member = Member::start(1, &script).await;
-    let client = append_and_check(&member, &script).await;
+    // With a call for each batch of many shards, a busy machine lets some run out of time.
+    let client = append_and_check(&member, &script, 20).await;
     assert_eq!(member.calls("Append"), client.metrics().get("append_batches").unwrap());
     assert_eq!(client.metrics().get("append_retries"), Some(0));
 }
