@@ -39,6 +39,8 @@ impl Column {
 /// Shard, batch and index of a record.
 pub(crate) type Place = (u64, u64, u32);
 
+/// Among so many names one is found sooner without a hash.
+const FEW: usize = 6;
 const DAMAGED: &str = "the record is damaged";
 
 /// The records of a step that are JSON objects.
@@ -181,6 +183,8 @@ impl<'a> Records<'a> {
 #[derive(Debug)]
 pub(crate) struct Columns {
     members: HashTable<(String, usize)>,
+    /// The same, unless there are too many to be compared one by one.
+    few: Option<Vec<(String, usize)>>,
     hasher: DefaultHashBuilder,
     others: Vec<(Column, usize)>,
     count: usize,
@@ -200,7 +204,8 @@ impl Columns {
                 other => others.push((other.clone(), place)),
             }
         }
-        Columns { members, hasher, others, count: columns.len() }
+        let few = (members.len() <= FEW).then(|| members.iter().cloned().collect());
+        Columns { members, few, hasher, others, count: columns.len() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -214,7 +219,10 @@ impl Columns {
         let is_it = |(known, _): &(String, usize)| {
             known.len() == name.len() && known.bytes().zip(name).all(|(one, other)| one == *other)
         };
-        self.members.find(hash(&self.hasher, name), is_it)
+        match &self.few {
+            Some(few) => few.iter().find(|member| is_it(member)),
+            None => self.members.find(hash(&self.hasher, name), is_it),
+        }
     }
 }
 

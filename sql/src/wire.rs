@@ -74,20 +74,35 @@ pub(crate) fn members(fields: &[u8]) -> impl Iterator<Item = Option<(&str, &[u8]
 
 /// The same with names that may be any bytes.
 #[inline]
-pub(crate) fn entries(mut fields: &[u8]) -> impl Iterator<Item = Option<(&[u8], &[u8])>> {
-    std::iter::from_fn(move || {
-        while !fields.is_empty() {
-            match field(&mut fields) {
+pub(crate) fn entries(fields: &[u8]) -> impl Iterator<Item = Option<(&[u8], &[u8])>> {
+    Entries(fields)
+}
+
+struct Entries<'a>(&'a [u8]);
+
+impl<'a> Iterator for Entries<'a> {
+    type Item = Option<(&'a [u8], &'a [u8])>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        while !self.0.is_empty() {
+            if let [0x0a, length @ ..=0x7f, rest @ ..] = self.0
+                && let Some((found, rest)) = rest.split_at_checked(usize::from(*length))
+            {
+                self.0 = rest;
+                return Some(entry(found));
+            }
+            match field(&mut self.0) {
                 Some((1, Field::Bytes(found))) => return Some(entry(found)),
                 Some(_) => {}
                 None => {
-                    fields = &[];
+                    self.0 = &[];
                     return Some(None);
                 }
             }
         }
         None
-    })
+    }
 }
 
 /// Name and value of an entry of a map.
@@ -132,6 +147,12 @@ pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
         && let Ok(number) = number.try_into()
     {
         return Some(Value::of_number(f64::from_le_bytes(number)));
+    }
+    // Or a short text.
+    if let [0x1a, length @ ..=0x7f, text @ ..] = value
+        && text.len() == usize::from(*length)
+    {
+        return std::str::from_utf8(text).ok().map(Value::text);
     }
     read_within(value, 0)
 }
@@ -208,12 +229,14 @@ fn write_object(object: &[u8], depth: usize, text: &mut String) -> Option<()> {
 }
 
 /// Writes a field with a length, whose content `write` adds.
+#[inline(always)]
 pub(crate) fn nested<R>(out: &mut Vec<u8>, number: u8, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     out.push(number << 3 | BYTES as u8);
     sized(out, write)
 }
 
 /// Writes what `write` adds behind its length.
+#[inline(always)]
 pub(crate) fn sized<R>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     let start = out.len();
     out.push(0);
@@ -221,16 +244,20 @@ pub(crate) fn sized<R>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R)
     let length = out.len() - start - 1;
     match u8::try_from(length) {
         Ok(length @ ..=127) => out[start] = length,
-        _ => {
-            let mut varint = Vec::new();
-            write_varint(&mut varint, length as u64);
-            out.splice(start..=start, varint);
-        }
+        _ => put_long_length(out, start, length),
     }
     result
 }
 
+#[inline(never)]
+fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
+    let mut varint = Vec::new();
+    write_varint(&mut varint, length as u64);
+    out.splice(at..=at, varint);
+}
+
 /// Writes a field that is a text.
+#[inline(always)]
 pub(crate) fn text(out: &mut Vec<u8>, number: u8, text: &str) {
     out.push(number << 3 | BYTES as u8);
     write_varint(out, text.len() as u64);
@@ -267,6 +294,7 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value<'_>) {
     match value {
         Value::Boolean(value) => out.extend_from_slice(&[4 << 3, u8::from(*value)]),
         Value::Text(value) => text(out, 3, value),
+        Value::Integer(value) => write_integer(out, *value),
         _ => match value.label() {
             Some(label) => nested(out, 5, |out| {
                 nested(out, 1, |out| {
@@ -277,6 +305,19 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value<'_>) {
             None => out.extend_from_slice(&[1 << 3, 0]),
         },
     }
+}
+
+/// Writes `{"$numberLong": "7"}` in one piece: most values of results are such.
+fn write_integer(out: &mut Vec<u8>, value: i64) {
+    let mut digits = itoa::Buffer::new();
+    let digits = digits.format(value).as_bytes();
+    let mut front = *b"\x2a\x13\x0a\x11\x0a\x0b$numberLong\x12\x02\x1a\x00";
+    // The lengths of the Struct, its entry, the entry's value and its text, each of which ends with the digits.
+    for place in [1, 3, 18, 20] {
+        front[place] += digits.len() as u8;
+    }
+    out.extend_from_slice(&front);
+    out.extend_from_slice(digits);
 }
 
 fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
@@ -573,8 +614,12 @@ mod tests {
         #![proptest_config(hstream_testkit::sample::seeded())]
 
         #[test]
-        fn short_ways_give_what_the_long_ones_give(name: Vec<u8>, number: f64, place: usize, byte: u8, is_damaged: bool) {
-            let value = [&[0x11][..], &number.to_le_bytes()].concat();
+        fn short_ways_give_what_the_long_ones_give(name: Vec<u8>, number: f64, place: usize, byte: u8, is_damaged: bool, words: Option<String>) {
+            let mut value = Vec::new();
+            match words {
+                Some(words) => text(&mut value, 3, &words),
+                None => value = [&[0x11][..], &number.to_le_bytes()].concat(),
+            }
             let mut found = Vec::new();
             nested(&mut found, 1, |out| out.extend_from_slice(&name));
             nested(&mut found, 2, |out| out.extend_from_slice(&value));
@@ -586,6 +631,14 @@ mod tests {
             if let Some((_, value)) = entry(&found) {
                 prop_assert_eq!(read(value), read_within(value, 0));
             }
+        }
+
+        #[test]
+        fn integers_of_every_length_are_written_as_clients_write_their_label(number: i64, shift in 0..64) {
+            let mut out = Vec::new();
+            write_member(&mut out, "a", &Value::Integer(number >> shift)).unwrap();
+            let theirs = struct_of(&format!(r#"{{"a":{{"$numberLong":"{}"}}}}"#, number >> shift)).unwrap();
+            prop_assert_eq!(out, theirs.encode_to_vec());
         }
 
         #[test]

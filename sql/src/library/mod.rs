@@ -9,7 +9,7 @@ mod column;
 use crate::expression::{Comparison, Expression, Operation};
 use crate::functions::TOO_LONG;
 use crate::value::{Type, Value};
-use arrow::array::{ArrayRef, AsArray as _};
+use arrow::array::{Array as _, ArrayRef, AsArray as _};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -128,8 +128,9 @@ impl Evaluator {
                 let mut failed = |row, why| failed(Failure { row, is_filter: true, why });
                 let holds = values_of(filter, compiled, &batch, &mut failed)?.column(rows.len())?;
                 if type_of(holds.data_type()) == Type::Boolean {
-                    batch = filter_record_batch(&batch, holds.as_boolean())?;
-                    rows.retain(|row| value_at(&holds, *row) == Value::Boolean(true));
+                    let holds = holds.as_boolean();
+                    batch = filter_record_batch(&batch, holds)?;
+                    rows = holds.values().set_indices().filter(|row| holds.is_valid(*row)).collect();
                 } else {
                     // It is NULL everywhere.
                     (batch, rows) = (batch.slice(0, 0), Vec::new());
