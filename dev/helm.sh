@@ -25,7 +25,7 @@ if ! cmp -s "$requirements" "$environment/installed.txt"; then
     python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' || broken "Python 3.10 or newer is needed"
     rm -rf "$environment"
     python3 -m venv "$environment"
-    "$environment/bin/pip" install -q --disable-pip-version-check --only-binary :all: --require-hashes -r "$requirements" ||
+    "$environment/bin/pip" install -q --disable-pip-version-check --no-compile --only-binary :all: --require-hashes -r "$requirements" ||
         broken "the tools cannot be installed"
     cp "$requirements" "$environment/installed.txt"
 fi
