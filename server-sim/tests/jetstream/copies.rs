@@ -25,14 +25,6 @@ async fn copies(client: &mut Client, request: impl tonic::IntoRequest<Stream>) -
     found.replication_factor
 }
 
-/// A new lane begins with more, and may take a while to give them up.
-async fn has_one_copy(nats: &Nats, lane: String) -> Option<()> {
-    let context = async_nats::jetstream::new(async_nats::connect(nats.urls()).await.ok()?);
-    let stream = context.get_stream(lane).await.ok()?;
-    let cluster = stream.cached_info().cluster.as_ref()?;
-    (cluster.leader.is_some() && cluster.replicas.is_empty()).then_some(())
-}
-
 async fn start(nats: &Nats, name: &str, min_stream_replicas: usize) -> TestNode {
     let mut store = JetStreamOptions::new(nats.store_url(name).parse().unwrap());
     store.min_stream_replicas = min_stream_replicas;
@@ -54,7 +46,7 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
     // A shard in each lane.
     assert_eq!(copies(client, one_copy("single", 8)).await, 1);
     for lane in 0..8 {
-        eventually("one copy", DEADLINE, || has_one_copy(&nats, format!("a_log_r1_{lane}"))).await;
+        nats.only_peer_of(&format!("a_log_r1_{lane}")).await.unwrap();
     }
     let peer = nats.leader_of("a_log_r1_0").unwrap();
     nats.kill(peer).unwrap();

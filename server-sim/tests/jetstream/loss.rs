@@ -20,12 +20,10 @@ async fn until_it_works(client: &mut Client, shard: u64, payload: &str) -> usize
     let deadline = tokio::time::Instant::now() + DEADLINE * 3;
     loop {
         let request = append_request(shard, batch(vec![record("", payload)]));
-        match client.append(request).await {
-            Ok(_) => return refused,
-            Err(status) => assert_eq!(status.code(), Code::Unavailable, "{status}"),
-        }
+        let Err(status) = client.append(request).await else { return refused };
+        assert_eq!(status.code(), Code::Unavailable, "{status}");
         refused += 1;
-        assert!(tokio::time::Instant::now() < deadline, "{payload:?} is stored at last");
+        assert!(tokio::time::Instant::now() < deadline, "{payload:?} is stored at last: {status}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -239,7 +237,7 @@ async fn a_node_that_starts_without_one_peer_serves_what_the_others_have() {
     let copied = shards(&mut client, "copied").await[0];
     let (single, consumer) = consumed(&mut client).await;
     consumer.finish().await;
-    let peer = nats.leader_of(&format!("loss_log_r1_{}", single % 8)).unwrap();
+    let peer = nats.only_peer_of(&format!("loss_log_r1_{}", single % 8)).await.unwrap();
     server.kill().unwrap();
     nats.kill(peer).unwrap();
 

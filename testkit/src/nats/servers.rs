@@ -246,6 +246,25 @@ impl Nats {
         bail!("no peer that runs holds {stream}")
     }
 
+    /// Waits until one peer alone has a stream, and returns it. A new lane with one copy begins with more, and on a busy machine it
+    /// gives them up after its first records.
+    ///
+    /// # Errors
+    /// When that takes too long.
+    pub async fn only_peer_of(&self, stream: &str) -> Result<usize> {
+        let (shared, stream) = (self.shared.clone(), stream.to_owned());
+        tokio::task::spawn_blocking(move || {
+            let end = Instant::now() + READY_WITHIN;
+            loop {
+                match shared.only_peer_of(&stream) {
+                    Err(_) if Instant::now() < end => std::thread::sleep(LOOK),
+                    found => return found,
+                }
+            }
+        })
+        .await?
+    }
+
     /// The last lines of a peer's log.
     ///
     /// # Errors
@@ -270,6 +289,18 @@ impl Shared {
     fn number(&self, name: &str) -> Result<usize> {
         let of = |peer: &Mutex<Peer>| peer.lock().unwrap_or_else(PoisonError::into_inner).name == name;
         self.peers.iter().position(of).with_context(|| format!("nobody is called {name}"))
+    }
+
+    fn only_peer_of(&self, stream: &str) -> Result<usize> {
+        let mut leaders = Vec::new();
+        for peer in self.running() {
+            let held = peer.leaders()?.streams.into_iter().filter(|(name, _)| name == stream);
+            leaders.extend(held.map(|(_, leader)| leader));
+        }
+        match leaders.as_slice() {
+            [Some(leader)] => self.number(leader),
+            _ => bail!("{stream} has {} copies, whose leaders are {leaders:?}", leaders.len()),
+        }
     }
 
     fn wait_until_ready(&self) -> Result<()> {

@@ -23,14 +23,9 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     let log = world.node().await;
     log.create_shards(&[spec(1), copied(2)]).await.unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
-    // Until then it may be moved.
-    eventually("one copy", SOON, || async {
-        lane.place().await.is_ok_and(|place| place.leader.is_some() && place.copies == 1).then_some(())
-    })
-    .await;
+    let only = nats.only_peer_of(&lane.stream).await.unwrap();
     eventually("the servers are known", SOON, || async { lane.has_been_seen().then_some(()) }).await;
     assert_eq!(log.missing_copies(), []);
-    let only = nats.leader_of(&lane.stream).unwrap();
     nats.kill(only).unwrap();
     let servers = vec![format!("peer-{only}")];
     let missing = |shard, wanted, is_reachable| MissingCopies {

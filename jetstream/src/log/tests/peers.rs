@@ -181,14 +181,7 @@ async fn lanes_with_one_copy_are_spread_over_the_servers() {
     for shard in 1..=8 {
         nodes[0].append(shard, batch("a")).await.unwrap();
         let lane = nodes[0].engine.directory.find(shard).unwrap().lane.clone();
-        // A busy machine takes longer than the creation of a stream waits.
-        eventually("one copy", SOON, || async {
-            let info = lane.wire.api(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.unwrap();
-            let others = info["cluster"]["replicas"].as_array().map_or(0, Vec::len);
-            (info["config"]["num_replicas"] == 1 && others == 0).then_some(())
-        })
-        .await;
-        lanes[nats.leader_of(&lane.stream).unwrap()] += 1;
+        lanes[nats.only_peer_of(&lane.stream).await.unwrap()] += 1;
     }
     // 3, 3 and 2, unless a busy machine keeps a server from taking the lead.
     assert!(lanes.iter().all(|count| (1..=4).contains(count)), "{lanes:?}");
@@ -221,11 +214,11 @@ async fn a_lane_that_is_moved_by_hand_loses_nothing() {
         })
         .await
     };
-    let before = nats.leader_of(&lane.stream).unwrap();
+    let before = nats.only_peer_of(&lane.stream).await.unwrap();
     let others: Vec<String> = update(3).await;
     eventually("another one leads", SOON, || async { lane.lead(&others[0]).await.then_some(()) }).await;
     assert!(update(1).await.is_empty());
-    assert_ne!(nats.leader_of(&lane.stream).unwrap(), before);
+    assert_ne!(nats.only_peer_of(&lane.stream).await.unwrap(), before);
     goes_on(&nats, &nodes[0]).await;
     stop.cancel();
     let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
@@ -246,7 +239,7 @@ async fn a_node_starts_without_the_only_server_that_has_some_shards() {
     before.create_shards(&[spec(1), copied(2)]).await.unwrap();
     let kept = before.append(1, batch("kept")).await.unwrap();
     let lane = before.engine.directory.find(1).unwrap().lane.clone();
-    let only = nats.leader_of(&lane.stream).unwrap();
+    let only = nats.only_peer_of(&lane.stream).await.unwrap();
     nats.kill(only).unwrap();
     let others = (0..3).filter(|peer| *peer != only).map(|peer| nats.urls()[peer].clone()).collect();
     let node = eventually("the copied shards have a leader", SOON, || async {
