@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Writes a client and the server for this machine to dist/: dev/packages.sh python|node|erlang
 #
-# SQL=1 gives the server SQL, which takes longer. `make dist` writes what is published: for older systems, too, and optimised further.
+# NATS=1 gives the server the store on NATS, and SQL=1 that store and SQL; both take longer. `make dist` writes what is published: for older
+# systems, too, and optimised further.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dist=$PWD/dist
@@ -34,6 +35,7 @@ need python3 "Python 3"
 version=$(python3 dev/release/version.py show)
 server=hstream-server
 packages=(-p hstream-server)
+[ "${NATS:-0}" != 0 ] || packages+=(--no-default-features)
 if [ "${SQL:-0}" != 0 ]; then
     server=hstream-server-sql
     packages=(-p hstream-sql)
@@ -59,6 +61,8 @@ erlang)
 esac
 # What `hstream-server --version` names.
 export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
+# Forced inlining is most of the time that zstd takes to compile.
+export CFLAGS="${CFLAGS:-} -DZSTD_NO_INLINE"
 # The module of Python works with every version, so none is asked. dev/workspace-hack tells of `single_build`.
 RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build" PYO3_NO_PYTHON=1 cargo build --locked --profile quick "${packages[@]}"
 mkdir -p "$dist"

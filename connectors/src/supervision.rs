@@ -7,7 +7,7 @@ use super::placement::keep_telling;
 use super::remains::sweep;
 use async_trait::async_trait;
 use hstream_cluster::ownership::{Kind, Ownership};
-use hstream_store::now_ms;
+use hstream_store::{background, now_ms};
 use hstream_streams::error::Result;
 use hstream_task::{ServedTask as _, Tasks, Wanted, supervise};
 use std::collections::BTreeMap;
@@ -18,10 +18,10 @@ impl Connectors {
     /// Runs what this node owns from now on, until it is closed.
     pub fn start(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock().unwrap_or_else(PoisonError::into_inner));
-        tokio::spawn(keep_telling(self.foundation.clone(), self.closed.clone()));
+        background::spawn(keep_telling(self.foundation.clone(), self.closed.clone()));
         let (connectors, foundation) = (Arc::downgrade(self), self.foundation.clone());
         let (news, closed) = (self.news.clone(), self.closed.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             sweep(&foundation, left).await;
             foundation.is_swept.cancel();
             supervise(connectors, foundation.catalogue.changes(), news, closed).await;

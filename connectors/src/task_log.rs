@@ -4,6 +4,7 @@ mod files;
 
 use super::secrets::Secrets;
 use files::Files;
+use hstream_store::background;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -92,7 +93,7 @@ impl TaskLog {
             hurry: Notify::new(),
             written: watch::Sender::new(0),
         });
-        tokio::spawn(write(queue.clone(), files));
+        background::spawn(write(queue.clone(), files));
         Ok(TaskLog { queue: Arc::new(Open(queue)) })
     }
 

@@ -2,7 +2,8 @@
 
 use super::connection::Connection;
 use super::failure::{ApiFailure, NOT_ENABLED, NOT_ENABLED_FOR_ACCOUNT};
-use super::open_error::{Attempt, OpenError};
+use super::open_error::OpenError;
+use super::opening::Attempt;
 use super::{FRAME_ROOM, JetStreamOptions};
 use tokio::time::Instant;
 

@@ -5,7 +5,8 @@
 
 use super::failure::{ApiError, ApiFailure, Lost};
 use super::log::LogConnections;
-use super::open_error::{Attempt, OpenError};
+use super::open_error::OpenError;
+use super::opening::Attempt;
 use super::url::Login;
 use super::{JetStreamOptions, StoreUrl};
 use async_nats::connection::State;

@@ -3,179 +3,39 @@
 //! | file | what |
 //! | --- | --- |
 //! | `url`, `options` | where the store is and how it is reached |
+//! | `opening` | the store as a whole |
 //! | `connection` | the connections to the servers |
 //! | `checks`, `open_error` | what is looked at before the store is used |
 //! | `meta` | streams, subscriptions, leases: everything but records |
 //! | `log` | the records |
 //! | `backup` | copies of both at one moment |
+//!
+//! Without the feature `client` there are only the options and their errors, and nothing of NATS is compiled.
 #![warn(missing_docs)]
 
+#[cfg(feature = "client")]
 pub mod backup;
+#[cfg(feature = "client")]
 mod checks;
+#[cfg(feature = "client")]
 pub(crate) mod connection;
+#[cfg(feature = "client")]
 mod failure;
+#[cfg(feature = "client")]
 pub mod log;
+#[cfg(feature = "client")]
 mod meta;
 mod open_error;
+#[cfg(feature = "client")]
+mod opening;
 mod options;
 mod url;
 
 pub use open_error::OpenError;
+#[cfg(feature = "client")]
+pub use opening::JetStreamStore;
 pub use options::{JetStreamOptions, REPLICAS};
 pub use url::StoreUrl;
 
-use connection::Connection;
-use hstream_store::{LogStore, MetaStore, StoreError};
-use log::{JetStreamLog, LogSettings};
-use meta::JetStreamMeta;
-use open_error::Attempt;
-use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
-
 /// What a message holds besides the largest batch: headers, and what stands before the batches of a frame.
 pub(crate) const FRAME_ROOM: usize = 4096;
-
-/// How long connecting may take, whatever the hosts of the store do.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
-/// Pauses between attempts to open.
-const PAUSE: Duration = Duration::from_millis(200);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// How often the log says that the store cannot be used yet, and why.
-const REMIND: Duration = Duration::from_secs(10);
-
-/// What an attempt to open the store is at.
-type Step = watch::Sender<&'static str>;
-
-/// A store that several nodes share. Dropping it ends what it does in the background; [`JetStreamStore::close`] is the
-/// orderly way.
-#[derive(Debug, Clone)]
-pub struct JetStreamStore {
-    connection: Arc<Connection>,
-    meta: Arc<JetStreamMeta>,
-    log: Arc<JetStreamLog>,
-}
-
-impl JetStreamStore {
-    /// Connects, checks the servers and makes what is missing. Servers that cannot be reached, or that are on their way up,
-    /// are tried again for a while.
-    ///
-    /// # Errors
-    /// [`OpenError`].
-    pub async fn open(options: JetStreamOptions) -> Result<JetStreamStore, OpenError> {
-        let step = Step::new("connecting to the NATS servers");
-        persist(&options, &step, || JetStreamStore::try_open(&options, &step)).await
-    }
-
-    async fn try_open(options: &JetStreamOptions, step: &Step) -> Result<JetStreamStore, Attempt> {
-        let connection = connect(options, step).await?;
-        step.send_replace("reading the metadata");
-        let meta = JetStreamMeta::open(connection.clone(), options.replicas).await?;
-        let count = |copies: usize| u32::try_from(copies).unwrap_or(1);
-        let settings = LogSettings {
-            replicas: count(meta.replicas()),
-            default_replicas: options.stream_replicas.map(count),
-            min_replicas: count(options.min_stream_replicas),
-            copies_interval: options.copies_interval,
-            max_batch_bytes: options.max_batch_bytes,
-            timeout: options.timeout,
-            ..LogSettings::new(connection.name())
-        };
-        step.send_replace("reading where the shards end");
-        let log = JetStreamLog::open(connection.log(), meta.clone(), settings).await;
-        let log = log.map_err(|error| match error {
-            StoreError::Unreachable(why) => Attempt::Again(why),
-            source => Attempt::Final(OpenError::Store { url: options.url.to_string(), source }),
-        })?;
-        Ok(JetStreamStore { connection, meta, log: Arc::new(log) })
-    }
-
-    /// The records of every shard.
-    pub fn log(&self) -> Arc<dyn LogStore> {
-        self.log.clone()
-    }
-
-    /// The metadata.
-    pub fn meta(&self) -> Arc<dyn MetaStore> {
-        self.meta.clone()
-    }
-
-    /// Where it is; shows no password.
-    pub fn url(&self) -> &StoreUrl {
-        self.connection.url()
-    }
-
-    /// Ends all calls and the connection.
-    pub async fn close(&self) {
-        self.log.close().await;
-        self.meta.close();
-        self.connection.close().await;
-    }
-}
-
-/// Connects once and looks whether the servers can be used.
-async fn connect(options: &JetStreamOptions, step: &Step) -> Result<Arc<Connection>, Attempt> {
-    step.send_replace("connecting to the NATS servers");
-    // Names that do not resolve and hosts that swallow packets have no bound of their own.
-    let connecting = timeout(CONNECTED_WITHIN, Connection::open(options)).await;
-    let late = || Attempt::Again(format!("no connection came about within {CONNECTED_WITHIN:?}"));
-    let connection = connecting.map_err(|_| late())??;
-    step.send_replace("asking the NATS servers what they can do");
-    checks::check(&connection, options).await?;
-    Ok(connection)
-}
-
-/// Tries the same again and again while it may yet work, for as long as a store may take to open.
-async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
-    options: &JetStreamOptions,
-    step: &Step,
-    attempt: impl Fn() -> F,
-) -> Result<T, OpenError> {
-    let began = Instant::now();
-    let mut pause = PAUSE;
-    let mut told: Option<Instant> = None;
-    let mut last: Option<(String, Option<OpenError>)> = None;
-    loop {
-        let left = options.open_within.saturating_sub(began.elapsed()).max(PAUSE);
-        match timeout(left, reminding(&options.url, step, attempt())).await {
-            Ok(Ok(opened)) => return Ok(opened),
-            Ok(Err(Attempt::Final(error))) => return Err(error),
-            Ok(Err(Attempt::Later(error))) => last = Some((error.to_string(), Some(error))),
-            Ok(Err(Attempt::Again(why))) => last = Some((why, None)),
-            // What an earlier attempt ended with says more.
-            Err(_) => {
-                last.get_or_insert_with(|| (format!("{} took too long", *step.borrow()), None));
-            }
-        }
-        if began.elapsed() + pause >= options.open_within {
-            let (url, within) = (options.url.to_string(), options.open_within);
-            let (last, error) = last.unwrap_or_default();
-            return Err(error.unwrap_or(OpenError::NoAnswer { url, within, last }));
-        }
-        if told.is_none_or(|told| told.elapsed() >= REMIND) {
-            told = Some(Instant::now());
-            let left = options.open_within.saturating_sub(began.elapsed()).as_secs();
-            let why = last.as_ref().map_or("", |(why, _)| why);
-            tracing::warn!(
-                "the store at {} cannot be used yet, trying for {left} s more: {why}",
-                options.url
-            );
-        }
-        sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
-    }
-}
-
-/// Says now and then what an attempt is at, until it ends.
-async fn reminding<T>(url: &StoreUrl, step: &Step, attempt: impl Future<Output = T>) -> T {
-    let mut attempt = std::pin::pin!(attempt);
-    let mut waited = Duration::ZERO;
-    loop {
-        if let Ok(outcome) = timeout(REMIND, &mut attempt).await {
-            return outcome;
-        }
-        waited += REMIND;
-        tracing::warn!("the store at {url} is not open after {waited:?}: still {}", *step.borrow());
-    }
-}

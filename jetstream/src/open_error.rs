@@ -1,6 +1,5 @@
 //! Why a replicated store cannot be used.
 
-use super::failure::Lost;
 use hstream_store::StoreError;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -138,27 +137,4 @@ pub enum OpenError {
 /// A round number above.
 fn generous(needed: usize) -> String {
     format!("{}MB", (needed >> 20) + 1)
-}
-
-/// What one attempt to open ended with.
-#[derive(Debug)]
-pub(crate) enum Attempt {
-    /// Trying again changes nothing.
-    Final(OpenError),
-    /// Nobody answered; that may be better later.
-    Again(String),
-    /// It may be better later, and if not, this is why.
-    Later(OpenError),
-}
-
-impl From<OpenError> for Attempt {
-    fn from(error: OpenError) -> Self {
-        Attempt::Final(error)
-    }
-}
-
-impl From<Lost> for Attempt {
-    fn from(lost: Lost) -> Self {
-        Attempt::Again(lost.why)
-    }
 }

@@ -42,6 +42,7 @@ impl StoreUrl {
         &self.name
     }
 
+    #[cfg(any(test, feature = "client"))]
     pub(super) fn login(&self) -> Option<&Login> {
         self.login.as_ref()
     }

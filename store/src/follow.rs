@@ -24,6 +24,7 @@
 //! brings its removal.
 
 use super::{Expect, MetaStore, MetaWatch, Result, Seen, StoreError, Versioned};
+use crate::background;
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fmt;
@@ -154,7 +155,7 @@ impl<M: Mirror> Follower<M> {
             _end: end.clone().drop_guard(),
         });
         follower.list(true).await?;
-        tokio::spawn(keep(Arc::downgrade(&follower), of_task, end));
+        background::spawn(keep(Arc::downgrade(&follower), of_task, end));
         Ok(follower)
     }
 

@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 pub mod append_time;
+pub mod background;
 pub mod contract;
 mod copies;
 pub mod disk;

@@ -1,6 +1,7 @@
 //! Metadata whose calls stop where a test wants them to, so that interleavings are played out and not hoped for.
 
 use super::{Expect, Guard, MetaFeeds, MetaStore, MetaWatch, Result, StoreError, Versioned, Written};
+use crate::background;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::{Arc, Mutex};
@@ -211,7 +212,7 @@ impl MetaStore for Staged {
             Turn::Unanswered => return Err(unanswered()),
             Turn::Late { now, land, landed } => {
                 let (inner, again) = (self.inner.clone(), (values.clone(), guard.clone()));
-                tokio::spawn(async move {
+                background::spawn(async move {
                     if land.await.is_ok() {
                         let _ = landed.send(inner.put_many(again.0, again.1).await);
                     }

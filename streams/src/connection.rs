@@ -9,6 +9,7 @@ use crate::limits::{Limits, Notice, Places};
 use hstream_cluster::listener::ListenerKey;
 pub use hstream_cluster::net::Peer;
 use hstream_cluster::net::{Listener, Socket};
+use hstream_store::background;
 use std::future::Future as _;
 use std::io;
 use std::pin::Pin;
@@ -97,7 +98,7 @@ impl Door {
                 continue;
             };
             let peer = Peer { address, listener: self.key.clone(), close: CancellationToken::new() };
-            tokio::spawn(open(socket, peer, self.tls.clone(), room, threshold.clone()));
+            background::spawn(open(socket, peer, self.tls.clone(), room, threshold.clone()));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! HTTP/2 on the connections of a port, with the same settings for clients and for other nodes.
 
 use crate::connection::Connection;
+use hstream_store::background;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
@@ -52,5 +53,5 @@ pub fn serve(
         .http2_keepalive_interval(Some(keepalive.interval))
         .http2_keepalive_timeout(Some(keepalive.timeout));
     let connections = ReceiverStream::new(connections);
-    tokio::spawn(server.serve_with_incoming_shutdown(services, connections, stop.cancelled_owned()))
+    background::spawn(server.serve_with_incoming_shutdown(services, connections, stop.cancelled_owned()))
 }

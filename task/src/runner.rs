@@ -2,6 +2,7 @@
 
 use super::progress::Progress;
 use hstream_cluster::ownership::Claim;
+use hstream_store::background;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -36,7 +37,7 @@ impl Runner {
         let halt = Halt { stop: claim.lost().child_token(), cut: CancellationToken::new() };
         let ended = CancellationToken::new();
         let (runs, when_dropped) = (runs(halt.clone()), ended.clone().drop_guard());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let _ended = when_dropped;
             runs.await;
         });
@@ -73,7 +74,7 @@ impl Runner {
         self.halt.stop.cancel();
         // Only these: the runs end with the node, and so with the last holder of this.
         let (ended, cut) = (self.ended.clone(), self.halt.cut.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             if timeout(patience, ended.cancelled()).await.is_err() {
                 cut.cancel();
             }

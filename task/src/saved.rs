@@ -5,7 +5,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, MetaStore, StoreError, Tries};
+use hstream_store::{Expect, MetaStore, StoreError, Tries, background};
 use hstreamdb_proto::api::CompressionType;
 use hstreamdb_proto::compression::{compress, decompress};
 use std::sync::Arc;
@@ -95,7 +95,7 @@ impl Saved {
         // Writes under one claim take turns. In a task of its own this one ends its turn even if the caller leaves it alone
         // half-way and waits for another one.
         let Saved { meta, ownership, claim, .. } = self.clone();
-        let written = tokio::spawn(async move { ownership.write(&claim, &*meta, packed).await });
+        let written = background::spawn(async move { ownership.write(&claim, &*meta, packed).await });
         written.await.unwrap_or_else(|error| Err(StoreError::Io(format!("a write has died: {error}"))))
     }
 

@@ -5,7 +5,7 @@ use super::record::{self, Record};
 use super::{BootstrapError, BootstrapStart, Progress, markers};
 use crate::ownership::lease_holders;
 use crate::{MemberState, Members, Seed};
-use hstream_store::{MetaStore, MetaWatch, Seen};
+use hstream_store::{MetaStore, MetaWatch, Seen, background};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(super) fn spawn(
     stop: CancellationToken,
 ) {
     let mut driver = Driver { start, changes, progress, role: None, said: None };
-    tokio::spawn(async move {
+    background::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
             () = driver.run() => {}

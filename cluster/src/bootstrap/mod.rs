@@ -15,7 +15,7 @@ use decision::Role;
 pub use markers::{extra_listener, http, started};
 
 use super::{Members, NodeId, Phase, Seed};
-use hstream_store::{MetaStore, StoreError, now_ms};
+use hstream_store::{MetaStore, StoreError, background, now_ms};
 use record::Record;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -109,7 +109,7 @@ impl Bootstrap {
             progress.admit();
         } else {
             let (progress, stop) = (progress.clone(), stop.clone());
-            tokio::spawn(async move {
+            background::spawn(async move {
                 markers::delaying(me, delay);
                 tokio::select! {
                     () = stop.cancelled() => {}

@@ -5,7 +5,7 @@ use super::exchange::{Failure, Visit, Visitor};
 use super::pause::pause;
 use crate::{MemberState, Members, NodeId, Seed};
 use futures::future::join_all;
-use hstream_store::Notice;
+use hstream_store::{Notice, background};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::net::SocketAddr;
@@ -69,7 +69,7 @@ pub(super) fn look_for(
             notice: Notice::default(),
         };
         let stop = stop.clone();
-        tokio::spawn(async move {
+        background::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = search.run() => {}

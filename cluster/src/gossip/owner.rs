@@ -11,7 +11,7 @@ use crate::ownership::Session;
 use crate::swim::{Event, Input, Membership, Output, Packet, SwimStats, TimerToken};
 use bytes::Bytes;
 use futures::FutureExt as _;
-use hstream_store::Notice;
+use hstream_store::{Notice, background};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -238,7 +238,7 @@ impl Owner {
     fn visit(&self, address: SocketAddr) {
         let Ok(place) = self.visits.clone().try_acquire_owned() else { return };
         let (visitor, stop) = (self.visitor.clone(), self.stop.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let _place = place;
             tokio::select! {
                 () = stop.cancelled() => {}

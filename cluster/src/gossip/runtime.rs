@@ -17,7 +17,7 @@ use crate::net::{Datagrams, Net};
 use crate::ownership::Session;
 use crate::swim::{GossipSettings, Membership, SwimStats};
 use crate::{Member, Members, NodeId, Phase, Seed};
-use hstream_store::Notice;
+use hstream_store::{Notice, background};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -155,13 +155,13 @@ impl Gossip {
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
         let (touch, stopped) = (touch::stay(session, visitor.clone(), members.clone()), stop.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             tokio::select! {
                 () = stopped.cancelled() => {}
                 () = touch => {}
             }
         });
-        tokio::spawn(async move {
+        background::spawn(async move {
             owner.run(first).await;
             drop(end);
         });

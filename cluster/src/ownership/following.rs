@@ -4,7 +4,7 @@ use super::claim::Claim;
 use super::owners::State;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
-use hstream_store::{Expect, MetaChange, MetaWatch, Seen, StoreError};
+use hstream_store::{Expect, MetaChange, MetaWatch, Seen, StoreError, background};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +82,7 @@ impl State {
         }
         let previous = record.and_then(|record| record.previous);
         if previous.is_some_and(|previous| self.is_ours(&previous, &self.session.term())) {
-            tokio::spawn(self.clone().let_go(resource.clone()));
+            background::spawn(self.clone().let_go(resource.clone()));
         }
     }
 

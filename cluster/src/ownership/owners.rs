@@ -11,7 +11,7 @@ use super::resource::{Kind, OWNERS, Resource};
 use super::session::Session;
 use super::table::Table;
 use crate::{Members, NodeId, Phase};
-use hstream_store::{Follower, MetaStore, StoreError};
+use hstream_store::{Follower, MetaStore, StoreError, background};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -94,7 +94,7 @@ impl Ownership {
         state.leases.list(&*state.meta).await?;
         state.note_leases();
         let (follower, spreader, stopped) = (state.clone(), state.clone(), stop.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             tokio::select! {
                 () = stopped.cancelled() => {}
                 () = follower.follow(leases, owners) => {}

@@ -6,7 +6,7 @@
 use super::lease::{LeaseRecord, key, wait_for};
 use super::term::Term;
 use crate::NodeId;
-use hstream_store::{Expect, MetaStore, StoreError, Versioned, now_ms};
+use hstream_store::{Expect, MetaStore, StoreError, Versioned, background, now_ms};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -89,7 +89,7 @@ impl Session {
         let others = Arc::new(AtomicBool::new(true));
         let keeper = Keeper { start, held, terms: sender, others: others.clone(), release: release.clone() };
         let given_up = abandon.clone();
-        let task = tokio::spawn(async move {
+        let task = background::spawn(async move {
             let terms = keeper.terms.clone();
             tokio::select! {
                 () = given_up.cancelled() => {}

@@ -7,7 +7,7 @@ use super::owners::State;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
 use super::term::Term;
-use hstream_store::{Expect, StoreError};
+use hstream_store::{Expect, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -26,7 +26,7 @@ impl State {
         let work = async move {
             self.in_turn(&resource, async |news: &Notify| self.take(&resource, insist, news).await).await
         };
-        tokio::spawn(work)
+        background::spawn(work)
             .await
             .unwrap_or_else(|error| Err(ClaimError::NotYet(format!("the claim ended early: {error}"))))
     }

@@ -14,6 +14,7 @@ use super::task_folder::TaskFolder;
 use crate::Program;
 use crate::task_log::{Level, TaskLog};
 use bytes::Bytes;
+use hstream_store::background;
 use rustix::pipe::fcntl_setpipe_size;
 use std::ffi::OsString;
 use std::io;
@@ -87,7 +88,7 @@ impl Launcher {
         let input = Input::new(started.stdin.into(), stage.clone())?;
         let output = Lines::new(started.stdout.into(), stage.clone())?;
         let stderr = Lines::new(started.stderr.into(), stage.clone())?.cut_at(MAX_STDERR_LINE);
-        tokio::spawn(log_stderr(stderr, log, stderr_end));
+        background::spawn(log_stderr(stderr, log, stderr_end));
         Ok(Process { input, output, group, _held: started.held })
     }
 }

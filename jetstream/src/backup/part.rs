@@ -5,7 +5,8 @@ use crate::log::LogSettings;
 use crate::log::lane::{Lane, LaneId};
 use crate::log::stamps::Snapshots;
 use crate::log::wire::Wire;
-use crate::{JetStreamOptions, OpenError, Step, meta, persist};
+use crate::opening::{Step, persist};
+use crate::{JetStreamOptions, OpenError, meta};
 use hstream_store::{ShardId, StoreError};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -76,7 +77,7 @@ pub(super) fn shard_of(subject: &str) -> Option<ShardId> {
 /// Connects to the servers of a store, whether that is there or not.
 pub(super) async fn connect(options: &JetStreamOptions) -> Result<(Arc<Connection>, Wire), OpenError> {
     let step = Step::new("connecting to the NATS servers");
-    let connection = persist(options, &step, || crate::connect(options, &step)).await?;
+    let connection = persist(options, &step, || crate::opening::connect(options, &step)).await?;
     let settings = LogSettings { timeout: options.timeout, ..LogSettings::new(connection.name()) };
     let wire = Wire::new(connection.log(), &settings);
     Ok((connection, wire))

@@ -8,7 +8,7 @@ use super::lane::{Lane, LaneId, Unmet};
 use super::shard::Shard;
 use super::{AT_A_TIME, Engine};
 use futures::{StreamExt as _, TryStreamExt as _};
-use hstream_store::{Result, StoreError};
+use hstream_store::{Result, StoreError, background};
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -78,7 +78,7 @@ impl Engine {
                         "the NATS servers that have it are away: its shards cannot be used until they are back"
                     );
                     *lane.unmet() = Some(Unmet { above: 0, why });
-                    tokio::spawn(wait_for(Arc::downgrade(self), lane, self.end.clone()));
+                    background::spawn(wait_for(Arc::downgrade(self), lane, self.end.clone()));
                 }
                 Err(error) => return Err(error),
             }

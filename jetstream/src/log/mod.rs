@@ -70,7 +70,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::room_notice::RoomNotice;
 use hstream_store::{
     Appended, Lag, LogFigures, LogStore, Lsn, MetaStore, MissingCopies, NewBatch, ReadChunk, ReadLimits,
-    Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, TailWatch,
+    Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
 use lane::Lane;
 use shard::Shard;
@@ -158,10 +158,10 @@ impl JetStreamLog {
         // Stamps outlive the frames that they were in.
         engine.outgrow(&engine.covered().await?).await?;
         let interval = engine.settings.retention_interval;
-        tokio::spawn(upkeep::watch_account(engine.wire.clone(), looks, end.clone()));
+        background::spawn(upkeep::watch_account(engine.wire.clone(), looks, end.clone()));
         let looks = engine.settings.copies_interval;
-        tokio::spawn(copies::watch(Arc::downgrade(&engine), looks, end.clone()));
-        tokio::spawn(upkeep::look_after(Arc::downgrade(&engine), interval, end));
+        background::spawn(copies::watch(Arc::downgrade(&engine), looks, end.clone()));
+        background::spawn(upkeep::look_after(Arc::downgrade(&engine), interval, end));
         Ok(JetStreamLog { engine, _end: guard })
     }
 
@@ -286,7 +286,7 @@ impl Engine {
     /// Gives space back, and waits for that unless it takes long.
     async fn give_back(&self, work: impl Future<Output = ()> + Send + 'static) {
         let end = self.end.clone();
-        let work = tokio::spawn(async move { end.run_until_cancelled(work).await });
+        let work = background::spawn(async move { end.run_until_cancelled(work).await });
         // It goes on, also if it is not waited for.
         let _ = tokio::time::timeout(SPACE_WITHIN, work).await;
     }

@@ -6,7 +6,7 @@ use super::place;
 use super::reads::Wanted;
 use super::shard::Shard;
 use super::trail::Past;
-use hstream_store::{Lag, Lsn, Result};
+use hstream_store::{Lag, Lsn, Result, background};
 use std::sync::Arc;
 
 /// Shards whose past is asked for at a time.
@@ -23,7 +23,7 @@ impl Engine {
         if !is_whole && !std::mem::replace(&mut state.trail.looks_back, true) {
             drop(state);
             let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
-            tokio::spawn(async move {
+            background::spawn(async move {
                 let end = engine.end.clone();
                 tokio::select! {
                     () = end.cancelled() => {}

@@ -8,6 +8,7 @@
 use super::answers::ApiFailure;
 use super::lane::Lane;
 use super::pauses::{FIRST_PAUSE, rest};
+use hstream_store::background;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ impl Lane {
             return;
         }
         let lane = Arc::clone(self);
-        let settling = tokio::spawn(async move {
+        let settling = background::spawn(async move {
             if let Err(failure) = lane.settle(copies).await {
                 tracing::warn!(
                     stream = lane.stream,

@@ -13,7 +13,7 @@ use super::shard::Shard;
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use hstream_store::producer_table::ProducerTable;
-use hstream_store::{Lsn, Result, ShardId};
+use hstream_store::{Lsn, Result, ShardId, background};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -206,7 +206,7 @@ impl Engine {
             }
         }
         let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
-        tokio::spawn(async move {
+        background::spawn(async move {
             if let Err(error) = engine.snapshot(&shard).await {
                 tracing::debug!(shard = shard.spec.shard, %error, "stamps of producers were not written down");
             }

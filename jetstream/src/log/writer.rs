@@ -20,7 +20,7 @@ use crate::FRAME_ROOM;
 use crate::failure::WENT_BACK;
 use async_nats::HeaderMap;
 use bytes::{Bytes, BytesMut};
-use hstream_store::{Appended, Lsn, NewBatch, Result, StampError, StoreError};
+use hstream_store::{Appended, Lsn, NewBatch, Result, StampError, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -138,7 +138,7 @@ impl Engine {
             sure = true;
         };
         if start {
-            tokio::spawn(run(Arc::clone(self), Arc::clone(shard)));
+            background::spawn(run(Arc::clone(self), Arc::clone(shard)));
         }
         Ok(accepted)
     }

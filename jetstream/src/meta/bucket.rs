@@ -2,7 +2,8 @@
 
 use crate::connection::Connection;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS, NOT_CLUSTERED};
-use crate::open_error::{Attempt, OpenError};
+use crate::open_error::OpenError;
+use crate::opening::Attempt;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -26,13 +26,15 @@ mod write;
 
 use super::connection::Connection;
 use super::failure::Lost;
-use super::open_error::Attempt;
+use super::opening::Attempt;
 use async_nats::HeaderMap;
 use async_trait::async_trait;
 use barrier::Barrier;
 use bucket::Bucket;
 use bytes::Bytes;
-use hstream_store::{Expect, Guard, MetaStore, MetaWatch, Result, StoreError, Versioned, Written};
+use hstream_store::{
+    Expect, Guard, MetaStore, MetaWatch, Result, StoreError, Versioned, Written, background,
+};
 use mirror::Mirror;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +89,7 @@ impl JetStreamMeta {
         let meta = Arc::new(Meta { connection, bucket, mirror, barrier, mark, again });
         let closed = CancellationToken::new();
         let end = closed.clone().drop_guard();
-        tokio::spawn(follow::follow(meta.clone(), closed.clone()));
+        background::spawn(follow::follow(meta.clone(), closed.clone()));
         let deadline = Instant::now() + FIRST_LIST_WITHIN;
         if !meta.mirror.reached(1, deadline).await {
             return Err(Attempt::Again("the metadata do not come through".to_owned()));

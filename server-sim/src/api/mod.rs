@@ -38,6 +38,7 @@ use crate::error::{Result, ServerError};
 use crate::limits::{Charge, hand_over};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
+use crate::store::background;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApi;
@@ -79,7 +80,7 @@ async fn to_the_end<T: Send + 'static, F: Future<Output = Result<T>> + Send + 's
         drop(place);
         outcome
     };
-    match tokio::spawn(change).await {
+    match background::spawn(change).await {
         Ok(outcome) => outcome,
         Err(error) => Err(ServerError::plain(Code::Internal, format!("the call failed inside: {error}"))),
     }

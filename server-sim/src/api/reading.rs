@@ -6,7 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, Resources};
 use crate::reader::{Offset, ReadPlan, ShardRange, by_key as key_reader, run};
 use crate::records::received::with_each_id;
-use crate::store::LogStore;
+use crate::store::{LogStore, background};
 use crate::stream::Stream;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
@@ -124,7 +124,7 @@ pub(super) async fn by_key(
         };
         find.boxed()
     };
-    tokio::spawn(key_reader::run(
+    background::spawn(key_reader::run(
         node.somewhere(Right::Read)?.log.clone(),
         find,
         node.responses.clone(),
@@ -149,7 +149,14 @@ fn start<R: Send + 'static>(
     let respond = move |received: Vec<wire::ReceivedRecord>| {
         respond(if short_ids { received } else { received.into_iter().map(with_each_id).collect() })
     };
-    tokio::spawn(run(node.as_server().log.clone(), plan, node.responses.clone(), ended, sender, respond));
+    background::spawn(run(
+        node.as_server().log.clone(),
+        plan,
+        node.responses.clone(),
+        ended,
+        sender,
+        respond,
+    ));
     begin(tell_gaps, responses(receiver))
 }
 

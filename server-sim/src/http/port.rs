@@ -5,6 +5,7 @@ use super::upload::Upload;
 use super::{HttpContext, router};
 use crate::limits::Notice;
 use crate::net::{Listener, Socket};
+use crate::store::background;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -81,7 +82,7 @@ impl HttpPort {
     /// Answers from now on.
     pub(crate) fn open(socket: HttpSocket, context: HttpContext, stop: CancellationToken) -> HttpPort {
         let (address, is_secure) = (socket.address, socket.tls.is_some());
-        HttpPort { address, is_secure, server: tokio::spawn(serve(socket, router(context), stop)) }
+        HttpPort { address, is_secure, server: background::spawn(serve(socket, router(context), stop)) }
     }
 
     /// What to open in a browser on this machine.

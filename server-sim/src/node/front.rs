@@ -15,6 +15,7 @@ use crate::error::{Class, ServerError};
 use crate::http::{AnswerMemory, Hosts, HttpContext, HttpPort, Link};
 use crate::limits::{CallLimits, Places};
 use crate::node::context::NodeContext;
+use crate::store::background;
 use futures::future::{BoxFuture, Either};
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::api::h_stream_api_server::SERVICE_NAME;
@@ -74,7 +75,7 @@ impl Front {
         let service = InterceptedService::new(gate, entrance);
         let (sender, connections) = mpsc::channel(super::OPENED);
         let node = Arc::new(SetOnce::new());
-        tokio::spawn(doors.renewal(config).watch(stop.clone()));
+        background::spawn(doors.renewal(config).watch(stop.clone()));
         let hosts = Arc::new(Hosts::new(config, &doors.advertised));
         let http = doors.http().map(|socket| {
             let context = HttpContext {
@@ -92,7 +93,7 @@ impl Front {
         let threshold = Threshold::new(&config.limits, sender);
         let (places, calls) = (threshold.places(), CallLimits::new(&config.limits, most));
         for door in doors.clients() {
-            tokio::spawn(door.serve(threshold.clone()));
+            background::spawn(door.serve(threshold.clone()));
         }
         let routes = Routes::new(calls.layer(service)).add_service(health.service(&config.limits)).prepare();
         let services = Answers { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));

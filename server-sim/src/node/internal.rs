@@ -10,6 +10,7 @@ use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Door, Threshold};
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
+use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ impl InternalServer {
         let clients = InterceptedService::new(clients, Introduced(node.clone()));
         let (sender, opened) = mpsc::channel(super::OPENED);
         let door = Door { socket, key: None, tls: None };
-        tokio::spawn(door.serve(Threshold::new(&limits, sender)));
+        background::spawn(door.serve(Threshold::new(&limits, sender)));
         let stop = CancellationToken::new();
         let routes = Routes::new(service.into_server()).add_service(clients).prepare();
         // Consumers of other nodes are charged like those that come here themselves.

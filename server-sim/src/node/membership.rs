@@ -14,7 +14,7 @@ use crate::cluster::ownership::{Ownership, Session, SessionStart, renewed_by_oth
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase, Seed};
 use crate::listener::{Address, Advertised};
 use crate::net::{Listener, Net};
-use crate::store::{MetaStore, StoreId};
+use crate::store::{MetaStore, StoreId, background};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -180,11 +180,11 @@ impl Membership {
             Link::Cluster { gossip, .. } => Ear::Gossip(gossip.clone()),
         };
         let (health, stop) = (health.clone(), stop.clone());
-        tokio::spawn(tell(ear, health, bootstrap.phase(), self.session.clone(), stop.clone()));
+        background::spawn(tell(ear, health, bootstrap.phase(), self.session.clone(), stop.clone()));
         match &self.link {
             Link::Alone(_) => Ok(()),
             Link::Cluster { gossip, .. } => {
-                tokio::spawn(verdicts::confirm(gossip.clone(), ownership.clone(), stop.clone()));
+                background::spawn(verdicts::confirm(gossip.clone(), ownership.clone(), stop.clone()));
                 gossip.join().await.map_err(StartError::Gossip)
             }
         }

@@ -63,6 +63,12 @@ pub enum StartError {
     /// The store that nodes share cannot be used.
     #[error("--store: {0}")]
     SharedStore(#[from] OpenError),
+    /// The server was built without the feature `nats`.
+    #[error(
+        "--store: this server was built without the store on NATS; releases have it, and so have the server of \
+         `make python NATS=1` and that of `cargo build --release -p hstream-server`"
+    )]
+    WithoutNats,
     /// Another node uses the store, and this one knows nobody.
     #[error(
         "node {node} at {address} uses this store, and this node has no --seed-nodes to find it by: give all nodes of a \

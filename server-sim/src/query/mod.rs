@@ -26,6 +26,7 @@ mod queries;
 mod report;
 mod runs;
 mod served;
+#[cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only backups ask for a standstill"))]
 mod standstill;
 mod statement;
 mod supervision;
@@ -38,5 +39,6 @@ pub(crate) use creating::NewQuery;
 pub(crate) use definition::Definition;
 pub(crate) use foundation::QueriesStart;
 pub(crate) use queries::{Queries, Shown};
+#[cfg(feature = "nats")]
 pub(crate) use standstill::{Requested, journals};
 pub(crate) use statement::wrong_sql;

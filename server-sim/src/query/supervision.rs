@@ -7,7 +7,7 @@ use super::queries::Queries;
 use super::{standstill, temporary};
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
-use crate::store::now_ms;
+use crate::store::{background, now_ms};
 use crate::task::{ServedTask as _, Tasks, Wanted, supervise};
 use async_trait::async_trait;
 use std::sync::Arc;
@@ -23,12 +23,16 @@ impl Queries {
     pub fn start(self: &Arc<Self>) {
         let (queries, closed) = (Arc::downgrade(self), self.closed.clone());
         let changes = self.foundation.catalogue.changes();
-        tokio::spawn(supervise(queries, changes, self.news.clone(), closed.clone()));
-        tokio::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
+        background::spawn(supervise(queries, changes, self.news.clone(), closed.clone()));
+        background::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
         let QueriesStart { meta, standstill, .. } = &*self.foundation;
-        tokio::spawn(standstill::follow(meta.watch(standstill::REQUEST), standstill.clone(), closed.clone()));
+        background::spawn(standstill::follow(
+            meta.watch(standstill::REQUEST),
+            standstill.clone(),
+            closed.clone(),
+        ));
         let queries = Arc::downgrade(self);
-        tokio::spawn(async move {
+        background::spawn(async move {
             let Some(mut terms) = queries.upgrade().map(|own| own.foundation.ownership.session().terms())
             else {
                 return;

@@ -7,7 +7,7 @@ use super::scrub::Scrub;
 use super::segment_index::{self, ShardEntries};
 use super::segments::SegmentUse;
 use super::{Shared, blocking};
-use crate::ShardId;
+use crate::{ShardId, background};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Starts housekeeping for as long as the log is there.
 pub fn start(log: &Arc<SegmentLog>, interval: Duration) {
     let shared = Arc::clone(&log.shared);
-    tokio::spawn(keep_house(Arc::downgrade(log), shared, interval));
+    background::spawn(keep_house(Arc::downgrade(log), shared, interval));
 }
 
 async fn keep_house(log: Weak<SegmentLog>, shared: Arc<Shared>, interval: Duration) {

@@ -41,7 +41,7 @@ use super::disk::Disk;
 use super::figures::sync_times;
 use super::producer_table::ProducerLimits;
 use super::{LogStore, MetaStore, Result, ShardId, StoreError};
-use crate::now_ms;
+use crate::{background, now_ms};
 use entry::Entry;
 use log::SegmentLog;
 use meta::RedbMeta;
@@ -223,7 +223,7 @@ fn keep_retention(log: &Arc<SegmentLog>, interval: Duration) {
     let told = Arc::clone(&log.shared.options.clock);
     let log = Arc::downgrade(log);
     let mut clock = WaryClock::new(told());
-    tokio::spawn(async move {
+    background::spawn(async move {
         loop {
             tokio::time::sleep(interval).await;
             let Some(log) = log.upgrade() else { return };

@@ -10,7 +10,7 @@ use hstream_records::cursor::{Cursor, Step};
 use hstream_records::received::{received, received_bytes, with_each_id, without_head};
 use hstream_records::{ID_BYTES, MESSAGE_BYTES};
 use hstream_store::{
-    Expect, FIRST_LSN, LogStore, Lsn, MetaStore, ReadLimits, ShardId, StoreError, StoredBatch,
+    Expect, FIRST_LSN, LogStore, Lsn, MetaStore, ReadLimits, ShardId, StoreError, StoredBatch, background,
 };
 use hstreamdb_proto::api::ReceivedRecord;
 use serde::{Deserialize, Serialize};
@@ -184,7 +184,7 @@ impl PolledReaders {
         let keeper: Weak<Saved> = Arc::downgrade(&saved);
         saved.ownership.keep(Kind::ShardReader, keeper);
         let stop = CancellationToken::new();
-        tokio::spawn(saved.clone().save_in_background(stop.clone()));
+        background::spawn(saved.clone().save_in_background(stop.clone()));
         Ok(PolledReaders { log, memory, saved, _saver: stop.drop_guard() })
     }
 

@@ -9,7 +9,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::stream::Stream;
 #[cfg(doc)]
 use crate::stream::Streams;
-use hstream_store::{Expect, Lsn, ShardId, StoreError, now_ms};
+use hstream_store::{Expect, Lsn, ShardId, StoreError, background, now_ms};
 use hstreamdb_proto::api::SpecialOffset;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -111,7 +111,7 @@ impl Subscriptions {
                 self.if_made_again(new)
             }
             Err(error) => {
-                tokio::spawn(settle(Arc::downgrade(self), definition));
+                background::spawn(settle(Arc::downgrade(self), definition));
                 Err(error)
             }
         }

@@ -5,6 +5,7 @@ use super::live::Live;
 use super::outbox::{End, Outbox};
 use crate::limits::Budget;
 use futures::{Stream, StreamExt as _};
+use hstream_store::background;
 use hstreamdb_proto::api::{RecordId, StreamingFetchRequest, StreamingFetchResponse};
 use hstreamdb_proto::id_runs;
 use std::pin::Pin;
@@ -70,7 +71,7 @@ impl Fetch {
     {
         let gone = CancellationToken::new();
         let reader = Reader { live: live.clone(), id, outbox: outbox.clone(), informed, gone: gone.clone() };
-        tokio::spawn(reader.run(requests));
+        background::spawn(reader.run(requests));
         Fetch { live, id, outbox, over: false, short_ids, _gone: gone.drop_guard() }
     }
 

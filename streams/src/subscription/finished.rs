@@ -24,7 +24,7 @@ use super::state::Progress;
 use crate::error::{Class, Result, ServerError};
 use crate::stream::StreamId;
 use hstream_cluster::ownership::Kind;
-use hstream_store::{Gap, GapKind, ReadLimits, StoreError};
+use hstream_store::{Gap, GapKind, ReadLimits, StoreError, background};
 use std::collections::HashSet;
 use std::slice;
 use std::sync::{Arc, Weak};
@@ -49,7 +49,7 @@ impl Subscriptions {
             let news = news.clone();
             move |_| news.notify_one()
         });
-        tokio::spawn(follow(Arc::downgrade(self), news));
+        background::spawn(follow(Arc::downgrade(self), news));
     }
 
     /// Ends those that this node serves, or would, and that have nothing left to deliver.

@@ -18,7 +18,7 @@ use crate::stats::SubscriptionStats;
 use crate::stream::{Stream, Streams};
 use bytes::Bytes;
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, LogStore, Lsn, MetaStore, ShardId, StoreError};
+use hstream_store::{Expect, LogStore, Lsn, MetaStore, ShardId, StoreError, background};
 use hstreamdb_proto::api::{Consumer, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::id_runs;
 use std::collections::BTreeMap;
@@ -126,8 +126,8 @@ impl Live {
             stats,
             writing: tokio::sync::Mutex::new(Writing::Answered),
         });
-        tokio::spawn(live.clone().deliver());
-        tokio::spawn(live.clone().write_checkpoints());
+        background::spawn(live.clone().deliver());
+        background::spawn(live.clone().write_checkpoints());
         Ok(live)
     }
 
@@ -290,7 +290,7 @@ impl Live {
     /// Writes checkpoints, and `all` acknowledgements behind them or none.
     async fn write(self: &Arc<Self>, all: bool) -> Result<()> {
         // A task of its own: dropped half-way, the write could land after a later one.
-        let written = tokio::spawn(self.clone().write_once(all));
+        let written = background::spawn(self.clone().write_once(all));
         match tokio::time::timeout(FLUSH_TIMEOUT, written).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(ServerError::plain(Code::Internal, format!("checkpoint: {error}"))),

@@ -16,7 +16,7 @@ use crate::stream::{StreamId, Streams};
 use async_trait::async_trait;
 use futures::Stream;
 use hstream_cluster::ownership::{Claim, ClaimError, Keeper, Kind, Ownership};
-use hstream_store::{Expect, Follower, LogStore, Lsn, MetaStore, ShardId, View};
+use hstream_store::{Expect, Follower, LogStore, Lsn, MetaStore, ShardId, View, background};
 use hstreamdb_proto::api::{Consumer, StreamingFetchRequest};
 use std::collections::HashSet;
 use std::future::Future;
@@ -406,7 +406,7 @@ fn stopping() -> ServerError {
 pub(super) async fn in_task<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    tokio::spawn(work).await.unwrap_or_else(|error| {
+    background::spawn(work).await.unwrap_or_else(|error| {
         Err(ServerError::plain(Code::Internal, format!("a subscription task ended early: {error}")))
     })
 }

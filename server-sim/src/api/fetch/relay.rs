@@ -9,6 +9,7 @@ use super::{Call, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};
 use crate::node::access::Access;
+use crate::store::background;
 use futures::StreamExt as _;
 use hstreamdb_proto::api::{StreamingFetchRequest, StreamingFetchResponse};
 use hstreamdb_proto::metadata;
@@ -59,7 +60,7 @@ pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Re
         keys.insert(metadata::SUBSCRIPTION_OWNER, direct);
     }
     let (sender, receiver) = mpsc::channel(1);
-    tokio::spawn(pass_back(owner, messages, broken, sender, place));
+    background::spawn(pass_back(owner, messages, broken, sender, place));
     let mut response = Response::new(responses(receiver));
     *response.metadata_mut() = keys;
     Ok(response)

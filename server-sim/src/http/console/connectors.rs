@@ -86,13 +86,13 @@ pub(super) async fn list(
 }
 
 fn sort(rows: &mut [Row], by: Sort) {
-    match by {
-        Sort::Name => rows.sort_by(|one, other| one.name.cmp(&other.name)),
-        Sort::Target => rows.sort_by(|one, other| one.target.cmp(&other.target)),
-        Sort::Status => rows.sort_by(|one, other| one.status.cmp(&other.status)),
-        Sort::Failures => rows.sort_by_key(|row| row.failures),
-        Sort::Records => rows.sort_by_key(|row| row.records),
-    }
+    rows.sort_by(|one, other| match by {
+        Sort::Name => one.name.cmp(&other.name),
+        Sort::Target => one.target.cmp(&other.target),
+        Sort::Status => one.status.cmp(&other.status),
+        Sort::Failures => one.failures.cmp(&other.failures),
+        Sort::Records => one.records.cmp(&other.records),
+    });
 }
 
 #[derive(Debug, Serialize)]

@@ -3,6 +3,7 @@
 use super::now_ms;
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase};
 use crate::http::HttpContext;
+use crate::store::background;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -52,7 +53,7 @@ impl History {
                 }
             }
         };
-        tokio::spawn(async move {
+        background::spawn(async move {
             tokio::select! {
                 () = follow => {}
                 () = ended.cancelled() => {}

@@ -10,7 +10,6 @@ use crate::query::Shown;
 use axum::Json;
 use axum::extract::{Path, Query};
 use serde::{Deserialize, Serialize};
-use std::cmp::Reverse;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -84,14 +83,14 @@ pub(super) async fn list(
 }
 
 fn sort(rows: &mut [Row], by: Sort) {
-    match by {
-        Sort::Name => rows.sort_by(|one, other| one.name.cmp(&other.name)),
-        Sort::Result => rows.sort_by(|one, other| one.result.cmp(&other.result)),
-        Sort::Status => rows.sort_by_key(|row| row.status),
-        Sort::RecordsBehind => rows.sort_by_key(|row| row.records_behind),
-        Sort::OldestMs => rows.sort_by_key(|row| Reverse(row.oldest_ms.unwrap_or(u64::MAX))),
-        Sort::Dropped => rows.sort_by_key(|row| row.dropped),
-    }
+    rows.sort_by(|one, other| match by {
+        Sort::Name => one.name.cmp(&other.name),
+        Sort::Result => one.result.cmp(&other.result),
+        Sort::Status => one.status.cmp(&other.status),
+        Sort::RecordsBehind => one.records_behind.cmp(&other.records_behind),
+        Sort::OldestMs => other.oldest_ms.unwrap_or(u64::MAX).cmp(&one.oldest_ms.unwrap_or(u64::MAX)),
+        Sort::Dropped => one.dropped.cmp(&other.dropped),
+    });
 }
 
 #[derive(Debug, Serialize)]

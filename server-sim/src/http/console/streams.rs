@@ -79,16 +79,18 @@ pub(super) async fn list(
 
 /// Smallest first; equal ones stay in the order of their names.
 fn sort(streams: &mut [Arc<Stream>], by: Sort, traffic: impl Fn(&Stream) -> Traffic) {
-    let rate: fn(Traffic) -> f64 = match by {
-        Sort::Name => return streams.sort_by(|one, other| one.name.cmp(&other.name)),
-        Sort::Shards => return streams.sort_by_key(|stream| stream.shards.len()),
-        Sort::CreatedMs => return streams.sort_by_key(|stream| stream.created_ms),
-        Sort::RecordsIn => |traffic| traffic.records_in,
-        Sort::BytesIn => |traffic| traffic.bytes_in,
-        Sort::RecordsOut => |traffic| traffic.records_out,
-        Sort::BytesOut => |traffic| traffic.bytes_out,
-    };
-    streams.sort_by(|one, other| rate(traffic(one)).total_cmp(&rate(traffic(other))));
+    streams.sort_by(|one, other| {
+        let by_rate = |rate: fn(Traffic) -> f64| rate(traffic(one)).total_cmp(&rate(traffic(other)));
+        match by {
+            Sort::Name => one.name.cmp(&other.name),
+            Sort::Shards => one.shards.len().cmp(&other.shards.len()),
+            Sort::CreatedMs => one.created_ms.cmp(&other.created_ms),
+            Sort::RecordsIn => by_rate(|traffic| traffic.records_in),
+            Sort::BytesIn => by_rate(|traffic| traffic.bytes_in),
+            Sort::RecordsOut => by_rate(|traffic| traffic.records_out),
+            Sort::BytesOut => by_rate(|traffic| traffic.bytes_out),
+        }
+    });
 }
 
 #[derive(Debug, Serialize)]

@@ -16,7 +16,6 @@ use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use hstreamdb_proto::internal::{FiguresRequest, SubscriptionFigures};
 use serde::{Deserialize, Serialize};
-use std::cmp::Reverse;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -77,14 +76,14 @@ pub(super) async fn list(
 }
 
 fn sort(rows: &mut [Row], by: Sort) {
-    match by {
-        Sort::Id => rows.sort_by(|one, other| one.id.cmp(&other.id)),
-        Sort::Stream => rows.sort_by(|one, other| one.stream.cmp(&other.stream)),
-        Sort::RecordsBehind => rows.sort_by_key(|row| row.records_behind),
-        Sort::OldestMs => rows.sort_by_key(|row| Reverse(row.oldest_ms.unwrap_or(u64::MAX))),
-        Sort::RecordsOut => rows.sort_by(|one, other| one.records_out.total_cmp(&other.records_out)),
-        Sort::Consumers => rows.sort_by_key(|row| row.consumers),
-    }
+    rows.sort_by(|one, other| match by {
+        Sort::Id => one.id.cmp(&other.id),
+        Sort::Stream => one.stream.cmp(&other.stream),
+        Sort::RecordsBehind => one.records_behind.cmp(&other.records_behind),
+        Sort::OldestMs => other.oldest_ms.unwrap_or(u64::MAX).cmp(&one.oldest_ms.unwrap_or(u64::MAX)),
+        Sort::RecordsOut => one.records_out.total_cmp(&other.records_out),
+        Sort::Consumers => one.consumers.cmp(&other.consumers),
+    });
 }
 
 fn stream_name(node: &Access, definition: &Definition) -> Option<String> {

@@ -2,6 +2,7 @@
 
 use super::text::Text;
 use crate::limits::Charge;
+use crate::store::background;
 use axum::body::Body;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
@@ -88,7 +89,7 @@ where
 {
     let (sender, receiver) = mpsc::channel(1);
     let writing = write(Outlet { sender: sender.clone(), block: Vec::new() });
-    tokio::spawn(async move {
+    background::spawn(async move {
         tokio::select! {
             () = sender.closed() => {}
             _ = writing => {}

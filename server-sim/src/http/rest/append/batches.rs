@@ -13,7 +13,7 @@ use crate::http::rest::refusal::refused;
 use crate::node::access::Access;
 use crate::node::append::append;
 use crate::records::lanes::{LaneId, Lanes, Parcel};
-use crate::store::{Appended, ShardId};
+use crate::store::{Appended, ShardId, background};
 use crate::stream::Stream;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -128,7 +128,7 @@ impl Batches {
             && let Some(Parcel { lane, shard, batch, .. }) = self.lanes.leave()
         {
             let node = self.node.clone();
-            self.appends.push(tokio::spawn(async move {
+            self.appends.push(background::spawn(async move {
                 let appended = timeout(WITHIN, append(&node, shard, Some(batch.bytes), Ok(None))).await;
                 (lane, shard, appended.unwrap_or_else(|_| Err(late())))
             }));

@@ -11,6 +11,7 @@ use crate::http::rest::refusal::refused;
 use crate::http::rest::text::Text;
 use crate::http::rest::unpacked::{Closed, Unpacked};
 use crate::limits::Charge;
+use crate::store::background;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
@@ -41,7 +42,7 @@ pub(super) async fn fetch(
 ) -> Result<Response, Problem> {
     let (sender, receiver) = oneshot::channel();
     // A task of its own: if the client goes, the records go to others at once.
-    tokio::spawn(take(calls, subscription, limit, wait, sender));
+    background::spawn(take(calls, subscription, limit, wait, sender));
     receiver.await.unwrap_or_else(|_| {
         let text = "the fetch failed inside; what it took comes again after the ack timeout";
         Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))

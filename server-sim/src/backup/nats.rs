@@ -1,5 +1,6 @@
-//! `hstream-server backup FOLDER` and `hstream-server restore FOLDER`: the commands, and what they say.
+//! Backing up and restoring a store on NATS, and what the commands say meanwhile.
 
+use super::Command;
 use crate::query::{Requested, journals};
 use crate::store::jetstream::JetStreamOptions;
 use crate::store::jetstream::backup::{Backup, BackupError, Moment, Progress, Restore};
@@ -18,31 +19,13 @@ const STANDSTILL: (Duration, Duration) = (Duration::from_millis(50), Duration::f
 /// How often the commands say how far they are.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
-/// What the program does instead of serving.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Command {
-    /// Copy the store into a new folder while nodes serve
-    Backup,
-    /// Put a backup into a store without data
-    Restore,
-}
-
-/// Does it for the store of these settings.
-///
-/// # Errors
-/// One sentence: what went wrong, and what to do.
-pub fn run(command: Command, folder: &Path, store: Option<JetStreamOptions>) -> Result<(), String> {
-    let Some(store) = store else {
-        return Err("there is no --store: a server that keeps its data in --data-dir is backed up by a snapshot of its \
-                    volume, or by a copy while it stands still; see \"Backup\" in docs/operating.md"
-            .to_owned());
-    };
+pub(super) fn run(command: Command, folder: &Path, store: &JetStreamOptions) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
     let done = runtime.block_on(async {
         match command {
-            Command::Backup => back_up(&store, folder).await,
-            Command::Restore => restore(&store, folder.to_owned()).await.map_err(|error| error.to_string()),
+            Command::Backup => back_up(store, folder).await,
+            Command::Restore => restore(store, folder.to_owned()).await.map_err(|error| error.to_string()),
         }
     });
     runtime.shutdown_timeout(Duration::from_secs(1));

@@ -1,0 +1,36 @@
+//! `hstream-server backup FOLDER` and `hstream-server restore FOLDER`.
+
+#[cfg(feature = "nats")]
+mod nats;
+
+use crate::store::jetstream::JetStreamOptions;
+use std::path::Path;
+
+/// What the program does instead of serving.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Command {
+    /// Copy the store into a new folder while nodes serve
+    Backup,
+    /// Put a backup into a store without data
+    Restore,
+}
+
+/// Does it for the store of these settings.
+///
+/// # Errors
+/// One sentence: what went wrong, and what to do.
+pub fn run(command: Command, folder: &Path, store: Option<JetStreamOptions>) -> Result<(), String> {
+    let Some(store) = store else {
+        return Err("there is no --store: a server that keeps its data in --data-dir is backed up by a snapshot of its \
+                    volume, or by a copy while it stands still; see \"Backup\" in docs/operating.md"
+            .to_owned());
+    };
+    nats::run(command, folder, &store)
+}
+
+#[cfg(not(feature = "nats"))]
+mod nats {
+    pub(super) fn run(_: super::Command, _: &super::Path, _: &super::JetStreamOptions) -> Result<(), String> {
+        Err(crate::node::StartError::WithoutNats.to_string())
+    }
+}
