@@ -2,7 +2,7 @@
 .PHONY: help python node erlang setup demo test test-sql test-all test-connectors failover lint bench compare docs docs-site dist clean
 
 help:
-	@echo "make python  the client for Python and the server, for this machine, in dist/; with SQL in the server: SQL=1"
+	@echo "make python  the client for Python and the server, for this machine, in dist/; a server for NATS: NATS=1; with SQL, too: SQL=1"
 	@echo "make node    the same for Node.js"
 	@echo "make erlang  the same for Erlang and Elixir"
 	@echo "make demo   real rows through every language and back, with a SIGKILL in between"

@@ -24,7 +24,7 @@ yardstick() {
 python_package() {
     .setup/py/bin/maturin --version >/dev/null 2>&1 || .setup/py/bin/pip install -q --disable-pip-version-check 'maturin>=1.7,<2'
     rm -rf .setup/bench/{wheel,python}
-    .setup/py/bin/maturin build -q --release --locked -m bindings-python/Cargo.toml -o .setup/bench/wheel
+    .setup/py/bin/maturin build -q --profile release --locked -m bindings-python/Cargo.toml -o .setup/bench/wheel
     python3 -m venv .setup/bench/python
     .setup/bench/python/bin/pip install -q --disable-pip-version-check --no-index .setup/bench/wheel/hstreamdb-*.whl
     echo "$PWD/.setup/bench/python/bin/python"

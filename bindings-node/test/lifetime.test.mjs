@@ -97,8 +97,10 @@ test('process.exit with appends and a consumer in flight is clean', async () => 
     const producer = await client.producer(name, { batchMaxAgeMs: 1 });
     const consumer = await client.consumer(name);
     consumer.nextBatch().catch(() => {});
+    const first = producer.append('x');
     for (let n = 0; n < 20000; n++) producer.append('x'.repeat(100)).catch(() => {});
-    setTimeout(() => process.exit(7), 20);`)
+    await first;
+    process.exit(7);`)
   assert.deepEqual([code, signal], [7, null], output)
 })
 

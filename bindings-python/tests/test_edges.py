@@ -143,7 +143,7 @@ class Processes(Scripts):
 
     def test_exit_with_threads_that_wait_is_clean(self):
         script = """
-            import sys, threading, time
+            import sys, threading
             import hstreamdb, hstreamdb.sync
 
             client = hstreamdb.sync.connect(sys.argv[1])
@@ -154,14 +154,21 @@ class Processes(Scripts):
             reader = client.stream_reader(stream, from_="latest").open()
             producer = client.producer(stream, batch_max_age_ms=60000).open()
 
+            answers = threading.Semaphore(0)
+
             def echo():
                 while True:
                     client.echo("x")
+                    answers.release()
 
-            for wait in (consumer.next_batch, reader.next_batch, client.events().next, echo, echo,
-                         lambda: producer.append(b"x"), lambda: consumer.run(print)):
+            for wait in (consumer.next_batch, reader.next_batch, client.events().next, lambda: producer.append(b"x"),
+                         lambda: consumer.run(print), echo, echo):
                 threading.Thread(target=wait, daemon=True).start()
-            time.sleep(0.2)
+            # The threads that began last have gone to the server and back, and the record waits for its batch.
+            for _ in range(10):
+                answers.acquire()
+            while not producer.pending.records:
+                answers.acquire()
             print("end")
             """
         for _ in range(5):

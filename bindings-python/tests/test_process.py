@@ -45,10 +45,11 @@ class Process(ServerTestCase):
                 producer = await client.producer(stream, batch_max_age_ms=0)
                 consumer = await client.consumer(stream)
                 kept.extend([client, producer, consumer])
+                first = producer.append(b"x")
                 kept.extend(producer.append(b"x" * 100) for _ in range(200))
                 kept.extend(client.echo("x") for _ in range(50))
                 kept.append(consumer.next_batch())
-                await asyncio.sleep(0.01)
+                await first
 
             kept = []
             loop = asyncio.new_event_loop()

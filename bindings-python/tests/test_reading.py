@@ -81,8 +81,10 @@ class Positions(ServerTestCase):
                 await client.create_stream(stream, backlog_duration_secs=datetime.timedelta(hours=1))
                 self.assertEqual((await client.get_stream(stream)).backlog_duration_secs, 3600)
                 before = await client.append(stream, b"1")
-                await asyncio.sleep(0.02)
-                time = datetime.datetime.now(datetime.timezone.utc)
+                time = stored = datetime.datetime.now(datetime.timezone.utc)
+                # Times of records are whole milliseconds.
+                while time < stored + datetime.timedelta(milliseconds=2):
+                    time = datetime.datetime.now(datetime.timezone.utc)
                 after = await client.append(stream, b"2")
                 milliseconds = time.timestamp() * 1000
                 places = [

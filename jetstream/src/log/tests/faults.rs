@@ -31,10 +31,14 @@ async fn far(nats: &Nats, timeout: Duration) -> (World, Arc<JetStreamLog>, Link)
 async fn a_lost_acknowledgement_doubles_nothing() {
     let nats = alone();
     let (world, log, link) = far(&nats, Duration::from_secs(20)).await;
+    let near = world.node().await;
+    let mut tail = near.watch_tail(1).unwrap();
     let mut stored = Vec::new();
     // Each way to end a connection comes again and again.
     for (sequence, round) in (0..).zip(sample::every(4, 0..12)) {
-        // Answers take a while, so that the message has arrived when the connection ends.
+        near.catch_up(&[1]).await.unwrap();
+        tail.latest();
+        // Answers take a while, so that the connection ends between the message and its answer.
         link.set(Way::ToClient, Flow { latency: Duration::from_millis(80), ..Flow::default() });
         let appending = {
             let log = Arc::clone(&log);
@@ -44,7 +48,7 @@ async fn a_lost_acknowledgement_doubles_nothing() {
                 tokio::join!(plain, exact)
             })
         };
-        tokio::time::sleep(Duration::from_millis(40)).await;
+        timeout(SOON, tail.moved()).await.unwrap().unwrap();
         link.cut([Ending::Reset, Ending::Close, Ending::Silence][round % 3]);
         link.set(Way::ToClient, Flow::default());
         link.resume();
@@ -174,8 +178,12 @@ async fn a_server_that_is_killed_again_and_again_loses_nothing_that_was_acknowle
             acknowledged
         })
     };
+    let mut tail = log.watch_tail(1).unwrap();
     for _ in 0..4 {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        for _ in 0..20 {
+            tail.latest();
+            timeout(SOON, tail.moved()).await.unwrap().unwrap();
+        }
         nats.kill(0).unwrap();
         nats.restart(0).unwrap();
         nats.ready().await.unwrap();

@@ -71,7 +71,7 @@ async fn servers_that_are_killed_and_stand_still_in_turn_cost_nothing_that_was_a
     let stop = CancellationToken::new();
     let writing = write(nodes.clone(), &stop);
     for round in sample::every(4, 0..4) {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        goes_on(&nats, &nodes[0]).await;
         let leader = nats.leader_of(&stream).unwrap();
         if round % 2 == 0 {
             nats.kill(leader).unwrap();
