@@ -86,7 +86,7 @@ fn sort(rows: &mut [Row], by: Sort) {
     rows.sort_by(|one, other| match by {
         Sort::Name => one.name.cmp(&other.name),
         Sort::Result => one.result.cmp(&other.result),
-        Sort::Status => one.status.cmp(&other.status),
+        Sort::Status => one.status.cmp(other.status),
         Sort::RecordsBehind => one.records_behind.cmp(&other.records_behind),
         Sort::OldestMs => other.oldest_ms.unwrap_or(u64::MAX).cmp(&one.oldest_ms.unwrap_or(u64::MAX)),
         Sort::Dropped => one.dropped.cmp(&other.dropped),
