@@ -163,7 +163,8 @@ make_chart() {
 packed() {
     echo "$platform $time"
     git -C "$root" ls-files -z --cached --others --exclude-standard | (cd "$root" && xargs -0 sha256sum 2>&1) || true
-    find "$built" -maxdepth 1 -type f -printf '%p %s %T@\n' | sort
+    # Cargo writes the lists of dependencies anew in every run.
+    find "$built" -maxdepth 1 -type f ! -name '*.d' -printf '%p %s %T@\n' | sort
     [ ! -d "$dist" ] || find "$dist" -type f -printf '%p %s %T@\n' | sort
 }
 
