@@ -52,6 +52,8 @@ node)
     ;;
 erlang)
     need escript "Erlang/OTP 25 or later"
+    # Its code writes the package.
+    dev/rebar3.sh
     packages+=(-p hstreamdb-nif)
     ;;
 *)

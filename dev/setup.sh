@@ -67,15 +67,7 @@ if [ -n "$packages" ]; then
     $sudo rm -f "$no_database"
 fi
 
-# rebar3 is one file; its Debian package would bring a hundred others, down to a desktop's libraries.
-if ! PATH=$PATH:.setup/bin command -v rebar3 >/dev/null; then
-    rm -rf .setup/rebar3
-    mkdir -p .setup/rebar3 .setup/bin
-    (cd .setup/rebar3 && apt-get download -q rebar3 && dpkg-deb -x rebar3_*.deb .) ||
-        fail "rebar3 could not be downloaded from Debian; install it and run this again"
-    mv .setup/rebar3/usr/bin/rebar3 .setup/bin/rebar3
-    rm -rf .setup/rebar3
-fi
+dev/rebar3.sh
 
 # Tools of the Python side, in a virtual environment of their own.
 if [ ! -x .setup/py/bin/maturin ] || [ ! -x .setup/py/bin/ruff ]; then

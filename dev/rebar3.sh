@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Puts rebar3 into .setup/bin unless this machine has it.
+#
+# rebar3 is one file; its Debian package would bring a hundred others, down to a desktop's libraries.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+! PATH=$PATH:.setup/bin command -v rebar3 >/dev/null || exit 0
+rm -rf .setup/rebar3
+mkdir -p .setup/rebar3 .setup/bin
+if ! (cd .setup/rebar3 && apt-get download -q rebar3 && dpkg-deb -x rebar3_*.deb .); then
+    echo "rebar3 is missing and could not be downloaded from Debian; install it and run this again" >&2
+    exit 1
+fi
+mv .setup/rebar3/usr/bin/rebar3 .setup/bin/rebar3
+rm -rf .setup/rebar3
