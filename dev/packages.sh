@@ -63,7 +63,7 @@ erlang)
 esac
 # What `hstream-server --version` names.
 export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
-# Forced inlining is most of the time that zstd takes to compile.
+# zstd compiles sooner without its forced inlining.
 export CFLAGS="${CFLAGS:-} -DZSTD_NO_INLINE"
 # The module of Python works with every version, so none is asked. dev/workspace-hack tells of `single_build`.
 RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build" PYO3_NO_PYTHON=1 cargo build --locked --profile quick "${packages[@]}"
