@@ -3,7 +3,7 @@
 mod writing;
 
 use crate::{
-    cluster::{AuthToken, Cluster, Events, Names, Node, RawSettings, TokenProvider},
+    cluster::{AtHome, AuthToken, Cluster, Events, Names, Node, RawSettings, TokenProvider},
     error::Result,
     metrics::{MetricsRecorder, MetricsSnapshot},
     options::OptionValue,
@@ -116,7 +116,11 @@ impl Client {
     /// `Timeout` when something did not finish in time, or the first error of what had to be flushed. The client is
     /// closed all the same.
     pub async fn close(&self, timeout: Duration) -> Result<()> {
-        self.cluster.at_home(self.cluster.close(timeout)).await
+        self.closing(timeout).await
+    }
+
+    fn closing(&self, timeout: Duration) -> AtHome<'_, Result<()>> {
+        self.cluster.at_home(self.cluster.close(timeout))
     }
 }
 

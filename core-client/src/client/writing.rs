@@ -2,6 +2,7 @@
 
 use super::Client;
 use crate::{
+    cluster::AtHome,
     error::Result,
     producer::{self, AppendOptions, AppendOutcome, ProducerBuilder},
     record::{Record, RecordBatch, RecordId},
@@ -32,7 +33,11 @@ impl Client {
     /// # }
     /// ```
     pub async fn append(&self, stream: &str, record: Record) -> Result<RecordId> {
-        self.cluster.at_home(self.direct.append(&self.cluster, stream, record)).await
+        self.appending(stream, record).await
+    }
+
+    fn appending<'a>(&'a self, stream: &'a str, record: Record) -> AtHome<'a, Result<RecordId>> {
+        self.cluster.at_home(self.direct.append(&self.cluster, stream, record))
     }
 
     /// Appends many records in order and waits until all are stored or have failed; otherwise like
@@ -45,13 +50,13 @@ impl Client {
         self.append_packed(stream, batch, AppendOptions::new()).await
     }
 
-    pub(crate) async fn append_packed(
-        &self,
-        stream: &str,
+    pub(crate) fn append_packed<'a>(
+        &'a self,
+        stream: &'a str,
         batch: RecordBatch,
         options: AppendOptions,
-    ) -> Result<AppendOutcome> {
-        self.cluster.at_home(self.direct.append_batch(&self.cluster, stream, batch, options)).await
+    ) -> AtHome<'a, Result<AppendOutcome>> {
+        self.cluster.at_home(self.direct.append_batch(&self.cluster, stream, batch, options))
     }
 
     /// As [`append_batch`](Self::append_batch), with compression.

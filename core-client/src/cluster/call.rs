@@ -1,7 +1,7 @@
 //! One unary call: finds its node, keeps its deadline, and is tried again where that is safe.
 
 use super::{
-    Admitted, ApiClient, Cluster, NodeAddress, Patience,
+    Admitted, ApiClient, AtHome, Cluster, NodeAddress, Patience,
     route::{Progress, Stage, Target},
 };
 use crate::{
@@ -130,8 +130,7 @@ impl Cluster {
         );
         self.metrics().calls.add(1);
         let started = Instant::now();
-        let trying = self.try_until_done(operation, &target, f, &span).instrument(span.clone());
-        let result = self.at_home(trying).await;
+        let result = self.trying(operation, &target, f, &span).await;
         self.metrics().call_duration.observe(started.elapsed());
         result.map_err(|error| {
             self.metrics().call_failures.add(1);
@@ -140,6 +139,16 @@ impl Cluster {
                 None => error,
             }
         })
+    }
+
+    fn trying<'a, 'b: 'a>(
+        &'a self,
+        operation: Operation,
+        target: &'a Target<'_>,
+        f: &'a (dyn Fn(ApiClient) -> Try<'b> + Sync),
+        span: &'a Span,
+    ) -> AtHome<'a, Result<NodeAddress>> {
+        self.at_home(self.try_until_done(operation, target, f, span).instrument(span.clone()))
     }
 
     /// The longest time of a call with all its tries, if it begins now.

@@ -1,7 +1,7 @@
 //! Finding the nodes: once at connect, then in the background, never in the way of a call.
 
 use super::{
-    ClientEvent, Cluster, Inner, NodeAddress, Patience, Settings, Target, asking::first_answer,
+    AtHome, ClientEvent, Cluster, Inner, NodeAddress, Patience, Settings, Target, asking::first_answer,
     identity::told, nodes_of,
 };
 use crate::{
@@ -34,8 +34,12 @@ impl Cluster {
     /// `Unavailable` with what each address failed with.
     pub(crate) async fn connect(settings: Settings) -> Result<Cluster> {
         let cluster = Cluster::new(settings)?;
-        cluster.at_home(cluster.find_first_node()).await?;
+        cluster.finding_first_node().await?;
         Ok(cluster)
+    }
+
+    fn finding_first_node(&self) -> AtHome<'_, Result<()>> {
+        self.at_home(self.find_first_node())
     }
 
     async fn find_first_node(&self) -> Result<()> {

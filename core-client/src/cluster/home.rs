@@ -85,7 +85,7 @@ impl Home {
 impl Cluster {
     /// Runs a call of the application with the timers of the client's runtime, and moves the client to threads of its own if the
     /// call comes from another runtime than the first one.
-    pub(crate) fn at_home<F: Future>(&self, call: F) -> Inside<F> {
+    pub(crate) fn at_home<'a, T>(&self, call: impl Future<Output = T> + Send + 'a) -> AtHome<'a, T> {
         Inside { runtime: self.home_of_guest(), future: Box::pin(call) }
     }
 
@@ -122,13 +122,19 @@ impl Cluster {
     }
 }
 
+/// A call of the application, whose type does not name its code.
+///
+/// Every crate that awaits an `async fn` compiles its body again, and all that it awaits and spawns. A plain function that returns this type
+/// ends that chain: what it runs is compiled once, in this crate, and not in each binding and program.
+pub(crate) type AtHome<'a, T> = Inside<dyn Future<Output = T> + Send + 'a>;
+
 /// A future that has the timers of a runtime, or those of its caller. On the heap: futures of calls are large, and contain each other.
-pub(crate) struct Inside<F> {
+pub(crate) struct Inside<F: ?Sized> {
     runtime: Option<Handle>,
     future: Pin<Box<F>>,
 }
 
-impl<F: Future> Future for Inside<F> {
+impl<F: Future + ?Sized> Future for Inside<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {

@@ -38,7 +38,7 @@ pub(crate) use admission::Admitted;
 pub(crate) use call::{unary, unheard};
 pub(crate) use coalescing::{Passage, SMALL};
 pub(crate) use event::EventSender;
-pub(crate) use home::with_timers;
+pub(crate) use home::{AtHome, with_timers};
 pub(crate) use members::nodes_of;
 pub(crate) use names::Names;
 pub(crate) use outage::{Trouble, WithoutSession};

@@ -4,6 +4,7 @@ use super::event::{ConsumerEvent, ConsumerSink, EventListener};
 use super::settings::Settings;
 use super::{Consumer, MAX_WAIT, start};
 use crate::client::Client;
+use crate::cluster::AtHome;
 use crate::error::Result;
 use crate::options::OptionValue;
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl ConsumerBuilder {
     /// `InvalidArgument` for a name that is none; what trying again cannot cure: `NotFound` for an unknown subscription,
     /// `Unauthenticated`, `InvalidArgument`.
     pub async fn start(self) -> Result<Consumer> {
-        self.start_at_home(None).await
+        self.starting(None).await
     }
 
     /// Starts the consumer; batches go to `sink`, as many as are granted with [`Consumer::grant`].
@@ -132,11 +133,11 @@ impl ConsumerBuilder {
     /// # Errors
     /// Those of [`start`](Self::start); the sink's `closed` is not called then.
     pub async fn start_with_sink(self, sink: Arc<dyn ConsumerSink>) -> Result<Consumer> {
-        self.start_at_home(Some(sink)).await
+        self.starting(Some(sink)).await
     }
 
-    async fn start_at_home(self, sink: Option<Arc<dyn ConsumerSink>>) -> Result<Consumer> {
-        let client = self.client;
-        client.cluster.at_home(start(&client, self.subscription, self.settings, sink)).await
+    fn starting(self, sink: Option<Arc<dyn ConsumerSink>>) -> AtHome<'static, Result<Consumer>> {
+        let cluster = self.client.cluster.clone();
+        cluster.at_home(async move { start(&self.client, self.subscription, self.settings, sink).await })
     }
 }

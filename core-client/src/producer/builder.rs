@@ -8,7 +8,7 @@ use super::{
     shared::{Identity, Shared},
 };
 use crate::{
-    cluster::{Closable, Cluster},
+    cluster::{AtHome, Closable, Cluster},
     error::Result,
     options::OptionValue,
 };
@@ -144,8 +144,12 @@ impl ProducerBuilder {
     /// `InvalidArgument` for options that do not fit, `NotFound` when the stream does not exist, `Unavailable`,
     /// `Closed`.
     pub async fn build(self) -> Result<Producer> {
+        self.building().await
+    }
+
+    fn building(self) -> AtHome<'static, Result<Producer>> {
         let cluster = self.cluster.clone();
-        cluster.at_home(self.build_at_home()).await
+        cluster.at_home(self.build_at_home())
     }
 
     async fn build_at_home(self) -> Result<Producer> {

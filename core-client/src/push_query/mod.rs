@@ -6,7 +6,7 @@ mod temporary;
 use crate::{
     admin::{Row, TaskState, row_of},
     client::Client,
-    cluster::{Closable, with_timers},
+    cluster::{AtHome, Closable, with_timers},
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     reader::Reader,
@@ -132,10 +132,13 @@ impl PushQuery {
     /// Those of [`Client::query`].
     pub async fn start(client: &Client, sql: &str) -> Result<Self> {
         let statement = Statement::read(sql)?;
-        // What it creates on the way is removed again.
-        let starting = Changes::none_of(Self::start_at_home(client, &statement));
-        let started = client.cluster.at_home(starting).await;
+        let started = Self::starting(client, &statement).await;
         started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))
+    }
+
+    fn starting<'a>(client: &'a Client, statement: &'a Statement) -> AtHome<'a, Result<Self>> {
+        // What it creates on the way is removed again.
+        client.cluster.at_home(Changes::none_of(Self::start_at_home(client, statement)))
     }
 
     async fn start_at_home(client: &Client, statement: &Statement) -> Result<Self> {
@@ -194,7 +197,11 @@ impl PushQuery {
     /// # Errors
     /// Those of [`Rows::close`].
     pub async fn close(&self) -> Result<()> {
-        self.0.client.cluster.at_home(self.0.end(REMOVED_WITHIN)).await
+        self.closing().await
+    }
+
+    fn closing(&self) -> AtHome<'_, Result<()>> {
+        self.0.client.cluster.at_home(self.0.end(REMOVED_WITHIN))
     }
 }
 

@@ -10,6 +10,7 @@ use super::shard::ShardSource;
 use super::sharing::MANY_SHARDS;
 use super::{Reader, bound::Bounds, source};
 use crate::client::Client;
+use crate::cluster::AtHome;
 use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::{OptionScope, OptionValue, Setting};
@@ -174,8 +175,12 @@ impl ReaderBuilder {
     /// can only be in seconds.
     /// Otherwise such errors come from [`Reader::next_batch`].
     pub async fn open(self) -> Result<Reader> {
+        self.opening().await
+    }
+
+    fn opening(self) -> AtHome<'static, Result<Reader>> {
         let cluster = self.client.cluster.clone();
-        cluster.at_home(self.open_at_home()).await
+        cluster.at_home(self.open_at_home())
     }
 
     async fn open_at_home(self) -> Result<Reader> {

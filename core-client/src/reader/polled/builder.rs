@@ -3,6 +3,7 @@
 use super::session::{Session, Spec};
 use super::{PolledReader, calls::Remains};
 use crate::client::Client;
+use crate::cluster::AtHome;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::{OptionScope, OptionValue, Setting, advice};
 use crate::reader::gap::Gaps;
@@ -118,8 +119,12 @@ impl PolledReaderBuilder {
     /// `AlreadyExists` for a reader id that is taken, `NotFound` for an unknown shard, `InvalidArgument` for a bad id, for a
     /// record id of another shard and for a position of other shards; `Unavailable`, `Timeout`, `Closed`.
     pub async fn open(self) -> Result<PolledReader> {
+        self.opening().await
+    }
+
+    fn opening(self) -> AtHome<'static, Result<PolledReader>> {
         let cluster = self.client.cluster.clone();
-        cluster.at_home(self.open_at_home()).await
+        cluster.at_home(self.open_at_home())
     }
 
     async fn open_at_home(self) -> Result<PolledReader> {

@@ -14,7 +14,7 @@ pub(crate) use builder::PolledReaderOptions;
 
 use super::gap::{Gaps, ReadGap};
 use super::position::StreamPosition;
-use crate::cluster::{Closable, Cluster};
+use crate::cluster::{AtHome, Closable, Cluster};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::ReceivedBatch;
 use crate::runtime::{CallLimit, Changes};
@@ -72,8 +72,12 @@ impl PolledReader {
                 .error(ErrorKind::InvalidArgument)
                 .with_message("at least one batch is to be read"));
         }
+        self.reading(max_batches).await
+    }
+
+    fn reading(&self, max_batches: u32) -> AtHome<'_, Result<Vec<ReceivedBatch>>> {
         let late = || self.0.cluster.trouble().explain(self.error(ErrorKind::Timeout));
-        self.0.cluster.at_home(CallLimit::keep(self.read_at_home(max_batches), late)).await
+        self.0.cluster.at_home(CallLimit::keep(self.read_at_home(max_batches), late))
     }
 
     async fn read_at_home(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
@@ -117,8 +121,12 @@ impl PolledReader {
     /// # Errors
     /// When it could not be deleted: the text names the id that is left on the server.
     pub async fn close(&self) -> Result<()> {
+        self.closing().await
+    }
+
+    fn closing(&self) -> AtHome<'_, Result<()>> {
         let cluster = &self.0.cluster;
-        cluster.at_home(self.0.end(cluster.request_timeout())).await
+        cluster.at_home(self.0.end(cluster.request_timeout()))
     }
 
     fn error(&self, kind: ErrorKind) -> Error {
