@@ -18,7 +18,7 @@ root=$PWD
 dist=$root/dist
 server_crates=(store jetstream records cluster streams task connectors query server-sim sql)
 scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
+trap 'jobs -p | xargs kill 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
 # The time of all files in archives, so that the same sources give the same archives. Not in the environment of cargo, where build scripts
 # look for it: everything would be compiled again after a commit.
@@ -159,6 +159,17 @@ make_chart() {
     "$(tools)" -c 'import helm_python, sys; helm_python.package(sys.argv[1], destination=sys.argv[2])' deploy/helm/hstream "$dist"
 }
 
+# pack PART...: those of them that were asked for, one after the other.
+pack() {
+    local part
+    for part in "$@"; do
+        if [[ " ${parts[*]} " = *" $part "* ]]; then
+            echo "== $part" >&2
+            "make_$part"
+        fi
+    done
+}
+
 # What a whole release was packed from, and what came of it.
 packed() {
     echo "$platform $time"
@@ -185,10 +196,21 @@ fi
 # What an earlier release has left is no part of this one.
 [ $# -gt 0 ] || rm -rf "$dist"
 mkdir -p "$dist"
-for part in "${parts[@]}"; do
-    echo "== $part" >&2
-    "make_$part"
+# Side by side, since a part waits for a registry or uses one processor. The first three install their tools into one environment.
+packing=()
+for some in "wheel server sdist" "node erlang" "programs container chart" crates; do
+    # shellcheck disable=SC2086
+    pack $some &
+    packing+=($!)
 done
+failed=0
+for process in "${packing[@]}"; do
+    wait "$process" || failed=1
+done
+if [ "$failed" = 1 ]; then
+    echo "build.sh: a part has failed, as told above; dist/ is not complete" >&2
+    exit 1
+fi
 
 # What each file is for; the checksums are those of `sha256sum --check`.
 purpose() {
