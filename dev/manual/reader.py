@@ -57,6 +57,15 @@ class Reader:
             for terminal in self._terminals:
                 terminal.close()
 
+    def count(self, title: str, wrong: str | None) -> None:
+        """Counts a check, which has failed if ``wrong`` says how."""
+        if wrong is None:
+            self.passed += 1
+            print(f"{title}: ok", flush=True)
+        else:
+            self.failed += 1
+            print(f"{title}: failed, {wrong}", flush=True)
+
     def _go(self, where: str | None) -> None:
         if where == "checkout":
             self._folder = CLONE
@@ -85,12 +94,9 @@ class Reader:
         began = time.monotonic()
         wrong = terminal.run(chosen, within=_WITHIN_SECONDS)
         took = time.monotonic() - began
-        if wrong is None:
-            self.passed += 1
-            print(f"{title}: ok ({took:.0f} s)", flush=True)
-        else:
-            self.failed += 1
-            print(f"{terminal.output}\n{title}: failed, {wrong}", flush=True)
+        if wrong is not None:
+            print(terminal.output)
+        self.count(f"{title} ({took:.0f} s)", wrong)
         if "HSTREAM_TEST_TIMES" in os.environ:
             with open(os.environ["HSTREAM_TEST_TIMES"], "a", encoding="utf-8") as times:
                 times.write(f"{took:.3f}\tmanual\t{title}\n")
