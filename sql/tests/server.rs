@@ -34,6 +34,15 @@ async fn results(client: &Client, stream: &str) -> Vec<Row> {
     rows
 }
 
+/// Waits for so many further results. Rows are appended meanwhile, so a look at all results would take longer each time.
+async fn new_results(client: &Client, stream: &str, count: usize) {
+    let reader = client.stream_reader(stream).from(Offset::Latest).open().await.unwrap();
+    let mut seen = 0;
+    while seen < count {
+        seen += reader.next_batch().await.unwrap().expect("the reader has no end").records().unwrap().len();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_and_views_are_exact_although_the_server_is_killed_again_and_again() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
@@ -64,12 +73,8 @@ async fn results_and_views_are_exact_although_the_server_is_killed_again_and_aga
             number
         }
     });
-    for kill in 0..kills {
-        let before = kill * 20;
-        eventually("the query goes on", SOON, async || {
-            (results(&client, "late").await.len() > before).then_some(())
-        })
-        .await;
+    for _ in 0..kills {
+        tokio::time::timeout(SOON, new_results(&client, "late", 20)).await.expect("the query goes on");
         server.kill().unwrap();
         server = start(folder.path(), port.number());
     }
