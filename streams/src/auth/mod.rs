@@ -3,7 +3,8 @@
 //! | file | what |
 //! | --- | --- |
 //! | `token` | one token: as it is written, as it is kept |
-//! | `tokens` | all of them, from options and a file |
+//! | `token_file` | the file or folder of `--token-path` |
+//! | `tokens` | all of them, from options and a file, and changes to them |
 //! | `rights` | what a token allows |
 //! | `principal` | who calls, with these rights |
 //!
@@ -12,6 +13,7 @@
 mod principal;
 mod rights;
 mod token;
+mod token_file;
 mod tokens;
 
 pub use principal::Principal;

@@ -2,19 +2,43 @@
 
 use super::rights::{Names, Right, Rights, refusal};
 use crate::error::{Class, ServerError};
+use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+/// The SHA-256 hash of a token. The server does not keep the token itself.
+pub(super) type Hash = [u8; 32];
+
 /// Who calls and what they may do. Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Principal {
     name: Arc<str>,
     rights: Rights,
+    /// The token that the caller showed to this node. `None` if another node has checked the token, or the server has no tokens.
+    token: Option<Hash>,
+}
+
+impl fmt::Debug for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Principal")
+            .field("name", &self.name)
+            .field("rights", &self.rights)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Principal {
     /// Someone of this name with these rights.
     pub fn new(name: &str, rights: Rights) -> Principal {
-        Principal { name: name.into(), rights }
+        Principal { name: name.into(), rights, token: None }
+    }
+
+    /// The holder of a token.
+    pub(super) fn holding(token: Hash, name: &str, rights: Rights) -> Principal {
+        Principal { name: name.into(), rights, token: Some(token) }
+    }
+
+    pub(super) fn token(&self) -> Option<&Hash> {
+        self.token.as_ref()
     }
 
     /// A caller of a server without tokens.

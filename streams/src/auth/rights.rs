@@ -165,9 +165,17 @@ impl Rights {
         }
     }
 
-    /// Whether a word looks as if it were meant as a right, right or wrong.
-    pub(super) fn is_meant(word: &str) -> bool {
-        word.contains(':') || word == "all" || Right::ALL.iter().any(|right| right.word() == word)
+    /// Whether a word is a right, or a list that starts with one, in any letter case: `describe`, `READ:orders`, `read,write`.
+    pub(super) fn is_right(word: &str) -> bool {
+        let right = word.split([':', ',', '=']).next().unwrap_or(word);
+        let mut known = Right::ALL.iter().map(|right| right.word()).chain(["all"]);
+        known.any(|known| known.eq_ignore_ascii_case(right))
+    }
+
+    /// Whether a word is a right or starts like one, as `readonly` does.
+    pub(super) fn resembles_right(word: &str) -> bool {
+        let lower_case = word.to_ascii_lowercase();
+        Rights::is_right(word) || Right::ALL.iter().any(|right| lower_case.starts_with(right.word()))
     }
 
     /// Reads rights with blanks between them.

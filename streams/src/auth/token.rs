@@ -1,6 +1,6 @@
 //! One token, as it is given in options and files.
 
-use super::principal::Principal;
+use super::principal::{Hash, Principal};
 use super::rights::{Rights, WrongRight};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
@@ -44,9 +44,6 @@ impl fmt::Debug for Token {
     }
 }
 
-/// What is kept of a token: not the token itself.
-pub(super) type Hash = [u8; 32];
-
 /// How a hash is written in place of its token, before 64 hexadecimal digits.
 const HASHED: &str = "sha256:";
 /// Before the name of whom a token is for.
@@ -61,6 +58,8 @@ pub(super) fn hash(token: &str) -> Hash {
 pub(super) struct Entry {
     pub(super) hash: Hash,
     pub(super) principal: Principal,
+    /// Whether several words were read as one token. They may have been meant as a token and its rights.
+    pub(super) has_spaces: bool,
 }
 
 /// Longest rights of one token in bytes: other nodes are told them with every call that is passed on.
@@ -81,6 +80,15 @@ pub(super) enum WrongEntry {
         "the rights of a token have at most {MOST_RIGHTS} bytes; use beginnings of names, as in read:orders-*"
     )]
     Long,
+    #[error(
+        "the token is missing: the first word is a right or a name. Write the token first and its rights on the same line. If this \
+         word is the token, write its sha256: hash instead"
+    )]
+    MissingToken,
+    #[error(
+        "a comment must be on a line of its own. If # is part of the token, write the token's sha256: hash instead"
+    )]
+    Comment,
     #[error("{0}")]
     Right(#[from] WrongRight),
 }
@@ -93,14 +101,28 @@ impl Entry {
     pub(super) fn read(line: &str) -> Result<Entry, WrongEntry> {
         let line = line.trim();
         // Some copy the whole header.
-        let line =
-            ["Basic ", "Bearer "].iter().find_map(|kind| line.strip_prefix(kind)).unwrap_or(line).trim();
+        let line = match line.split_once(' ').unwrap_or((line, "")) {
+            ("Basic" | "Bearer", rest) => rest.trim(),
+            _ => line,
+        };
         let mut words: Vec<&str> = line.split_whitespace().collect();
-        let is_meant = |word: &&str| word.starts_with(NAME) || Rights::is_meant(word);
-        if !words.iter().skip(1).any(is_meant) {
-            // A token may have blanks.
+        // A wrapped line or an empty variable leaves rights without their token. They must not become a token with all rights.
+        let Some((_, rest)) =
+            words.split_first().filter(|(first, _)| !first.starts_with(NAME) && !Rights::is_right(first))
+        else {
+            return Err(WrongEntry::MissingToken);
+        };
+        if rest.iter().any(|word| word.starts_with('#')) {
+            return Err(WrongEntry::Comment);
+        }
+        if !rest
+            .iter()
+            .any(|word| word.starts_with(NAME) || word.contains(':') || Rights::resembles_right(word))
+        {
+            // A token may contain spaces.
             let hash = read_hash(line)?;
-            return Ok(Entry { hash, principal: Principal::new(&fingerprint(&hash), Rights::ALL) });
+            let principal = Principal::holding(hash, &fingerprint(&hash), Rights::ALL);
+            return Ok(Entry { hash, principal, has_spaces: !rest.is_empty() });
         }
         let hash = read_hash(words.remove(0))?;
         let name = words.iter().position(|word| word.starts_with(NAME)).map(|place| words.remove(place));
@@ -114,7 +136,7 @@ impl Entry {
             Some(name) => (name.to_owned(), rights?),
             None => (fingerprint(&hash), rights?),
         };
-        Ok(Entry { hash, principal: Principal::new(&name, rights) })
+        Ok(Entry { hash, principal: Principal::holding(hash, &name, rights), has_spaces: false })
     }
 }
 
@@ -178,6 +200,39 @@ mod tests {
             Entry::read(&format!("{} read", hashed.to_uppercase().replace("SHA256", "sha256"))),
             Entry::read("abc read")
         );
+    }
+
+    #[test]
+    fn rights_without_a_token_are_refused() {
+        for line in [
+            "read:orders",
+            "describe",
+            "all",
+            "READ:orders",
+            "read: orders",
+            "read,write",
+            "read:orders write:clicks",
+            "name=shop",
+            "name=shop all",
+            "Bearer read:orders",
+            "Bearer",
+            "Basic ",
+        ] {
+            assert_eq!(Entry::read(line), Err(WrongEntry::MissingToken), "{line:?}");
+        }
+        for token in ["ops:secret", "reader", "readonly", "allowed:x", "bmFtZQ=="] {
+            assert_eq!(Entry::read(token).unwrap().hash, hash(token));
+        }
+    }
+
+    #[test]
+    fn a_misspelt_right_or_a_comment_does_not_become_part_of_the_token() {
+        for line in ["abc readonly", "abc read-only", "abc READ", "abc read,write", "abc ALL"] {
+            assert_eq!(Entry::read(line), Err(WrongEntry::Right(WrongRight::Word)), "{line:?}");
+        }
+        for line in ["abc # note", "abc #read:orders", "abc read:orders # note"] {
+            assert_eq!(Entry::read(line), Err(WrongEntry::Comment), "{line:?}");
+        }
     }
 
     #[test]

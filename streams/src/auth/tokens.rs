@@ -1,32 +1,38 @@
 //! All tokens of a server, some of them from a file that is read again.
 
-use super::principal::Principal;
+use super::principal::{Hash, Principal};
 use super::rights::Rights;
-use super::token::{Entry, Hash, hash};
+use super::token::{Entry, hash};
+use super::token_file::TokenFile;
 use crate::connection::Peer;
 use crate::error::{Class, ServerError};
 use crate::limits::Notice;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use hstreamdb_proto::written::encoding;
 use std::collections::HashMap;
 use std::fmt;
-use std::fs::DirEntry;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Who a token is for, by its hash. The time of a look-up says nothing about a near hit.
-type Accepted = HashMap<Hash, Principal>;
+/// The valid tokens at one moment.
+#[derive(Default, PartialEq)]
+struct Accepted {
+    /// Who a token is for, by its hash. The time of a look-up says nothing about a near hit.
+    principals: HashMap<Hash, Principal>,
+    /// About lines of the token file.
+    warnings: Vec<String>,
+}
 
 /// Lets calls through that carry one of the tokens, or all when there are none.
 #[derive(Clone, Default)]
 pub struct Tokens {
-    accepted: Arc<RwLock<Arc<Accepted>>>,
-    file: Option<Arc<TokenFile>>,
+    accepted: watch::Sender<Arc<Accepted>>,
+    file: Option<Arc<Reloaded>>,
     refused: Arc<Refused>,
 }
 
@@ -38,61 +44,34 @@ struct Refused {
 }
 
 /// Tokens that are read again.
-struct TokenFile {
+struct Reloaded {
     path: PathBuf,
     /// What is accepted besides.
     given: Vec<Entry>,
 }
 
-impl TokenFile {
+impl Reloaded {
     /// All that is accepted now.
     fn read(&self) -> Result<Arc<Accepted>, String> {
-        let read = self.entries();
-        let read = read.map_err(|why| format!("cannot use --token-path {}: {why}", self.path.display()))?;
-        Ok(accepted(self.given.iter().cloned().chain(read)))
-    }
-
-    /// What stands in the file, or in all files of the folder: what mounts secrets makes one for each.
-    fn entries(&self) -> Result<Vec<Entry>, String> {
-        let mut entries = Vec::new();
-        if self.path.is_dir() {
-            let found = std::fs::read_dir(&self.path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-            let mut names: Vec<_> =
-                found.map_err(|error| error.to_string())?.iter().map(DirEntry::file_name).collect();
-            // Kubernetes keeps earlier and later ones in folders whose names begin so.
-            names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
-            names.sort();
-            for name in names {
-                let in_file = |why| format!("{}: {why}", name.display());
-                entries.extend(read_entries(&self.path.join(&name)).map_err(in_file)?);
-            }
-        } else {
-            entries = read_entries(&self.path)?;
-        }
-        if entries.is_empty() {
-            // Without any token everybody may call, which an emptied file does not mean.
-            return Err("it holds no token; write one a line".to_owned());
-        }
-        Ok(entries)
+        let path = self.path.display();
+        let TokenFile { entries, warnings } =
+            TokenFile::read(&self.path).map_err(|why| format!("cannot use --token-path {path}: {why}"))?;
+        let warnings = warnings.iter().map(|warning| format!("--token-path {path}: {warning}")).collect();
+        Ok(Arc::new(Accepted { principals: principals(self.given.iter().cloned().chain(entries)), warnings }))
     }
 }
 
-fn read_entries(path: &Path) -> Result<Vec<Entry>, String> {
-    let text = encoding::read(path)?;
-    let lines = (1..).zip(text.lines().map(str::trim));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|(number, line)| Entry::read(line).map_err(|why| format!("line {number}: {why}"))).collect()
-}
-
-fn accepted(entries: impl IntoIterator<Item = Entry>) -> Arc<Accepted> {
-    let mut accepted = Accepted::new();
-    for Entry { hash, principal } in entries {
+fn principals(entries: impl IntoIterator<Item = Entry>) -> HashMap<Hash, Principal> {
+    let mut principals = HashMap::new();
+    for Entry { hash, principal, .. } in entries {
         // A token on several lines has the rights of all.
-        let both = |known: &Principal| Principal::new(known.name(), known.rights().with(principal.rights()));
-        let principal = accepted.get(&hash).map_or(principal.clone(), both);
-        accepted.insert(hash, principal);
+        let both = |known: &Principal| {
+            Principal::holding(hash, known.name(), known.rights().with(principal.rights()))
+        };
+        let principal = principals.get(&hash).map_or(principal.clone(), both);
+        principals.insert(hash, principal);
     }
-    Arc::new(accepted)
+    principals
 }
 
 /// What a client has encoded that was given a name and a password, as `name:password`.
@@ -101,17 +80,24 @@ pub fn credentials(token: &str) -> Option<String> {
     text.contains(':').then_some(text)
 }
 
-/// Tokens as options have them. [`Token`](super::Token) refuses those with wrong rights before.
+/// Tokens as options have them. [`Token`](super::Token) refuses malformed ones before; one that still arrives here allows nothing.
 fn given(tokens: impl IntoIterator<Item = String>) -> Vec<Entry> {
-    let whole = |token: &str| Entry { hash: hash(token), principal: Principal::new("token", Rights::ALL) };
-    tokens.into_iter().map(|token| Entry::read(&token).unwrap_or_else(|_| whole(&token))).collect()
+    let without_rights = |token: &str| {
+        let hash = hash(token);
+        Entry {
+            hash,
+            principal: Principal::holding(hash, "malformed-token", Rights::none()),
+            has_spaces: false,
+        }
+    };
+    tokens.into_iter().map(|token| Entry::read(&token).unwrap_or_else(|_| without_rights(&token))).collect()
 }
 
 impl Tokens {
     /// Accepts `authorization: Basic <token>` for each of these.
     pub fn new(tokens: impl IntoIterator<Item = String>) -> Self {
-        let accepted = accepted(given(tokens));
-        Tokens { accepted: Arc::new(RwLock::new(accepted)), ..Tokens::default() }
+        let accepted = Accepted { principals: principals(given(tokens)), warnings: Vec::new() };
+        Tokens { accepted: watch::Sender::new(Arc::new(accepted)), ..Tokens::default() }
     }
 
     /// Accepts those in a file, one a line, besides these. [`Tokens::renew`] reads it again.
@@ -119,8 +105,8 @@ impl Tokens {
     /// # Errors
     /// One sentence with the file and what is wrong with it.
     pub fn with_file(tokens: impl IntoIterator<Item = String>, path: PathBuf) -> Result<Self, String> {
-        let file = TokenFile { path, given: given(tokens) };
-        let accepted = Arc::new(RwLock::new(file.read()?));
+        let file = Reloaded { path, given: given(tokens) };
+        let accepted = watch::Sender::new(file.read()?);
         Ok(Tokens { accepted, file: Some(Arc::new(file)), refused: Arc::default() })
     }
 
@@ -131,7 +117,7 @@ impl Tokens {
 
     /// Whether there are none, so that everybody may call.
     pub fn are_none(&self) -> bool {
-        self.accepted().is_empty()
+        self.accepted().principals.is_empty()
     }
 
     /// Takes what the file holds now; whether that is new.
@@ -144,14 +130,45 @@ impl Tokens {
         if *self.accepted() == *new {
             return Ok(false);
         }
-        *self.accepted.write().unwrap_or_else(PoisonError::into_inner) = new;
+        self.accepted.send_replace(new);
         Ok(true)
+    }
+
+    /// Lines of the token file that are valid but probably not what their author meant.
+    pub fn warnings(&self) -> Vec<String> {
+        self.accepted().warnings.clone()
+    }
+
+    /// Runs `check` now and after each change of the tokens, and resolves with its first error. Work that has no end of its own races
+    /// this with the check that admitted it.
+    pub async fn until_refused<E>(&self, check: impl Fn(&Tokens) -> Result<(), E>) -> E {
+        let mut changes = self.accepted.subscribe();
+        loop {
+            if let Err(error) = check(self) {
+                return error;
+            }
+            // It cannot fail: `self` is a sender.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Resolves when `check` succeeds, now or after a change of the tokens.
+    pub async fn until_allowed<E>(&self, check: impl Fn(&Tokens) -> Result<(), E>) {
+        self.until_refused(|tokens| if check(tokens).is_ok() { Err(()) } else { Ok(()) }).await;
+    }
+
+    /// A caller that was accepted earlier, with today's rights: those of its token or, if the token was replaced, those of its name.
+    /// `None` if both are gone. A caller that another node has accepted is returned unchanged; that node follows its token.
+    pub fn current(&self, caller: &Principal) -> Option<Principal> {
+        let Some(token) = caller.token() else { return Some(caller.clone()) };
+        let same_token = self.accepted().principals.get(token).cloned();
+        same_token.or_else(|| Some(Principal::holding(*token, caller.name(), self.rights_of(caller.name())?)))
     }
 
     /// What the tokens of this name allow now; `None` if there is none any more.
     pub fn rights_of(&self, name: &str) -> Option<Rights> {
         let accepted = self.accepted();
-        let named = accepted.values().filter(|principal| principal.name() == name);
+        let named = accepted.principals.values().filter(|principal| principal.name() == name);
         named.map(|principal| principal.rights().clone()).reduce(|rights, others| rights.with(&others))
     }
 
@@ -161,16 +178,16 @@ impl Tokens {
     }
 
     fn accepted(&self) -> Arc<Accepted> {
-        self.accepted.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.accepted.borrow().clone()
     }
 
     /// Who calls with this token, without the word before it.
     pub fn accept(&self, token: Option<&str>) -> Option<Principal> {
         let accepted = self.accepted();
-        if accepted.is_empty() {
+        if accepted.principals.is_empty() {
             return Some(Principal::anybody());
         }
-        accepted.get(&hash(token?)).cloned()
+        accepted.principals.get(&hash(token?)).cloned()
     }
 
     /// Who makes a call with this metadata.
@@ -202,7 +219,7 @@ impl Tokens {
 
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Tokens({} accepted)", self.accepted().len())
+        write!(f, "Tokens({} accepted)", self.accepted().principals.len())
     }
 }
 
@@ -321,6 +338,44 @@ mod tests {
         write("new name=app read:a\nother raed:a");
         let why = tokens.renew().unwrap_err();
         assert!(why.contains("line 2") && !why.contains("raed"), "{why}");
+    }
+
+    #[test]
+    fn a_malformed_line_keeps_the_previous_tokens_and_a_malformed_option_allows_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tokens");
+        std::fs::write(&path, "longtoken1 read:orders\n").unwrap();
+        let tokens = Tokens::with_file([], path.clone()).unwrap();
+        std::fs::write(&path, "longtoken1\n    read:orders\n").unwrap();
+        assert!(tokens.renew().unwrap_err().contains("line 2: the token is missing"));
+        assert_eq!(tokens.accept(Some("longtoken1")).unwrap().rights().to_string(), "read:orders");
+        assert_eq!(tokens.accept(Some("read:orders")), None);
+
+        let tokens = Tokens::new(["read:orders".to_owned()]);
+        assert_eq!(tokens.accept(None), None);
+        assert_eq!(tokens.accept(Some("read:orders")).unwrap().rights(), &Rights::none());
+    }
+
+    #[test]
+    fn an_earlier_caller_has_the_rights_of_its_token_or_else_of_its_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tokens");
+        std::fs::write(&path, "one name=app read:a").unwrap();
+        let tokens = Tokens::with_file([], path.clone()).unwrap();
+        let caller = tokens.accept(Some("one")).unwrap();
+        for (file, expected) in [
+            ("one name=app read:b\ntwo name=app read:a", Some("read:b")),
+            ("two name=app read:a", Some("read:a")),
+            ("one name=renamed read:c", Some("read:c")),
+            ("two name=other all", None),
+        ] {
+            std::fs::write(&path, file).unwrap();
+            tokens.renew().unwrap();
+            let rights = tokens.current(&caller).map(|caller| caller.rights().to_string());
+            assert_eq!(rights.as_deref(), expected, "{file:?}");
+        }
+        let forwarded = Principal::from_text(&caller.to_text()).unwrap();
+        assert_eq!(tokens.current(&forwarded), Some(forwarded));
     }
 
     #[test]
