@@ -39,6 +39,9 @@ pub mod extension {
     pub const READ_SHARDS: &str = "/hstream.server.HStreamApi/ReadShards";
     /// Most shards of one such call.
     pub const MOST_READS: usize = 128;
+
+    /// Path of the call that starts, reads, resumes and closes a push query.
+    pub const PUSH_QUERY: &str = "/hstream.server.HStreamApi/PushQuery";
 }
 
 /// What nodes of one cluster ask each other: `hstream.internal.Node`.

@@ -36,6 +36,9 @@ pub const CAPABILITY_APPEND_BATCHES: &str = "append-batches";
 /// Capability: the server has the call `ReadShards`.
 pub const CAPABILITY_READ_SHARDS: &str = "read-shards";
 
+/// Capability: the server has the call `PushQuery`.
+pub const CAPABILITY_PUSH_QUERY: &str = "push-query";
+
 /// `StreamingFetch` request metadata: decimal `u32`; batches the server may send in the call before the consumer allows
 /// more.
 pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";

@@ -14,7 +14,11 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     let ours = || written().extern_path(".hstream.server", "crate::api");
     ours().compile_fds(protox::compile(["hstream/internal/node.proto"], ["."])?)?;
     ours().compile_fds(protox::compile(
-        ["hstream/extension/append.proto", "hstream/extension/read.proto"],
+        [
+            "hstream/extension/append.proto",
+            "hstream/extension/push_query.proto",
+            "hstream/extension/read.proto",
+        ],
         ["."],
     )?)?;
     for service in ["hstream.server.rs", "hstream.internal.rs"] {

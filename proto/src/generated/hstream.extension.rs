@@ -46,6 +46,24 @@ pub struct AppendOutcome {
     #[prost(bool, tag = "6")]
     pub is_repeat: bool,
 }
+/// A message from the client in a call of `PushQuery`. The answer is a stream of hstream.server.ReadStreamResponse whose records are the rows.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PushQueryRequest {
+    /// First message only: 16 to 64 random bytes that the client chooses and keeps secret. They identify the query in later calls.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub resume_token: ::prost::bytes::Bytes,
+    /// First message only: the SELECT, as it would stand after CREATE STREAM … AS. It starts the query, unless the token has one already.
+    /// Empty to resume a query.
+    #[prost(string, tag = "2")]
+    pub select: ::prost::alloc::string::String,
+    /// The id of the last batch that the client has received, or 0. The server deletes the rows up to this batch. In the first message it
+    /// is also the position after which the call starts.
+    #[prost(uint64, tag = "3")]
+    pub received: u64,
+    /// Removes the query. The call ends with OK when the query is gone.
+    #[prost(bool, tag = "4")]
+    pub close: bool,
+}
 /// The request of `ReadShards`. Each shard is read as by a call of `ReadShardStream` of its own, without a limit of batches. The answer is a
 /// stream of hstream.server.ReadStreamResponse; the ids of the records name the shard.
 #[derive(Clone, PartialEq, ::prost::Message)]

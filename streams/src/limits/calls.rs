@@ -16,7 +16,8 @@ use tonic::server::NamedService;
 use tower::{BoxError, Layer, Service};
 
 /// Calls that last as long as their client wants, by the last part of their path.
-const LONG: [&str; 7] = [
+const LONG: [&str; 8] = [
+    "PushQuery",
     "StreamingFetch",
     "ReadStreamByKey",
     "ReadStream",
@@ -26,7 +27,7 @@ const LONG: [&str; 7] = [
     "Watch",
 ];
 /// Those of them whose requests keep coming.
-const STREAMING: [&str; 2] = ["StreamingFetch", "ReadStreamByKey"];
+const STREAMING: [&str; 3] = ["StreamingFetch", "ReadStreamByKey", "PushQuery"];
 /// A call that holds its request until its answer has ended.
 const HOLDING: &str = "AppendBatches";
 
