@@ -161,8 +161,7 @@ async fn copy(
 fn records(batch: &ReceivedBatch) -> Result<RecordBatch> {
     let mut records = RecordBatch::with_capacity(batch.len(), batch.encoded_bytes());
     for record in batch.records()? {
-        let (key, payload, kind, attributes) = (record.key, record.payload, record.kind, record.attributes);
-        records.push_record(&Record { key, payload, kind, attributes });
+        records.push_record(&Record::from(record));
     }
     Ok(records)
 }

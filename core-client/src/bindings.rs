@@ -11,7 +11,7 @@ pub use crate::{
     push_query::{PushQuery, rows_of},
     record::{BatchContent, RecordPlace, RecordView},
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
-    value::{FieldSpec, Shape, StructSpec, Value},
+    value::{FieldPath, FieldSpec, Shape, StructSpec, Value},
 };
 pub use hstreamdb_proto::written::number::key as number_key;
 

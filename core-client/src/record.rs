@@ -59,6 +59,13 @@ pub struct Record {
     pub attributes: Vec<(String, String)>,
 }
 
+/// A received record for another append: the same payload, kind, key and attributes.
+impl From<ReceivedRecord> for Record {
+    fn from(ReceivedRecord { key, payload, kind, attributes, .. }: ReceivedRecord) -> Self {
+        Record { key, payload, kind, attributes }
+    }
+}
+
 impl Record {
     /// A record of opaque bytes, without a key.
     pub fn raw(payload: impl Into<Bytes>) -> Self {

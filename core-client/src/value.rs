@@ -1,13 +1,15 @@
 //! Values as every language has them, and the shapes that describe them: what calls of the table take and give.
 
 mod answer;
+mod path;
 
 pub(crate) use answer::{Answer, Count, Described, described, doc_line, shown, words};
+pub use path::FieldPath;
 
 use crate::{error::Error, record::RecordId};
 use bytes::Bytes;
 use serde_json::{Map, Value as Json};
-use std::fmt;
+use std::{borrow::Cow, collections::HashSet, fmt};
 
 /// A value on its way between a language and a call of the [table](crate::bindings::call_table).
 #[non_exhaustive]
@@ -130,7 +132,8 @@ impl fmt::Debug for Value {
 /// Largest integer up to which a double holds every integer.
 const MAX_EXACT: u64 = 1 << 53;
 
-/// As JSON: ids and hashes that a double cannot hold, record ids and errors become text, and so do numbers that are none.
+/// As JSON: ids and hashes that a double cannot hold, record ids and errors become text, and so do numbers that are none. Bytes
+/// that are not UTF-8 become a list of numbers. [`Value::check_json`] finds the values that do not come back from their JSON.
 impl From<Value> for Json {
     fn from(value: Value) -> Json {
         match value {
@@ -147,7 +150,9 @@ impl From<Value> for Json {
             Value::Number(number) if number.is_finite() => number.into(),
             Value::Number(number) => number.to_string().into(),
             Value::Text(text) => text.into(),
-            Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into(),
+            Value::Bytes(bytes) => {
+                String::from_utf8(bytes.into()).map_or_else(|error| error.into_bytes().into(), Json::String)
+            }
             Value::Word(word) => word.into(),
             Value::RecordId(id) => id.to_string().into(),
             Value::Error(error) => error.to_string().into(),
@@ -187,6 +192,49 @@ impl From<Json> for Value {
 }
 
 impl Value {
+    /// Checks that an application's value keeps its content as JSON.
+    ///
+    /// # Errors
+    /// The field and the reason: bytes that are not UTF-8, a number that is not finite, a map key that is neither text nor a number,
+    /// or two keys with the same text.
+    pub fn check_json(&self) -> Result<(), (FieldPath, String)> {
+        let refuse = |reason: String| Err((FieldPath::default(), reason));
+        match self {
+            Value::Bytes(bytes) if std::str::from_utf8(bytes).is_err() => {
+                refuse("the bytes are not UTF-8 text; encode them, for example as Base64".to_owned())
+            }
+            Value::Number(number) if !number.is_finite() => refuse(format!("JSON has no {number}")),
+            Value::List(values) => values.iter().enumerate().try_for_each(|(index, value)| {
+                value.check_json().map_err(|(path, reason)| (path.in_item(index), reason))
+            }),
+            Value::Map(pairs) => {
+                let mut names = HashSet::with_capacity(pairs.len());
+                for (key, value) in pairs {
+                    let name = match key {
+                        Value::Text(name) => Cow::Borrowed(name.as_str()),
+                        Value::Null
+                        | Value::Bytes(_)
+                        | Value::List(_)
+                        | Value::Map(_)
+                        | Value::Struct(..) => {
+                            return refuse(format!(
+                                "a key must be UTF-8 text or a number, not {}",
+                                key.kind_name()
+                            ));
+                        }
+                        other => Cow::Owned(other.clone().into_name()),
+                    };
+                    value.check_json().map_err(|(path, reason)| (path.in_field(&name), reason))?;
+                    if let Some(name) = names.replace(name) {
+                        return refuse(format!("two keys have the name {name:?}"));
+                    }
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// As JSON for programs that read whole numbers of any size, which stay numbers.
     pub(crate) fn into_exact_json(self) -> Json {
         match self {
@@ -290,6 +338,23 @@ mod tests {
             ["nothing", "a bool", "an integer", "a number", "text", "a list", "a map", "a number"]
         );
         assert_eq!(Json::from(Value::List(values))[6], json[6]);
+    }
+
+    #[test]
+    fn values_that_json_would_change_are_named_with_their_path() {
+        let nested = |value| Value::Map(vec![("a".into(), Value::List(vec![1.into(), value]))]);
+        let binary = Value::Bytes(Bytes::from_static(b"\x9f\xff"));
+        assert_eq!(Json::from(binary.clone()), json!([0x9f, 0xff]));
+        for (value, expected) in [
+            (Value::Map(vec![("id".into(), binary.clone())]), r#"field "a[1].id": the bytes are not UTF-8"#),
+            (Value::Number(f64::NAN), r#"field "a[1]": JSON has no NaN"#),
+            (Value::Map(vec![(binary, 1.into())]), r#"field "a[1]": a key must be UTF-8 text"#),
+            (Value::Map(vec![(7.into(), 1.into()), ("7".into(), 2.into())]), r#"two keys have the name "7""#),
+        ] {
+            let (path, reason) = nested(value).check_json().unwrap_err();
+            assert!(path.describe(&reason).contains(expected), "{}", path.describe(&reason));
+        }
+        assert!(nested(Value::Bytes("ü".into())).check_json().is_ok());
     }
 
     #[test]

@@ -227,6 +227,7 @@ impl Argument for JsonText {
         match value {
             Value::Text(text) => Ok(JsonText(text)),
             value @ (Value::Map(_) | Value::Struct(..) | Value::Json(_)) => {
+                value.check_json().map_err(|(path, reason)| name.refuse(&path.describe(&reason)))?;
                 Ok(JsonText(value.into_exact_json().to_string()))
             }
             other => Err(name.expected("JSON text or a map", &other)),

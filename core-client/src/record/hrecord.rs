@@ -1,8 +1,10 @@
 //! Records that are JSON objects.
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::value::FieldPath;
 use bytes::Bytes;
 use hstreamdb_proto::structure::{self, Object, Refused};
+use hstreamdb_proto::written::number::Rounded;
 use prost::Message as _;
 use prost_types::Struct;
 use serde::{Serialize, de::DeserializeOwned};
@@ -45,7 +47,7 @@ impl HRecord {
     pub fn from_json(text: &str) -> Result<Self> {
         structure::parse(text)
             .map(|fields| HRecord { fields })
-            .map_err(|refused| invalid(refused.to_string()))
+            .map_err(|refused| with_path(&refused, || serde_json::from_str(text).ok()))
     }
 
     pub(super) fn from_json_of_doubles(text: &str) -> Result<Self> {
@@ -65,7 +67,9 @@ impl HRecord {
             Json::Object(members) => structure::of_exact(members),
             _ => Err(Refused::NotObject),
         };
-        fields.map(|fields| HRecord { fields }).map_err(|refused| invalid(refused.to_string()))
+        fields
+            .map(|fields| HRecord { fields })
+            .map_err(|refused| with_path(&refused, || serde_json::to_value(value).ok()))
     }
 
     /// As the text of a JSON object, members in alphabetical order, whole numbers without a fraction.
@@ -130,6 +134,34 @@ fn invalid(message: String) -> Error {
     Error::new(ErrorKind::InvalidArgument, "encode hrecord").with_message(message)
 }
 
+/// The error for a refused object. A number in a nested value is named with its whole path.
+fn with_path(refused: &Refused, object: impl FnOnce() -> Option<Json>) -> Error {
+    let path = match refused {
+        Refused::Rounded(rounded) => object()
+            .and_then(|object| path_of(rounded, "", &object))
+            .filter(|path| path.to_string() != rounded.member),
+        _ => None,
+    };
+    invalid(path.unwrap_or_default().describe(&refused.to_string()))
+}
+
+/// The first position of a number in `value`, which is the content of `member`.
+fn path_of(rounded: &Rounded, member: &str, value: &Json) -> Option<FieldPath> {
+    match value {
+        Json::Number(number) if member == rounded.member => {
+            (rounded.number.parse().as_ref().ok() == Some(number)).then(FieldPath::default)
+        }
+        Json::Array(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(index, item)| Some(path_of(rounded, member, item)?.in_item(index))),
+        Json::Object(members) => {
+            members.iter().find_map(|(name, value)| Some(path_of(rounded, name, value)?.in_field(name)))
+        }
+        _ => None,
+    }
+}
+
 fn codec(message: String) -> Error {
     Error::new(ErrorKind::Codec, "decode hrecord").with_message(message)
 }
@@ -153,6 +185,12 @@ mod tests {
         ] {
             assert_eq!(round_trip(text), text);
         }
+    }
+
+    #[test]
+    fn floats_keep_their_last_digit() {
+        let text = r#"{"a":99.40044598122083,"b":9.720826520702119}"#;
+        assert_eq!(round_trip(text), text);
     }
 
     #[test]
@@ -193,6 +231,7 @@ mod tests {
             let refused = refused.unwrap_err();
             assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
             assert!(refused.message().contains(r#"9007199254740993 in "ids""#), "{refused}");
+            assert!(refused.message().starts_with(r#"field "ids[1]": "#), "{refused}");
         }
         // As JavaScript writes 2^60.
         let double = HRecord::from_json_of_doubles(r#"{"n":1152921504606847000}"#).unwrap();

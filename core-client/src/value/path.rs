@@ -1,0 +1,32 @@
+//! The position of a nested value, for error messages.
+
+use std::fmt;
+
+/// A path such as `lines[2].price`. It is built from the inside out while an error is returned, so valid values pay nothing for it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FieldPath(String);
+
+impl FieldPath {
+    /// The same position, seen from the map that has it in this field.
+    #[must_use]
+    pub fn in_field(self, name: &str) -> Self {
+        FieldPath(format!(".{name}{}", self.0))
+    }
+
+    /// The same position, seen from the list that has it at this index.
+    #[must_use]
+    pub fn in_item(self, index: usize) -> Self {
+        FieldPath(format!("[{index}]{}", self.0))
+    }
+
+    /// `field "lines[2].price": REASON`, or the reason alone for the outermost value.
+    pub fn describe(&self, reason: &str) -> String {
+        if self.0.is_empty() { reason.to_owned() } else { format!("field {:?}: {reason}", self.to_string()) }
+    }
+}
+
+impl fmt::Display for FieldPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0.strip_prefix('.').unwrap_or(&self.0))
+    }
+}
