@@ -8,6 +8,7 @@
 
 pub mod batch;
 pub mod compression;
+pub mod directives;
 pub mod error_body;
 pub mod id_runs;
 pub mod metadata;

@@ -30,6 +30,9 @@ pub const CAPABILITY_SUBSCRIPTION_POLICY: &str = "subscription-policy";
 /// Capability: the server sends a consumer no more batches than it was allowed.
 pub const CAPABILITY_BATCH_CREDIT: &str = "batch-credit";
 
+/// Capability: the server counts an attempt, and starts its ack timeout, when a consumer reports that the application has the record.
+pub const CAPABILITY_DELIVERY_REPORTS: &str = "delivery-reports";
+
 /// Capability: the server has the call `AppendBatches`.
 pub const CAPABILITY_APPEND_BATCHES: &str = "append-batches";
 
@@ -42,6 +45,10 @@ pub const CAPABILITY_PUSH_QUERY: &str = "push-query";
 /// `StreamingFetch` request metadata: decimal `u32`; batches the server may send in the call before the consumer allows
 /// more.
 pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";
+
+/// `StreamingFetch` request metadata: the highest version of [`directives`](crate::directives) that the consumer speaks, from `1`. The
+/// response metadata has the version of the call, if the server takes reports. It requires [`ID_RUNS`].
+pub const DELIVERY_REPORTS: &str = "x-hstream-delivery-reports";
 
 /// `StreamingFetch` request metadata: decimal `u32`; records the consumer takes in the call altogether. With 0 the call
 /// acknowledges what its first message names, and ends.

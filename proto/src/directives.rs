@@ -1,0 +1,100 @@
+//! Directives of the `delivery-reports` extension: entries among the record ids of a `StreamingFetch` that name no record.
+//!
+//! A directive has shard 0, its kind as the batch index, and its argument plus one as the batch id. It applies to the ids behind it, up
+//! to the next directive. Directives are not fields of their own, because relaying nodes of earlier releases drop unknown fields.
+
+use crate::api::RecordId;
+
+/// Most entries of a message from its first directive on. The server ignores further ones.
+pub const MAX_ENTRIES: usize = 4096;
+
+/// A statement about the ids that follow, or about the call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Directive {
+    /// From the consumer: the records were handed to the application.
+    Started,
+    /// From the consumer: as [`Started`](Self::Started), and the application works on no other record.
+    StartedAlone,
+    /// From the consumer: the application did not see the records, and will not.
+    Returned,
+    /// From the consumer, after [`Revoked`](Self::Revoked): the application asks for records.
+    Ready,
+    /// From the consumer: a request for a receipt with this number. From the server: everything up to that request was applied.
+    Receipt(u64),
+    /// From the server, with a batch: an earlier consumer ended while it had these records.
+    Suspect,
+    /// From the server, with a batch: as [`Suspect`](Self::Suspect), and this is the last attempt.
+    LastAttempt,
+    /// From the server: the records of these shards that were not started go to another consumer.
+    Revoked,
+}
+
+impl Directive {
+    /// The entry on the wire.
+    pub fn entry(self) -> RecordId {
+        let (batch_index, argument) = match self {
+            Directive::Started => (1, 0),
+            Directive::StartedAlone => (2, 0),
+            Directive::Returned => (3, 0),
+            Directive::Ready => (4, 0),
+            Directive::Receipt(number) => (5, number),
+            Directive::Suspect => (6, 0),
+            Directive::LastAttempt => (7, 0),
+            Directive::Revoked => (8, 0),
+        };
+        RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
+    }
+
+    fn of(entry: &RecordId) -> Option<Self> {
+        Some(match entry.batch_index {
+            1 => Directive::Started,
+            2 => Directive::StartedAlone,
+            3 => Directive::Returned,
+            4 => Directive::Ready,
+            5 => Directive::Receipt(entry.batch_id.checked_sub(1)?),
+            6 => Directive::Suspect,
+            7 => Directive::LastAttempt,
+            8 => Directive::Revoked,
+            _ => return None,
+        })
+    }
+}
+
+fn is_directive(id: &RecordId) -> bool {
+    id.shard_id == 0 && id.batch_id > 0 && id.batch_index > 0
+}
+
+/// The number of entries in front of the first directive.
+pub fn start(ids: &[RecordId]) -> usize {
+    ids.iter().position(is_directive).unwrap_or(ids.len())
+}
+
+/// The directives of a message, each with its ids. Skips kinds that this release does not know.
+pub fn parse(ids: &[RecordId]) -> impl Iterator<Item = (Directive, &[RecordId])> {
+    ids.chunk_by(|_, next| !is_directive(next)).filter_map(|group| {
+        let (entry, ids) = group.split_first().filter(|(entry, _)| is_directive(entry))?;
+        Some((Directive::of(entry)?, ids))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id_runs::{self, Run};
+
+    #[test]
+    fn directives_follow_acknowledgements_and_credit_and_unknown_kinds_are_skipped() {
+        let run = |batch_id| Run { shard_id: 7, batch_id, first: 2, last: 5 };
+        let mut ids = Vec::new();
+        id_runs::push(&mut ids, run(1));
+        ids.push(RecordId { shard_id: 0, batch_id: 100, batch_index: 0 });
+        ids.push(Directive::Started.entry());
+        id_runs::push(&mut ids, run(2));
+        ids.push(RecordId { shard_id: 0, batch_id: 5001, batch_index: 99 });
+        id_runs::push(&mut ids, run(3));
+        ids.push(Directive::Receipt(0).entry());
+        assert_eq!(start(&ids), 3);
+        let parsed: Vec<_> = parse(&ids).map(|(directive, ids)| (directive, id_runs::runs(ids))).collect();
+        assert_eq!(parsed, [(Directive::Started, vec![run(2)]), (Directive::Receipt(0), vec![])]);
+    }
+}
