@@ -1,6 +1,6 @@
 //! With whose rights a connector runs: those of the token that has created it or has changed its configuration last.
 //!
-//! They are checked when it is created or changed, and again before each run: the file of tokens may say something else by then.
+//! They are checked when it is created or changed, before each run, and during a run whenever the tokens change.
 
 use super::definition::Definition;
 use super::registry::ConnectorKind;

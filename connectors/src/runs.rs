@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use hstream_cluster::ownership::Claim;
 use hstream_store::{StoreError, now_ms};
+use hstream_streams::auth::Tokens;
 use hstream_task::{Activity, Halt, Progress, Runner, ServedTask as _, Status};
 use serde_json::Value;
 use std::panic::AssertUnwindSafe;
@@ -86,10 +87,17 @@ impl Runs {
         self.follow().await;
         let status = self.progress.status();
         let (mut failures, mut last_failed) = (status.failures, status.activity == Activity::Failed);
+        // The definition for which the maker lacked a right after the last run.
+        let mut denied: Option<Arc<Definition>> = None;
         loop {
+            let is_allowed =
+                |tokens: &Tokens| denied.as_ref().map_or(Ok(()), |last| last.check_maker(tokens));
             let begins = async {
                 self.foundation().is_swept.cancelled().await;
-                sleep(pause).await;
+                tokio::select! {
+                    () = sleep(pause) => {}
+                    () = self.foundation().tokens.until_allowed(is_allowed), if denied.is_some() => {}
+                }
             };
             tokio::select! {
                 biased;
@@ -110,7 +118,8 @@ impl Runs {
             last_failed = outcome.is_err();
             self.tell_end(&outcome, next, failures);
             let Some(next) = next else { return self.write_for_certain().await };
-            if next > MOMENT {
+            denied = definition.check_maker(&self.foundation().tokens).is_err().then_some(definition);
+            if next > MOMENT || denied.is_some() {
                 self.write().await;
             }
             pause = next;
@@ -199,9 +208,15 @@ impl Runs {
         };
         let run = AssertUnwindSafe(Box::pin(run)).catch_unwind();
         // Dropping the run kills its program; what it has sent as a configuration is stored nevertheless.
+        let mut is_revoked = false;
         let run = async {
             tokio::select! {
                 biased;
+                // The program gets no time to finish: it may no longer move records.
+                why = self.foundation().tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
+                    is_revoked = true;
+                    Err(Failure::passing(why))
+                }
                 outcome = run => outcome.unwrap_or_else(|_| {
                     Err(Failure::passing("the run failed inside of the server; the server's log says more"))
                 }),
@@ -220,7 +235,7 @@ impl Runs {
             Err(failure) => (Level::ERROR, format!("failed: {failure}")),
         };
         log.line(level, &format!("run {number} has {how}"));
-        if self.halt.cut.is_cancelled()
+        if (is_revoked || self.halt.cut.is_cancelled())
             && let Err(error) = desk.folder.end_leftovers().await
         {
             tracing::warn!(connector = self.name(), %error, "a process of a connector that was stopped remains");

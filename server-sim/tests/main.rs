@@ -20,6 +20,7 @@ mod listeners;
 mod offsets;
 mod ownership;
 mod poison;
+mod push_queries;
 mod queries;
 mod reader_faults;
 mod reads;

@@ -10,7 +10,8 @@ use hstream_server::auth::Tokens;
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, READ_SHARDS, ReadShardsRequest, ShardBatch,
+    APPEND_BATCHES, AppendBatchesRequest, PUSH_QUERY, PushQueryRequest, READ_SHARDS, ReadShardsRequest,
+    ShardBatch,
 };
 use prost::Message as _;
 use prost_reflect::{
@@ -208,6 +209,9 @@ async fn no_call_does_anything_with_a_stream_that_the_token_does_not_allow() {
     let read = ReadShardStreamRequest { shard_id: shard, ..Default::default() };
     calls.push((APPEND_BATCHES.into(), AppendBatchesRequest { batches: vec![batch] }.encode_to_vec().into()));
     calls.push((READ_SHARDS.into(), ReadShardsRequest { reads: vec![read] }.encode_to_vec().into()));
+    let select = "SELECT * FROM \"private-stream\";".to_owned();
+    let push = PushQueryRequest { resume_token: Bytes::from_static(&[7; 16]), select, ..Default::default() };
+    calls.push((PUSH_QUERY.into(), push.encode_to_vec().into()));
     let mut denied = 0;
     for (path, message) in calls {
         let refused = stranger.call(&path, message.clone()).await.unwrap_err();
@@ -388,4 +392,52 @@ async fn what_a_token_allows_is_done() {
     guest(Method::DELETE, "/v1/subscriptions/mine", json!(null)).await;
     guest(Method::DELETE, "/v1/streams/open-1", json!(null)).await;
     node.node.shutdown(Duration::from_secs(5)).await;
+}
+
+/// The tests of SQL cover the other long calls; our client ends a read by key at the present tail.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_by_key_ends_when_its_token_loses_the_right() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("tokens");
+    std::fs::write(&path, "owner\nguest name=guest read:orders,clicks\n").unwrap();
+    let tokens = Tokens::with_file([], path.clone()).unwrap();
+    let config = NodeConfig { tokens: tokens.clone(), ..with_http(&dir.path().join("data")) };
+    let mut node = TestNode::start_with(config).await;
+    let mut request = Request::new(stream("orders", 1));
+    request.metadata_mut().insert("authorization", MetadataValue::from_static(OWNER));
+    node.client.create_stream(request).await.unwrap();
+    let mut request = Request::new(ListShardsRequest { stream_name: "orders".into() });
+    request.metadata_mut().insert("authorization", MetadataValue::from_static(OWNER));
+    let shard_id = node.client.list_shards(request).await.unwrap().into_inner().shards[0].shard_id;
+
+    let first = ReadStreamByKeyRequest {
+        reader_id: "r".into(),
+        stream_name: "orders".into(),
+        key: "k".into(),
+        read_record_count: 1,
+        until: at_record(RecordId { shard_id, batch_id: u64::MAX / 2, batch_index: 0 }),
+        ..Default::default()
+    };
+    // One call has named its stream when the right goes, the other one names it afterwards.
+    let mut calls = Vec::new();
+    for is_early in [true, false] {
+        let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
+        if is_early {
+            sender.send(first.clone()).unwrap();
+        }
+        let mut request = Request::new(tokio_stream::wrappers::UnboundedReceiverStream::new(receiver));
+        request.metadata_mut().insert("authorization", MetadataValue::from_static(GUEST));
+        calls.push((is_early, sender, node.client.read_stream_by_key(request).await.unwrap().into_inner()));
+    }
+    std::fs::write(&path, "owner\nguest name=guest read:clicks\n").unwrap();
+    tokens.renew().unwrap();
+    for (is_early, sender, mut responses) in calls {
+        if !is_early {
+            sender.send(first.clone()).unwrap();
+        }
+        let ended =
+            tokio::time::timeout(DEADLINE, responses.message()).await.expect("the call ends").unwrap_err();
+        assert!(ended.message().contains("guest may not read orders"), "{ended}");
+    }
+    node.stop().await;
 }

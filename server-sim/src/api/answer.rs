@@ -30,7 +30,8 @@ const AHEAD: Duration = Duration::from_millis(2);
 const EARLY_PART: u32 = 10;
 const EARLY: Duration = Duration::from_millis(500);
 /// Calls that may last as long as their client wants, or wait for records or programs and not for the store.
-const PATIENT: [&str; 12] = [
+const PATIENT: [&str; 13] = [
+    "PushQuery",
     "ReadShard",
     "StreamingFetch",
     "ReadStreamByKey",

@@ -16,6 +16,7 @@ mod lookup;
 mod origin;
 mod other_node;
 mod placement;
+mod push_query;
 mod query;
 mod reading;
 mod shard_reader;
@@ -96,6 +97,7 @@ fn announce<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_BATCH_CREDIT,
             metadata::CAPABILITY_APPEND_BATCHES,
             metadata::CAPABILITY_READ_SHARDS,
+            metadata::CAPABILITY_PUSH_QUERY,
         ];
         MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))
     });

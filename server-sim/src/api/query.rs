@@ -103,7 +103,7 @@ pub(super) async fn list(node: &Access, _: wire::ListQueriesRequest) -> Result<w
 pub(super) async fn get(node: &Access, request: wire::GetQueryRequest) -> Result<wire::Query> {
     queries(node)?;
     check_name(Class::InvalidQueryId, &request.id)?;
-    Ok(to_wire(&node.query(&request.id).await?.get(&request.id).await?))
+    Ok(to_wire(&node.seen_query(&request.id).await?))
 }
 
 pub(super) async fn terminate(node: &Access, request: wire::TerminateQueryRequest) -> Result<()> {

@@ -6,13 +6,13 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, Resources};
 use crate::reader::{Offset, ReadPlan, ShardRange, by_key as key_reader, run};
 use crate::records::received::with_each_id;
-use crate::store::{LogStore, background};
+use crate::store::{LogStore, ShardId, background};
 use crate::stream::Stream;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use hstreamdb_proto::extension::{MOST_READS, ReadShardsRequest};
 use hstreamdb_proto::{api as wire, metadata};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -20,7 +20,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 pub(super) type Responses<T> = Response<BoxStream<'static, Result<T, Status>>>;
 
 /// Responses that wait for a slow client; each may take 4 MiB.
-const BUFFERED_RESPONSES: usize = 1;
+pub(super) const BUFFERED_RESPONSES: usize = 1;
 
 pub(super) async fn shard(
     node: &Access,
@@ -116,10 +116,16 @@ pub(super) async fn by_key(
     let (sender, receiver) = mpsc::channel(BUFFERED_RESPONSES);
     let tell_gaps = asks(&request, metadata::READ_GAPS);
     let requests = request.into_inner();
-    let reader = node.clone();
+    // The first message names the stream.
+    let (reader, named) = (node.clone(), Arc::new(OnceLock::<String>::new()));
+    let ended = node.ends_read({
+        let named = named.clone();
+        move |node| named.get().map_or(Ok(()), |name| node.stream(Right::Read, name).map(drop))
+    });
     let find = move |name: String| {
         let find = async move {
-            let found = reader.stream(Right::Read, &name)?.streams.find(&name).await?;
+            named.get_or_init(|| name.clone());
+            let found = reader.current()?.stream(Right::Read, &name)?.streams.find(&name).await?;
             found.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))
         };
         find.boxed()
@@ -130,7 +136,7 @@ pub(super) async fn by_key(
         node.responses.clone(),
         tell_gaps,
         requests,
-        node.node().clone().ends_reads(),
+        ended,
         sender,
     ));
     Ok(begin(tell_gaps, responses(receiver)))
@@ -145,10 +151,15 @@ fn start<R: Send + 'static>(
 ) -> Responses<R> {
     let (sender, receiver) = mpsc::channel(BUFFERED_RESPONSES);
     let tell_gaps = plan.tell_gaps;
-    let ended = node.node().clone().ends_reads();
-    let respond = move |received: Vec<wire::ReceivedRecord>| {
-        respond(if short_ids { received } else { received.into_iter().map(with_each_id).collect() })
-    };
+    let shards: Vec<ShardId> = plan.shards.iter().map(|(shard, _)| *shard).collect();
+    let ended = node.ends_read(move |node| {
+        let mut checks = shards.iter().map(|shard| node.shard(Right::Read, *shard).map(drop));
+        // A shard that is gone must not hide a refusal for another one.
+        checks
+            .find(|check| matches!(check, Err(error) if error.class() == Some(Class::PermissionDenied)))
+            .unwrap_or(Ok(()))
+    });
+    let respond = move |received| respond(with_ids(received, short_ids));
     background::spawn(run(
         node.as_server().log.clone(),
         plan,
@@ -160,12 +171,17 @@ fn start<R: Send + 'static>(
     begin(tell_gaps, responses(receiver))
 }
 
-fn asks<T>(request: &Request<T>, key: &str) -> bool {
+/// The batches with the ids in the form that the client understands.
+pub(super) fn with_ids(received: Vec<wire::ReceivedRecord>, short_ids: bool) -> Vec<wire::ReceivedRecord> {
+    if short_ids { received } else { received.into_iter().map(with_each_id).collect() }
+}
+
+pub(super) fn asks<T>(request: &Request<T>, key: &str) -> bool {
     request.metadata().get(key).is_some_and(|value| value == "1")
 }
 
 /// The response's head; whoever asked is told that gaps will be told.
-fn begin<T>(tell_gaps: bool, messages: BoxStream<'static, Result<T, Status>>) -> Responses<T> {
+pub(super) fn begin<T>(tell_gaps: bool, messages: BoxStream<'static, Result<T, Status>>) -> Responses<T> {
     let mut response = Response::new(messages);
     if tell_gaps {
         response.metadata_mut().insert(metadata::READ_GAPS, MetadataValue::from_static("1"));

@@ -9,7 +9,11 @@ use crate::node::access::{Access, Resources};
 use crate::reader::{NewReader, Offset};
 use crate::stream::check_name;
 use hstreamdb_proto::{api as wire, metadata};
+use std::time::Duration;
 use tonic::{Request, Response};
+
+/// A poll that waits longer than this ends when its caller loses the right to read.
+const LONG_POLL: Duration = Duration::from_secs(1);
 
 pub(super) async fn create(
     node: &Access,
@@ -55,7 +59,16 @@ pub(super) async fn read(
 ) -> Result<Response<wire::ReadShardResponse>> {
     let request = request.into_inner();
     let Resources { readers, .. } = node.reader(&request.reader_id).await?;
+    let revoked = async {
+        // Most polls are answered at once, and need not look up their shard.
+        tokio::time::sleep(LONG_POLL).await;
+        match readers.shard_of(&request.reader_id).await {
+            Ok(shard) => node.revoked(move |node| node.shard(Right::Read, shard).map(drop)).await,
+            Err(_) => std::future::pending().await,
+        }
+    };
     let (received_records, charge) = tokio::select! {
+        error = revoked => return Err(error),
         outcome = readers.poll(&request.reader_id, request.max_records) => outcome.map_err(elsewhere)?,
         // A poll may wait long; nothing is lost by answering "nothing yet".
         () = node.stop.cancelled() => (Vec::new(), None),

@@ -186,23 +186,27 @@ pub(super) async fn first_message<S>(requests: &mut S) -> Result<StreamingFetchR
 where
     S: Stream<Item = Result<StreamingFetchRequest, Status>> + Send + Unpin,
 {
-    let first = match tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.next()).await {
-        Ok(Some(Ok(first))) => first,
-        Ok(None) => {
-            let text = "the call was closed before its first message";
-            return Err(ServerError::new(Class::StreamReadClose, text));
-        }
-        Ok(Some(Err(status))) => return Err(ServerError::new(Class::StreamReadError, status.message())),
-        Err(_) => {
-            let text = format!("no message arrived within {FIRST_MESSAGE_TIMEOUT:?}");
-            return Err(ServerError::new(Class::StreamReadError, text));
-        }
-    };
+    let first = first_of(requests).await?;
     if first.consumer_name.len() > MAX_CONSUMER_NAME {
         let text = format!("the name of a consumer may have at most {MAX_CONSUMER_NAME} bytes");
         return Err(ServerError::new(Class::InvalidRequest, text));
     }
     Ok(first)
+}
+
+/// The first message of a call with a stream of requests.
+pub(super) async fn first_of<T>(requests: &mut (impl Stream<Item = Result<T, Status>> + Unpin)) -> Result<T> {
+    match tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.next()).await {
+        Ok(Some(Ok(first))) => Ok(first),
+        Ok(None) => {
+            Err(ServerError::new(Class::StreamReadClose, "the call was closed before its first message"))
+        }
+        Ok(Some(Err(status))) => Err(ServerError::new(Class::StreamReadError, status.message())),
+        Err(_) => {
+            let text = format!("no message arrived within {FIRST_MESSAGE_TIMEOUT:?}");
+            Err(ServerError::new(Class::StreamReadError, text))
+        }
+    }
 }
 
 /// `StreamingFetch` of a subscription that is served from here.

@@ -3,20 +3,22 @@
 
 use super::append::{self, AppendRequest};
 use super::append_batches::{Outcomes, append_batches};
+use super::push_query::push_query;
 use super::{Api, reading, status::status};
 use futures::future::{BoxFuture, Either, Ready, ready};
 use futures::stream::BoxStream;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
 use hstreamdb_proto::api::{AppendResponse, ReadStreamResponse};
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, READ_SHARDS, ReadShardsRequest,
+    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, PUSH_QUERY, PushQueryRequest, READ_SHARDS,
+    ReadShardsRequest,
 };
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::server::{Grpc, ServerStreamingService, UnaryService};
-use tonic::{Request, Response, Status};
+use tonic::server::{Grpc, ServerStreamingService, StreamingService, UnaryService};
+use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 const APPEND: &str = "/hstream.server.HStreamApi/Append";
@@ -73,6 +75,14 @@ impl Service<http::Request<Body>> for Undecoded {
                     Ok(grpc.server_streaming(read, request).await)
                 }))
             }
+            PUSH_QUERY => {
+                let query = PushQuery(self.api.clone());
+                Either::Left(Box::pin(async move {
+                    let mut grpc = Grpc::new(ProstCodec::<ReadStreamResponse, PushQueryRequest>::default())
+                        .apply_max_message_size_config(Some(most), Some(usize::MAX));
+                    Ok(grpc.streaming(query, request).await)
+                }))
+            }
             _ => Either::Right(self.others.call(request)),
         }
     }
@@ -113,5 +123,19 @@ impl ServerStreamingService<ReadShardsRequest> for ReadShards {
     fn call(&mut self, request: Request<ReadShardsRequest>) -> Self::Future {
         let ReadShards(api) = self.clone();
         Box::pin(async move { reading::shards(&api.of(&request), request).await.map_err(status) })
+    }
+}
+
+#[derive(Clone)]
+struct PushQuery(Api);
+
+impl StreamingService<PushQueryRequest> for PushQuery {
+    type Response = ReadStreamResponse;
+    type ResponseStream = BoxStream<'static, Result<ReadStreamResponse, Status>>;
+    type Future = BoxFuture<'static, Result<Response<Self::ResponseStream>, Status>>;
+
+    fn call(&mut self, request: Request<Streaming<PushQueryRequest>>) -> Self::Future {
+        let node = self.0.of(&request);
+        Box::pin(async move { push_query(&node, request).await.map_err(status) })
     }
 }

@@ -26,7 +26,7 @@ pub(super) async fn list(node: &Access, _: wire::ListViewsRequest) -> Result<wir
 pub(super) async fn get(node: &Access, request: wire::GetViewRequest) -> Result<wire::View> {
     check_name(Class::InvalidViewId, &request.view_id)?;
     let id = queries(node)?.view(&request.view_id).await?.id.clone();
-    Ok(to_wire(&node.query(&id).await?.get(&id).await?))
+    Ok(to_wire(&node.seen_query(&id).await?))
 }
 
 /// Clients come to any node: the one that runs the query does it.
@@ -124,7 +124,7 @@ pub(super) async fn node_of(node: &Access, view: &str) -> Result<Option<OtherNod
 /// The rows of a view that this node serves.
 pub(super) async fn rows(node: &Access, view: &str, select: &Query) -> Result<Vec<prost_types::Struct>> {
     let id = queries(node)?.view(view).await?.id.clone();
-    let rows = node.query(&id).await?.select(view, select).await?;
+    let rows = node.view_rows(&id).await?.select(view, select).await?;
     let rows = rows.into_iter().map(|row| prost_types::Struct::decode(row).unwrap_or_default());
     Ok(rows.collect())
 }

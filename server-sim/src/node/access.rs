@@ -4,7 +4,7 @@
 //! of the server itself goes through [`NodeContext::as_server`].
 
 use super::context::NodeContext;
-use crate::auth::{Names, Principal, Right};
+use crate::auth::{Names, Principal, Right, Tokens};
 use crate::error::{Class, Result, ServerError};
 use crate::io::{Connectors, Shown};
 use crate::query::{self, Queries};
@@ -61,8 +61,52 @@ impl Access {
         &self.caller
     }
 
-    pub(crate) fn node(&self) -> &Arc<NodeContext> {
-        &self.node
+    /// The same caller with the rights that it has now. The tokens may have changed since the call began.
+    ///
+    /// # Errors
+    /// [`Class::ServerNotAvailable`] if its token and its name are gone. Clients then call again, so one that has a new token goes on.
+    pub(crate) fn current(&self) -> Result<Access> {
+        let caller = self.node.config.tokens.current(&self.caller).ok_or_else(|| {
+            let text = format!(
+                "the token of this call, {}, was removed; call again with a valid token",
+                self.caller.name()
+            );
+            ServerError::new(Class::ServerNotAvailable, text)
+        })?;
+        Ok(Access { node: self.node.clone(), caller })
+    }
+
+    /// Resolves with the reason when the caller no longer passes `check`, the check that admitted a long call. Other errors of the
+    /// check are ignored: the call notices by itself that its stream was deleted.
+    pub(crate) fn revoked<C>(&self, check: C) -> impl Future<Output = ServerError> + Send + use<C>
+    where
+        C: Fn(&Access) -> Result<()> + Send + Sync,
+    {
+        let node = self.clone();
+        async move {
+            if !node.config.tokens.have_file() {
+                return std::future::pending().await;
+            }
+            let still_allowed = |_: &Tokens| match check(&node.current()?) {
+                Err(error) if error.class() == Some(Class::PermissionDenied) => Err(error),
+                _ => Ok(()),
+            };
+            node.config.tokens.until_refused(still_allowed).await
+        }
+    }
+
+    /// Resolves with the reason when a read that `check` admitted has to end: see [`Access::revoked`] and [`NodeContext::ends_reads`].
+    pub(crate) fn ends_read<C>(&self, check: C) -> impl Future<Output = ServerError> + Send + use<C>
+    where
+        C: Fn(&Access) -> Result<()> + Send + Sync,
+    {
+        let (revoked, stopped) = (self.revoked(check), self.node.clone().ends_reads());
+        async move {
+            tokio::select! {
+                error = revoked => error,
+                error = stopped => error,
+            }
+        }
     }
 
     /// To do something with the stream of this name, whether it exists or not.
@@ -139,24 +183,46 @@ impl Access {
         Ok(resources)
     }
 
-    /// To change or look at a query, which takes the rights to do what it does.
+    /// To pause, resume, terminate or delete a query or its view.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`]; [`Class::QueryNotFound`]; what the store reports.
     pub(crate) async fn query(&self, id: &str) -> Result<&Arc<Queries>> {
-        let queries = &self.node.as_server().queries;
-        if !self.caller.rights().are_all() {
-            self.cluster()?;
-            queries.get(id).await?.definition.check_rights(&self.caller)?;
-        }
+        self.query_for(id, query::Definition::check_change).await
+    }
+
+    /// To read the view of a query.
+    ///
+    /// # Errors
+    /// As [`Access::query`].
+    pub(crate) async fn view_rows(&self, id: &str) -> Result<&Arc<Queries>> {
+        self.query_for(id, query::Definition::check_read).await
+    }
+
+    /// One query, as the caller may see it.
+    ///
+    /// # Errors
+    /// As [`Access::query`].
+    pub(crate) async fn seen_query(&self, id: &str) -> Result<query::Shown> {
+        let queries = self.query_for(id, query::Definition::check_see).await?;
+        Ok(queries.get(id).await?.for_caller(&self.caller))
+    }
+
+    async fn query_for(
+        &self,
+        id: &str,
+        check: fn(&query::Definition, &Principal) -> Result<()>,
+    ) -> Result<&Arc<Queries>> {
+        let queries = &self.cluster()?.as_server().queries;
+        check(&*queries.named(id).await?, &self.caller)?;
         Ok(queries)
     }
 
     /// The queries that the caller may see, in name order.
     pub(crate) async fn seen_queries(&self) -> Vec<query::Shown> {
-        let mut queries = self.node.as_server().queries.list().await;
-        queries.retain(|shown| shown.definition.check_rights(&self.caller).is_ok());
-        queries
+        let queries = self.node.as_server().queries.list().await.into_iter();
+        let seen = queries.filter(|shown| shown.definition.check_see(&self.caller).is_ok());
+        seen.map(|shown| shown.for_caller(&self.caller)).collect()
     }
 
     /// To ask what programs of connectors there are and want. Making one checks more.

@@ -23,6 +23,7 @@ impl Renewal {
         if self.certificates.is_none() && !self.tokens.have_file() {
             return;
         }
+        self.warn_of_tokens();
         let (mut of_certificates, mut of_tokens) = (Complaint::default(), Complaint::default());
         while tokio::time::timeout(PAUSE, stop.cancelled()).await.is_err() {
             let (certificates, tokens) = (self.certificates.clone(), self.tokens.clone());
@@ -30,8 +31,17 @@ impl Renewal {
                 move || (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.renew());
             // Fails only when the runtime ends.
             let Ok((certificates, tokens)) = tokio::task::spawn_blocking(read).await else { return };
+            if tokens == Ok(true) {
+                self.warn_of_tokens();
+            }
             of_certificates.tell("the certificates", certificates);
             of_tokens.tell("the tokens", tokens);
+        }
+    }
+
+    fn warn_of_tokens(&self) {
+        for warning in self.tokens.warnings() {
+            tracing::warn!("{warning}");
         }
     }
 }

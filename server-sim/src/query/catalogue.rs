@@ -1,11 +1,11 @@
 //! All queries of the store in memory, whichever node owns them.
 
-use super::definition::{DEFINITIONS, Definition};
+use super::definition::{DEFINITIONS, Definition, is_push};
 use super::report::Report;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Fitness};
 use crate::error::Result;
-use crate::store::{Follower, Mirror, StoreError, Versioned};
+use crate::store::{Follower, Mirror, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
 use crate::task::Wanted;
 use async_trait::async_trait;
@@ -20,8 +20,18 @@ const REPORTS: &str = "query/status/";
 const NODES: &str = "query/node/";
 /// Prefix of when temporary queries were last of use, in milliseconds since 1970.
 const USES: &str = "query/used/";
+/// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
+const CLOSED: &str = "query/closed/";
 /// Prefixes that it follows.
-pub(super) const PREFIXES: [&str; 4] = [DEFINITIONS, REPORTS, NODES, USES];
+pub(super) const PREFIXES: [&str; 5] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED];
+/// How often a node writes that a temporary or push query is in use, in milliseconds.
+const RENEW_USE_MS: u64 = 60_000;
+/// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
+const EXPIRES_AFTER_MS: u64 = 240_000;
+
+pub(super) fn closed_key(id: &str) -> String {
+    format!("{CLOSED}{id}")
+}
 
 pub(super) fn report_key(id: &str) -> String {
     format!("{REPORTS}{id}")
@@ -38,6 +48,9 @@ pub(super) struct NodeWord {
     pub session: u64,
     /// Whether it knows SQL.
     pub sql: bool,
+    /// Whether its release has push queries.
+    #[serde(default)]
+    pub push: bool,
 }
 
 impl NodeWord {
@@ -58,6 +71,7 @@ pub struct Catalogue {
     reports: BTreeMap<String, Arc<Report>>,
     nodes: BTreeMap<NodeId, NodeWord>,
     uses: BTreeMap<String, u64>,
+    closed: BTreeSet<String>,
 }
 
 impl Mirror for Catalogue {
@@ -74,6 +88,11 @@ impl Mirror for Catalogue {
             match value.and_then(|found| std::str::from_utf8(&found.value).ok()?.parse().ok()) {
                 Some(time_ms) => self.uses.insert(id.to_owned(), time_ms),
                 None => self.uses.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(CLOSED) {
+            match value {
+                Some(_) => self.closed.insert(id.to_owned()),
+                None => self.closed.remove(id),
             };
         } else if let Some(node) = key.strip_prefix(NODES) {
             let Ok(node) = node.parse().map(NodeId) else { return Ok(()) };
@@ -126,9 +145,27 @@ impl Catalogue {
         self.reports.get(id)
     }
 
-    /// When a temporary query was last of use, in milliseconds since 1970.
-    pub(super) fn used_ms(&self, definition: &Definition) -> u64 {
-        self.uses.get(&definition.id).copied().unwrap_or(0).max(definition.created_ms)
+    /// Milliseconds since the last recorded use of a temporary or push query.
+    fn unused_ms(&self, definition: &Definition) -> u64 {
+        now_ms()
+            .saturating_sub(self.uses.get(&definition.id).copied().unwrap_or(0).max(definition.created_ms))
+    }
+
+    /// Whether the use of a temporary or push query has to be recorded again.
+    pub(super) fn is_renewal_due(&self, definition: &Definition) -> bool {
+        self.unused_ms(definition) >= RENEW_USE_MS
+    }
+
+    /// Whether a temporary or push query was closed or has expired.
+    pub(super) fn is_over(&self, definition: &Definition) -> bool {
+        self.closed.contains(&definition.id) || self.unused_ms(definition) >= EXPIRES_AFTER_MS
+    }
+
+    /// Keys of uses and markers whose query is gone. A node may write them while the owner deletes the query.
+    pub(super) fn orphaned_keys(&self) -> Vec<String> {
+        let is_orphan = |id: &&String| !self.definitions.contains_key(*id);
+        let uses = self.uses.keys().filter(is_orphan).map(|id| use_key(id));
+        uses.chain(self.closed.iter().filter(is_orphan).map(|id| closed_key(id))).collect()
     }
 
     /// What a node has said under its newest session.
@@ -136,10 +173,11 @@ impl Catalogue {
         self.nodes.get(&node).copied().filter(|word| Some(word.session) >= session)
     }
 
-    /// What a node can do for queries.
-    pub(super) fn fitness(&self, node: Candidate) -> Fitness {
+    /// What a node can do for a query.
+    pub(super) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         match self.word(node) {
             None => Fitness::Useless,
+            Some(NodeWord { push: false, .. }) if is_push(id) => Fitness::Useless,
             Some(NodeWord { sql: false, .. }) => Fitness::Answers,
             Some(NodeWord { sql: true, .. }) => Fitness::Serves,
         }
@@ -177,6 +215,10 @@ impl StreamReaders for QueryReaders {
         let catalogue = self.0.read();
         let reads =
             |definition: &&Arc<Definition>| definition.sources.iter().any(|from| from.stream == stream);
-        Ok(catalogue.definitions().find(reads).map(|definition| format!("query {}", definition.id)))
+        let name = |definition: &Arc<Definition>| match definition.is_push() {
+            true => "an open push query".to_owned(),
+            false => format!("query {}", definition.id),
+        };
+        Ok(catalogue.definitions().find(reads).map(name))
     }
 }

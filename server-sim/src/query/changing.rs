@@ -24,7 +24,7 @@ impl Queries {
     }
 
     /// Whether no run follows before its user says something.
-    fn has_failed(&self, definition: &Definition) -> bool {
+    pub(super) fn has_failed(&self, definition: &Definition) -> bool {
         let task = self.report_of(&definition.id).task;
         task.revision == definition.intent.revision && task.is_final()
     }

@@ -4,7 +4,7 @@
 //! that is seen, whenever and wherever the first run begins. How that goes together with the deletion of a source on another node is told
 //! in [`Streams`]'s module.
 
-use super::definition::{Definition, Source, Target};
+use super::definition::{Definition, PUSH_RESULTS, Source, Target};
 use super::foundation::QueriesStart;
 use super::queries::{PATIENCE, Queries, Shown};
 use super::served::ServedQuery;
@@ -93,9 +93,14 @@ impl Queries {
         definition.result.name = read.result.clone();
         definition.result.made = (read.into == Into::NewStream).then(|| made_as(&read.options));
         definition.is_view = read.into == Into::View;
-        definition.check_rights(caller)?;
+        definition.check_create(caller)?;
         definition.belongs_to(caller);
         match read.into {
+            // One shard keeps the rows in order.
+            _ if definition.is_push() => {
+                definition.result.name = format!("{PUSH_RESULTS}{}", definition.task);
+                definition.result.made = Some(made_as(&Options { shards: None, ..read.options.clone() }));
+            }
             Into::View => {
                 check_name(Class::InvalidViewId, &read.result)?;
                 self.check_view(&definition)?;
@@ -148,12 +153,12 @@ impl Queries {
     ) -> Result<()> {
         self.check_nodes()?;
         let before = self.find(&new.id).await?;
-        before.check_rights(caller)?;
+        before.check_create(caller)?;
         let mut after = (*before).clone();
         after.sql = new.sql.clone();
         after.sources = self.sources(caller, &read, &before.sources).await?;
         after.dead_letters = self.dead_letters(caller, &read).await?;
-        after.check_rights(caller)?;
+        after.check_create(caller)?;
         after.belongs_to(caller);
         after.terminated = false;
         self.check_circle(&after)?;

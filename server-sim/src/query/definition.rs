@@ -1,7 +1,5 @@
 //! What is stored about one query: its statement, what it reads and writes, and what its user wants of it.
 
-use crate::auth::{Principal, Right, Tokens};
-use crate::error::Result;
 use crate::store::{Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
 use crate::task::{Intent, decode_definition, new_task, producer};
@@ -15,6 +13,12 @@ pub(super) const DEFINITIONS: &str = "query/def/";
 const TASKS: &str = "query/task/";
 /// How definitions are written. A release that reads a higher number leaves the query alone.
 const FORMAT: u32 = 1;
+/// The format of push queries. Releases that know only [`FORMAT`] would list them, and could not write their results.
+const PUSH_FORMAT: u32 = 2;
+/// Prefix of the names of push queries. Clients cannot use such names.
+pub(super) const PUSH_QUERIES: &str = ".push-";
+/// Prefix of the hidden streams that hold the rows of push queries.
+pub(super) const PUSH_RESULTS: &str = ".results-";
 /// Names with which clients begin what they need for a while only.
 const TEMPORARY: &str = "cli_generated_";
 
@@ -50,7 +54,7 @@ pub struct Definition {
     pub terminated: bool,
     /// The token with whose rights it runs; none if that allowed everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    maker: Option<String>,
+    pub(super) maker: Option<String>,
     /// What a later release has added; kept when this one changes something.
     #[serde(flatten)]
     others: Map<String, Value>,
@@ -85,7 +89,7 @@ impl Definition {
         let (sources, others) = (Vec::new(), Map::new());
         let result = Target { name: String::new(), stream: journal, made: None };
         let (intent, terminated, is_view, maker) = (Intent::NEW, false, false, None);
-        let format = FORMAT;
+        let format = if is_push(&id) { PUSH_FORMAT } else { FORMAT };
         Definition {
             format,
             id,
@@ -136,13 +140,23 @@ impl Definition {
         self.id.starts_with(TEMPORARY) && self.result.name.starts_with(TEMPORARY)
     }
 
+    /// Whether it is a push query: only the holder of its resume token can reach it.
+    pub fn is_push(&self) -> bool {
+        is_push(&self.id)
+    }
+
+    /// Whether a hidden stream belongs to this query.
+    pub fn owns(&self, stream: &str) -> bool {
+        self.journal_name() == stream || (self.is_push() && self.result.name == stream)
+    }
+
     pub fn encode(&self) -> Result<Bytes, StoreError> {
         let text = serde_json::to_vec(self);
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("query {}: {error}", self.id)))
     }
 
     pub fn decode(key: &str, value: &[u8]) -> Result<Definition, StoreError> {
-        decode_definition(key, value, FORMAT, "query")
+        decode_definition(key, value, PUSH_FORMAT, "query")
     }
 
     /// The streams that it writes into.
@@ -150,43 +164,11 @@ impl Definition {
         let result = (!self.is_view).then_some(&self.result);
         result.into_iter().chain(&self.dead_letters).map(|target| target.stream)
     }
+}
 
-    /// Checks that a caller may do all that this query does. To look at it or to change it takes the same, and so does a read of its view.
-    ///
-    /// # Errors
-    /// [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).
-    pub fn check_rights(&self, caller: &Principal) -> Result<()> {
-        for source in &self.sources {
-            caller.check(Right::Read, &source.name)?;
-        }
-        if let Some(stream) = &self.dead_letters {
-            caller.check(Right::Write, &stream.name)?;
-        }
-        if self.is_view {
-            return Ok(());
-        }
-        caller.check(Right::Write, &self.result.name)?;
-        if self.result.made.is_some() { caller.check(Right::Manage, &self.result.name) } else { Ok(()) }
-    }
-
-    /// Notes with whose rights it runs from now on.
-    pub fn belongs_to(&mut self, caller: &Principal) {
-        // A token that allows everything may go, and its queries stay.
-        self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
-    }
-
-    /// Checks that it may run.
-    ///
-    /// # Errors
-    /// Why not, and what to do, as a sentence.
-    pub fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
-        let Some(name) = &self.maker else { return Ok(()) };
-        let remedy = "give the right to the token, or create the query again with another one";
-        let rights = tokens.rights_of(name).ok_or_else(|| {
-            format!("it runs with the rights of {name}, and this node has no token of that name; {remedy}")
-        })?;
-        self.check_rights(&Principal::new(name, rights)).map_err(|refused| format!("{refused}; {remedy}"))
-    }
+/// Whether a name is that of a push query.
+pub(super) fn is_push(id: &str) -> bool {
+    id.starts_with(PUSH_QUERIES)
 }
 
 /// Beginning of the names of streams with journals, which no client can name.
@@ -216,24 +198,5 @@ mod tests {
         read.intent.want(Wanted::Paused);
         let again: Value = serde_json::from_slice(&read.encode().unwrap()).unwrap();
         assert_eq!((&again["colour"], &again["wanted"]), (&json!("blue"), &json!("paused")));
-    }
-
-    #[test]
-    fn a_query_runs_as_long_as_its_maker_may_do_what_it_does() {
-        let tokens = |rights: &str| Tokens::new([format!("secret name=app {rights}")]);
-        let caller = |rights: &str| tokens(rights).accept(Some("secret")).unwrap();
-        let mut query = definition();
-        for (rights, allowed) in [
-            ("read:rides write:late manage:late", true),
-            ("read:rides write:late", false),
-            ("write:late manage:late", false),
-            ("all", true),
-        ] {
-            assert_eq!(query.check_rights(&caller(rights)).is_ok(), allowed, "{rights}");
-        }
-        query.belongs_to(&caller("read write manage"));
-        assert_eq!(query.check_maker(&tokens("read write manage")), Ok(()));
-        assert!(query.check_maker(&tokens("read write")).unwrap_err().contains("app may not manage late"));
-        assert!(query.check_maker(&Tokens::default()).unwrap_err().contains("no token of that name"));
     }
 }

@@ -78,13 +78,9 @@ impl QueriesStart {
         Saved::new(self.meta.clone(), self.ownership.clone(), claim.clone(), definition.saved())
     }
 
-    /// The log for a query with this journal: what it does with streams is counted.
-    pub fn log(&self, journal: ShardId) -> Arc<dyn LogStore> {
-        Arc::new(Layered(QueryLog {
-            records: self.records.clone(),
-            journals: self.journals.clone(),
-            journal,
-        }))
+    /// The log for a query with these shards of hidden streams: what it does with other streams is counted.
+    pub fn log(&self, hidden: Vec<ShardId>) -> Arc<dyn LogStore> {
+        Arc::new(Layered(QueryLog { records: self.records.clone(), journals: self.journals.clone(), hidden }))
     }
 }
 
@@ -92,12 +88,12 @@ impl QueriesStart {
 struct QueryLog {
     records: Arc<dyn LogStore>,
     journals: Arc<dyn LogStore>,
-    journal: ShardId,
+    hidden: Vec<ShardId>,
 }
 
 impl QueryLog {
     fn of(&self, shard: ShardId) -> &dyn LogStore {
-        if shard == self.journal { &*self.journals } else { &*self.records }
+        if self.hidden.contains(&shard) { &*self.journals } else { &*self.records }
     }
 }
 

@@ -10,7 +10,9 @@
 //! | `creating`, `changing` | what users do with them |
 //! | `views` | reads of views |
 //! | `supervision` | which of them this node is to run |
-//! | `temporary` | those that go with the program that has made them |
+//! | `rights` | the rights that all of this takes |
+//! | `push` | push queries: hidden queries whose rows go to one client |
+//! | `temporary` | push queries of published and earlier clients, which create a query, a stream and a subscription |
 //! | `watching` | results for a caller that waits for them |
 //! | `standstill` | a moment in which no query writes, for a backup |
 //! | `served`, `runs` | one query on the node that owns it; one run after the other |
@@ -22,8 +24,10 @@ mod changing;
 mod creating;
 mod definition;
 mod foundation;
+mod push;
 mod queries;
 mod report;
+mod rights;
 mod runs;
 mod served;
 #[cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only backups ask for a standstill"))]
@@ -38,6 +42,7 @@ pub(crate) use catalogue::QueryReaders;
 pub(crate) use creating::NewQuery;
 pub(crate) use definition::Definition;
 pub(crate) use foundation::QueriesStart;
+pub(crate) use push::{PushId, PushResults};
 pub(crate) use queries::{Queries, Shown};
 #[cfg(feature = "nats")]
 pub(crate) use standstill::{Requested, journals};

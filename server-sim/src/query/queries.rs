@@ -1,11 +1,12 @@
 //! The queries of this store, and those that this node runs.
 
-use super::catalogue::{Catalogue, NodeWord, PREFIXES, report_key, use_key};
-use super::definition::{Definition, Source};
+use super::catalogue::{Catalogue, NodeWord, PREFIXES, closed_key, report_key, use_key};
+use super::definition::{Definition, Source, is_push};
 use super::foundation::QueriesStart;
 use super::report::Report;
 use super::runs::send_rest;
 use super::served::{ServedQuery, not_found};
+use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use crate::error::{Class, Result};
@@ -23,6 +24,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a deletion waits for results that the journal may still hold.
 const REST_WITHIN: Duration = Duration::from_secs(10);
+/// Shown in place of the details of a dropped row.
+const HIDDEN_REASON: &str = "the details take the right to read the query's sources";
 
 /// See the module.
 #[derive(Debug)]
@@ -46,6 +49,16 @@ pub struct Shown {
     pub node: Option<NodeId>,
     /// Rows that it has not read.
     pub behind: Lag,
+}
+
+impl Shown {
+    /// The query as a caller may see it. The reason for a dropped row may quote the row, so it takes the right to read the sources.
+    pub fn for_caller(mut self, caller: &Principal) -> Shown {
+        if self.definition.check_read(caller).is_err() {
+            self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
+        }
+        self
+    }
 }
 
 impl Queries {
@@ -100,7 +113,7 @@ impl Queries {
         if session.is_exclusive() || !term.is_valid() {
             return Ok(());
         }
-        let word = NodeWord { session: term.generation(), sql: engine.is_some() };
+        let word = NodeWord { session: term.generation(), sql: engine.is_some(), push: true };
         let said = catalogue.read().word(Candidate { node: me, session: Some(term.generation()) });
         if said != Some(word) {
             catalogue.put(&NodeWord::key(me), word.encode()?, Expect::Any).await?;
@@ -146,11 +159,12 @@ impl Queries {
         Ok(self.foundation.ownership.claim_here(Kind::Query, id).await?)
     }
 
-    /// All queries, in name order.
+    /// All queries except push queries, in name order.
     pub async fn list(&self) -> Vec<Shown> {
         let definitions: Vec<Arc<Definition>> = {
             let catalogue = self.foundation.catalogue.read();
-            catalogue.definitions().filter(|one| one.intent.wanted != Wanted::Deleted).cloned().collect()
+            let is_listed = |one: &&Arc<Definition>| one.intent.wanted != Wanted::Deleted && !one.is_push();
+            catalogue.definitions().filter(is_listed).cloned().collect()
         };
         let mut shown = Vec::with_capacity(definitions.len());
         for definition in definitions {
@@ -165,6 +179,14 @@ impl Queries {
     /// [`Class::QueryNotFound`]; what the store reports.
     pub async fn get(&self, id: &str) -> Result<Shown> {
         Ok(self.show(self.find(id).await?).await)
+    }
+
+    /// The definition of a query that clients may name, so not of a push query.
+    ///
+    /// # Errors
+    /// As [`Queries::get`].
+    pub async fn named(&self, id: &str) -> Result<Arc<Definition>> {
+        if is_push(id) { Err(not_found(id)) } else { self.find(id).await }
     }
 
     async fn show(&self, definition: Arc<Definition>) -> Shown {
@@ -198,15 +220,21 @@ impl Queries {
     ) -> Result<()> {
         let QueriesStart { ownership, meta, catalogue, .. } = &*self.foundation;
         ownership.settle(claim).await?;
-        let _ = timeout(REST_WITHIN, send_rest(&self.foundation, claim, definition)).await;
+        // The rows of a push query are deleted with it.
+        if !definition.is_push() || definition.dead_letters.is_some() {
+            let _ = timeout(REST_WITHIN, send_rest(&self.foundation, claim, definition)).await;
+        }
         query.forget_runs();
-        let mut entries = Vec::with_capacity(3);
+        let mut entries = Vec::with_capacity(4);
         let id = &definition.id;
-        for key in [use_key(id), report_key(id), Definition::key(id)] {
+        for key in [use_key(id), closed_key(id), report_key(id), Definition::key(id)] {
             let found = catalogue.fetch(&key).await?;
             entries.extend(found.map(|found| (key, Expect::Version(found.version))));
         }
         self.drop_stream(&definition.journal_name()).await?;
+        if definition.is_push() {
+            self.drop_stream(&definition.result.name).await?;
+        }
         saved::forget(&**meta, &definition.saved()).await?;
         for (key, version) in entries {
             match catalogue.delete(&key, version).await {
@@ -246,8 +274,8 @@ impl Queries {
 
 #[async_trait]
 impl Keeper for Queries {
-    fn fitness(&self, _id: &str, node: Candidate) -> Fitness {
-        self.foundation.catalogue.read().fitness(node)
+    fn fitness(&self, id: &str, node: Candidate) -> Fitness {
+        self.foundation.catalogue.read().fitness(id, node)
     }
 
     /// The next node goes on where this one has stopped.

@@ -3,6 +3,7 @@
 use super::definition::{Definition, Source, Target};
 use super::foundation::QueriesStart;
 use super::report::Report;
+use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
 use crate::store::{FIRST_LSN, StoreError, now_ms};
 use crate::task::{Activity, Halt, Progress, growing_pause};
@@ -80,11 +81,16 @@ impl From<SqlError> for Ended {
 impl Runs {
     pub async fn run_all(mut self, mut pause: Duration) {
         let mut failures = self.progress.status().failures;
+        // The definition for which the maker lacked a right after the last run.
+        let mut denied: Option<Arc<Definition>> = None;
         loop {
+            let is_allowed =
+                |tokens: &Tokens| denied.as_ref().map_or(Ok(()), |query| query.check_maker(tokens));
             tokio::select! {
                 biased;
                 () = self.halt.stop.cancelled() => break,
                 () = sleep(pause) => {}
+                () = self.foundation.tokens.until_allowed(is_allowed), if denied.is_some() => {}
             }
             let definition = self.foundation.catalogue.read().definition(&self.id).cloned();
             let Some(definition) = definition else { break };
@@ -93,6 +99,10 @@ impl Runs {
             let mut asks = std::mem::replace(&mut self.asks, mpsc::channel(1).1);
             let ended = tokio::select! {
                 biased;
+                // The journal makes it safe to drop a run at any point.
+                why = self.foundation.tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
+                    Err(Ended::passing(why))
+                }
                 ended = self.one(&definition, &mut asks) => ended,
                 never = self.keep_writing() => match never {},
                 () = self.halt.cut.cancelled() => break,
@@ -115,14 +125,16 @@ impl Runs {
             if is_final {
                 return self.write_for_certain().await;
             }
+            denied = definition.check_maker(&self.foundation.tokens).is_err().then_some(definition);
+            if denied.is_some() {
+                // No run lasts long enough to tell the other nodes why.
+                self.write().await;
+            }
         }
         self.write().await;
     }
 
     async fn one(&self, definition: &Definition, asks: &mut mpsc::Receiver<Ask>) -> Result<(), Ended> {
-        if let Err(why) = definition.check_maker(&self.foundation.tokens) {
-            return Err(Ended::passing(why));
-        }
         let (start, work) = prepare(&self.foundation, &self.claim, definition, self.figures.clone()).await?;
         self.progress.begin(Activity::Running, |status| {
             (status.why, status.node) = (None, Some(self.foundation.ownership.me()));
@@ -236,8 +248,12 @@ async fn prepare(
         sources.extend(source.start.iter().map(|(shard, next)| (*shard, ((*next).max(FIRST_LSN), place))));
     }
     let number = foundation.saved(claim, definition).next_run().await?;
+    let mut hidden = vec![journal];
+    if definition.is_push() {
+        hidden.extend(results.iter().map(|(_, shard)| *shard));
+    }
     let start = RunStart {
-        log: foundation.log(journal),
+        log: foundation.log(hidden),
         query: definition.producer(),
         number,
         journal,

@@ -1,7 +1,7 @@
 //! What a text says that makes a query.
 
 use super::creating::NewQuery;
-use super::definition::Definition;
+use super::definition::{Definition, is_push};
 use super::queries::Queries;
 use crate::error::{Class, Result, ServerError};
 use crate::task::Wanted;
@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 /// Most streams that a query reads.
 const MOST_SOURCES: usize = 16;
+/// A push query is stored as this text followed by its `SELECT`. The name of the stream is not used.
+pub(super) const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
 
 /// A statement that makes a query, with the names of its namespace.
 pub(super) struct NewStatement {
@@ -35,6 +37,14 @@ pub(super) enum Into {
 /// What the author of a text is told that is no SQL, or none that runs.
 pub(crate) fn wrong_sql(error: &SqlError) -> ServerError {
     ServerError::new(Class::InvalidQuerySql, error.to_string())
+}
+
+/// The error with its position in the text that follows a prefix of so many columns.
+fn without_prefix(error: SqlError, columns: usize) -> SqlError {
+    match error.at {
+        Some((1, column)) => SqlError { at: Some((1, column.saturating_sub(columns).max(1))), ..error },
+        _ => error,
+    }
 }
 
 impl NewStatement {
@@ -73,13 +83,15 @@ impl Queries {
     /// What is wrong with it.
     pub(super) fn read(&self, new: &NewQuery) -> Result<NewStatement> {
         let engine = self.foundation.engine()?;
-        let statement = engine.read(&new.sql).map_err(|error| wrong_sql(&error))?;
+        let prefix = if is_push(&new.id) { PUSH_PREFIX.len() } else { 0 };
+        let wrong = |error| wrong_sql(&without_prefix(error, prefix));
+        let statement = engine.read(&new.sql).map_err(wrong)?;
         let mut read = NewStatement::of(statement).ok_or_else(|| {
             let text = "a query is made by CREATE STREAM … AS SELECT …, CREATE VIEW … AS SELECT … or INSERT INTO … SELECT …";
             ServerError::new(Class::WrongExecutionPlan, text)
         })?;
         // What cannot run is refused now, and not by the first run.
-        engine.begin(&read.query).map_err(|error| wrong_sql(&error))?;
+        engine.begin(&read.query).map_err(wrong)?;
         let written = [&mut read.result].into_iter().chain(&mut read.options.dead_letters);
         for name in read.query.sources.iter_mut().chain(written) {
             name.insert_str(0, &new.namespace);

@@ -1,13 +1,13 @@
 //! Queries that this node is to run.
 
 use super::catalogue::report_key;
-use super::definition::{Definition, JOURNALS};
+use super::definition::{Definition, JOURNALS, PUSH_RESULTS};
 use super::foundation::QueriesStart;
 use super::queries::Queries;
 use super::{standstill, temporary};
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
-use crate::store::{background, now_ms};
+use crate::store::{Expect, background, now_ms};
 use crate::task::{ServedTask as _, Tasks, Wanted, supervise};
 use async_trait::async_trait;
 use std::sync::Arc;
@@ -58,27 +58,37 @@ impl Queries {
         });
     }
 
-    /// Removes journals whose query was never made.
+    /// Removes hidden streams whose query was never made, and keys whose query is gone.
     async fn clean(&self) -> Result<()> {
+        let QueriesStart { streams, catalogue, .. } = &*self.foundation;
         let old = now_ms().saturating_sub(u64::try_from(LEFT_AFTER.as_millis()).unwrap_or(u64::MAX));
-        let journals = self.foundation.streams.with_prefix(JOURNALS);
-        let journals: Vec<String> =
-            journals.iter().filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
-        self.foundation.catalogue.fresh().await?;
-        for journal in journals {
-            let is_used =
-                self.foundation.catalogue.read().definitions().any(|one| one.journal_name() == journal);
+        let hidden = [JOURNALS, PUSH_RESULTS].into_iter().flat_map(|prefix| streams.with_prefix(prefix));
+        let hidden: Vec<String> =
+            hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
+        catalogue.fresh().await?;
+        for stream in hidden {
+            let is_used = catalogue.read().definitions().any(|one| one.owns(&stream));
             if !is_used {
-                self.drop_stream(&journal).await?;
+                self.drop_stream(&stream).await?;
             }
         }
+        let orphans = catalogue.read().orphaned_keys();
+        for key in orphans {
+            catalogue.delete(&key, Expect::Any).await?;
+        }
         Ok(())
+    }
+
+    /// Whether a query is a push query that was closed or has expired.
+    fn is_finished_push(&self, definition: &Definition) -> bool {
+        definition.is_push() && self.foundation.catalogue.read().is_over(definition)
     }
 
     /// Whether something is to be done about a query by the node that owns it.
     fn is_to_do(&self, definition: &Definition) -> bool {
         let is_active = self.known(&definition.id).is_some_and(|query| query.is_active());
-        !is_active && self.report_of(&definition.id).task.leaves_to_do(definition.intent)
+        self.is_finished_push(definition)
+            || (!is_active && self.report_of(&definition.id).task.leaves_to_do(definition.intent))
     }
 
     fn definition(&self, id: &str) -> Option<Arc<Definition>> {
@@ -108,19 +118,31 @@ impl Tasks for Queries {
     async fn take(&self, id: &str) -> Result<()> {
         let query = self.query(id);
         // Another call is at work on it.
-        let Ok(_turn) = query.turn.try_lock() else { return Ok(()) };
+        let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
         let ownership = &self.foundation.ownership;
         let claim = ownership.claim(Kind::Query, id).await?;
         // Its former owner may have changed it last.
         ownership.settle(&claim).await?;
         self.foundation.catalogue.fetch(&Definition::key(id)).await?;
         self.foundation.catalogue.fetch(&report_key(id)).await?;
-        let Some(definition) = self.definition(id).filter(|one| self.is_to_do(one)) else { return Ok(()) };
+        let Some(mut definition) = self.definition(id).filter(|one| self.is_to_do(one)) else {
+            return Ok(());
+        };
+        if self.is_finished_push(&definition) {
+            let delete = |definition: &mut Definition| {
+                definition.intent.want(Wanted::Deleted);
+                Ok(())
+            };
+            definition = query.change(&claim, delete).await?;
+        }
         // A run that lost its claim may still be ending.
         query.end(Duration::ZERO).await;
         if definition.intent.wanted == Wanted::Deleted {
             self.remove(&query, &definition, &claim).await?;
-            return Ok(ownership.forget(&claim).await?);
+            ownership.forget(&claim).await?;
+            drop(turn);
+            self.forget(&query);
+            return Ok(());
         }
         let mut status = self.report_of(id).task;
         if status.revision != definition.intent.revision {

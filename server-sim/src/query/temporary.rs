@@ -16,10 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 /// How often a node looks after such queries.
 const LOOK_EVERY: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 15 });
-/// How often it writes that one is of use.
-const WRITE_EVERY_MS: u64 = 60_000;
-/// One without any use goes after this time, and so within five minutes with everything that it needed.
-const KEPT_MS: u64 = 240_000;
 
 pub(super) async fn sweep(queries: Weak<Queries>, closed: CancellationToken) {
     loop {
@@ -42,23 +38,27 @@ impl Queries {
         catalogue.definitions().filter(|definition| definition.is_temporary()).cloned().collect()
     }
 
+    /// Records that a temporary or push query is still in use, if the last record is old.
+    pub(super) async fn renew_use(&self, definition: &Definition) -> Result<()> {
+        let catalogue = &self.foundation.catalogue;
+        if catalogue.read().is_renewal_due(definition) {
+            catalogue.put(&use_key(&definition.id), now_ms().to_string().into(), Expect::Any).await?;
+        }
+        Ok(())
+    }
+
     async fn look_after(&self, definition: &Definition) -> Result<()> {
-        let (id, now) = (&definition.id, now_ms());
+        let id = &definition.id;
         let subscriptions = &self.foundation.subscriptions;
         let readers = subscriptions.with_prefix("");
         let readers = readers.iter().filter(|one| one.stream == definition.result.stream);
         let readers: Vec<&str> = readers.map(|one| one.id.as_str()).collect();
-        let used_ms = self.foundation.catalogue.read().used_ms(definition);
         let is_read =
             |reader: &&str| subscriptions.consumers(reader).is_ok_and(|consumers| !consumers.is_empty());
         if readers.iter().any(is_read) {
-            if now.saturating_sub(used_ms) >= WRITE_EVERY_MS {
-                let value = now.to_string().into();
-                self.foundation.catalogue.put(&use_key(id), value, Expect::Any).await?;
-            }
-            return Ok(());
+            return self.renew_use(definition).await;
         }
-        if now.saturating_sub(used_ms) < KEPT_MS {
+        if !self.foundation.catalogue.read().is_over(definition) {
             return Ok(());
         }
         let ownership = &self.foundation.ownership;

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 impl Queries {
     /// The results of `SELECT … EMIT CHANGES` for what is appended from now on, or from the beginning of what is there with
-    /// `WITH (START = EARLIEST)`. Nothing is left of the query when its reader goes.
+    /// `WITH (START = EARLIEST)`. Nothing is left of the query when its reader goes. The names of its sources come with it.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`], [`Class::InvalidSqlStatement`], [`Class::StreamNotFound`], [`Class::PermissionDenied`]; what the
     /// store reports.
-    pub async fn watch(&self, caller: &Principal, sql: &str) -> Result<Watch> {
+    pub async fn watch(&self, caller: &Principal, sql: &str) -> Result<(Watch, Vec<String>)> {
         let engine = self.foundation.engine()?;
         let wrong = |error| wrong_sql(&error);
         let Statement::Select { query, emits: true, options } = engine.read(sql).map_err(wrong)? else {
@@ -32,6 +32,8 @@ impl Queries {
             sources.extend(start.into_iter().map(|(shard, next)| (shard, (next, place))));
         }
         let watch = Watch::open(self.foundation.records.clone(), sources, work);
-        watch.map_err(|failure| ServerError::new(Class::ServerNotAvailable, failure.to_string()))
+        let watch =
+            watch.map_err(|failure| ServerError::new(Class::ServerNotAvailable, failure.to_string()))?;
+        Ok((watch, query.sources))
     }
 }

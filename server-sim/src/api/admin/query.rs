@@ -80,7 +80,7 @@ impl Query {
 }
 
 async fn find(node: &Access, id: &str) -> Result<Shown> {
-    node.query(id).await?.get(id).await
+    node.seen_query(id).await
 }
 
 fn id(shown: &Shown) -> String {

@@ -13,8 +13,9 @@ use crate::cluster::ownership::Kind;
 use crate::error::{Class, ServerError};
 use crate::node::access::{Access, Resources};
 use crate::subscription::{Caller, Claiming, NotServed, Serving};
-use futures::StreamExt as _;
+use futures::future::{BoxFuture, Shared};
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use hstreamdb_proto::api::{StreamingFetchRequest, StreamingFetchResponse};
 use hstreamdb_proto::metadata;
 use tonic::metadata::MetadataValue;
@@ -23,19 +24,44 @@ use tonic::{Request, Response, Status, Streaming};
 /// Batches for a consumer.
 pub(super) type Responses = BoxStream<'static, Result<StreamingFetchResponse, Status>>;
 
+/// The messages of a consumer.
+type Requests = BoxStream<'static, Result<StreamingFetchRequest, Status>>;
+
 /// A consumer's call with its first message.
 struct Call {
     origin: Origin,
     first: StreamingFetchRequest,
-    rest: Streaming<StreamingFetchRequest>,
+    rest: Requests,
 }
 
-/// A call of a client.
+/// A call of a client. It ends when the client loses the right to read, also if the client takes no more responses.
 pub(super) async fn fetch(
     node: &Access,
     request: Request<Streaming<StreamingFetchRequest>>,
 ) -> Result<Response<Responses>, Status> {
-    let call = Call::begin(request).await?;
+    let mut call = Call::begin(request).await?;
+    if !node.config.tokens.have_file() {
+        return route(node, call).await;
+    }
+    let id = call.first.subscription_id.clone();
+    // The first message may come long after the token was accepted.
+    let node = &node.current().map_err(status)?;
+    let stream = node.subscription(Right::Read, &id).and_then(|resources| resources.subscriptions.get(&id));
+    let stream = stream.map_err(status)?.stream_name.clone();
+    let revoked = node.revoked(move |node| node.stream(Right::Read, &stream).map(drop)).boxed().shared();
+    call.rest = call.rest.take_until(revoked.clone()).boxed();
+    Ok(route(node, call).await?.map(|responses| until_revoked(responses, revoked)))
+}
+
+/// The responses until the right is revoked, and then the reason.
+fn until_revoked(responses: Responses, revoked: Shared<BoxFuture<'static, ServerError>>) -> Responses {
+    let reason = revoked.clone();
+    let last = futures::stream::once(async move { reason.peek().cloned() });
+    responses.take_until(revoked).chain(last.filter_map(async |reason| Some(Err(status(reason?))))).boxed()
+}
+
+/// Serves a call here, or passes it on to the owner.
+async fn route(node: &Access, call: Call) -> Result<Response<Responses>, Status> {
     let id = &call.first.subscription_id;
     // Whether it exists is known everywhere; where it is may have to wait for this node to be ready.
     let Resources { subscriptions, .. } = node.subscription(Right::Read, id).map_err(status)?;
@@ -72,7 +98,7 @@ impl Call {
         let origin = Origin::of(&request);
         let mut rest = request.into_inner();
         let first = subscription::first_message(&mut rest).await.map_err(status)?;
-        Ok(Call { origin, first, rest })
+        Ok(Call { origin, first, rest: rest.boxed() })
     }
 
     async fn answer(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {

@@ -5,7 +5,7 @@
 //! and as soon as the owner is found dead.
 
 use super::super::other_node::OtherNode;
-use super::{Call, Responses, unavailable};
+use super::{Call, Requests, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};
 use crate::node::access::Access;
@@ -69,7 +69,7 @@ pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Re
 /// What the consumer sends, up to the last message that came before it broke off.
 fn forward(
     first: StreamingFetchRequest,
-    rest: Streaming<StreamingFetchRequest>,
+    rest: Requests,
     broken: CancellationToken,
 ) -> impl futures::Stream<Item = StreamingFetchRequest> + Send + 'static {
     let rest = futures::stream::unfold((rest, broken), |(mut rest, broken)| async move {

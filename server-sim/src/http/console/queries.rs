@@ -120,7 +120,7 @@ pub(super) async fn show(
     View { node, seen, .. }: View,
     Path(name): Path<String>,
 ) -> Result<Json<Detail>, Problem> {
-    let shown = within(async { node.query(&name).await?.get(&name).await }).await?;
+    let shown = within(node.seen_query(&name)).await?;
     let Shown { definition, report, .. } = &shown;
     let reasons = report.dropped.iter().map(|(reason, dropped)| Reason {
         reason: reason.clone(),

@@ -31,6 +31,11 @@ fn name(query: &Shown) -> [(&str, &str); 1] {
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauge("hstream_queries", "Queries there are; every node knows all.", snapshot.queries.len())?;
+    page.gauge(
+        "hstream_push_queries",
+        "Push queries there are; every node knows all. They have no other metrics.",
+        snapshot.node.as_server().queries.push_count(),
+    )?;
     page.gauges(
         "hstream_query_state",
         "1 for what a query does. The node that runs it tells this.",

@@ -126,7 +126,7 @@ fn problem(error: ServerError) -> Problem {
 
 async fn show(node: &Access, name: &str) -> Result<QueryInfo, ServerError> {
     check_name(Class::InvalidQueryId, name)?;
-    Ok(node.query(name).await?.get(name).await?.into())
+    Ok(node.seen_query(name).await?.into())
 }
 
 /// Lists all queries.

@@ -1,6 +1,7 @@
 //! `SELECT … EMIT CHANGES` as lines.
 
 use super::{refused, status};
+use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::memory::AnswerMemory;
 use crate::http::problem::Problem;
@@ -47,8 +48,9 @@ pub(super) async fn follow(node: &Access, sql: &str, memory: AnswerMemory) -> Re
 
 async fn lines(node: &Access, sql: &str, memory: AnswerMemory) -> Result<Body, Problem> {
     let watch = node.as_server().queries.watch(node.caller(), sql).await;
-    let watch = watch.map_err(|error| refused(status(error)))?;
-    let ended = node.node().clone().ends_reads();
+    let (watch, sources) = watch.map_err(|error| refused(status(error)))?;
+    let ended = node
+        .ends_read(move |node| sources.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop)));
     Ok(outlet::written(|mut outlet| async move {
         let Err(End::Told(error)) = write(watch, ended, &memory, &mut outlet).await else { return Err(Gone) };
         let mut line = Text::default();

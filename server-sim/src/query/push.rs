@@ -1,0 +1,255 @@
+//! Push queries: hidden, journalled queries whose rows go to the one client that holds their resume token.
+//!
+//! A push query runs like any other query, on its owner, and writes its rows into a hidden stream with one shard. Any node serves the
+//! client from that stream and trims what the client has received. The owner deletes the query when the client has closed it or when
+//! no node has served it for four minutes; see `supervision`.
+
+use super::catalogue::closed_key;
+use super::creating::NewQuery;
+use super::definition::{Definition, PUSH_QUERIES};
+use super::foundation::QueriesStart;
+use super::queries::Queries;
+use super::statement::PUSH_PREFIX;
+use crate::auth::Principal;
+use crate::error::{Class, Result, ServerError};
+use crate::reader::ShardRange;
+use crate::store::{Expect, Lsn, ShardId};
+use crate::task::Wanted;
+use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tonic::Code;
+
+/// Length of a resume token in bytes. A shorter one could be guessed.
+const TOKEN_BYTES: RangeInclusive<usize> = 16..=64;
+/// Push queries of one token that does not have all rights. Each has two hidden streams, and outlives a lost connection.
+const MAX_PER_TOKEN: usize = 1024;
+/// Interval at which a call trims received rows and checks its query.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a close waits for the owner to delete the query.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The name of a push query. It is derived from the resume token, so that neither the store nor the log holds the token.
+#[derive(Debug, Clone)]
+pub struct PushId(String);
+
+impl PushId {
+    /// The name for a resume token.
+    ///
+    /// # Errors
+    /// [`Class::InvalidRequest`] if the token is too short or too long.
+    pub fn of(resume_token: &[u8]) -> Result<PushId> {
+        if !TOKEN_BYTES.contains(&resume_token.len()) {
+            let (min, max, found) = (TOKEN_BYTES.start(), TOKEN_BYTES.end(), resume_token.len());
+            let text = format!("a resume token has {min} to {max} random bytes, not {found}");
+            return Err(ServerError::new(Class::InvalidRequest, text));
+        }
+        let digits: String =
+            Sha256::digest(resume_token).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+        Ok(PushId(format!("{PUSH_QUERIES}{digits}")))
+    }
+}
+
+impl Queries {
+    /// Starts a push query for a `SELECT`, unless an earlier call has started it.
+    ///
+    /// # Errors
+    /// [`Class::Unimplemented`] while the cluster has nodes without push queries; [`Class::ResourceExhausted`]; those of
+    /// [`Queries::create`].
+    pub async fn start_push(&self, caller: &Principal, PushId(id): &PushId, select: &str) -> Result<()> {
+        self.foundation.engine()?;
+        match self.find(id).await {
+            Err(error) if error.class() == Some(Class::QueryNotFound) => {}
+            found => return found.map(drop),
+        }
+        self.check_push_support()?;
+        self.check_push_limit(caller)?;
+        let new =
+            NewQuery { id: id.clone(), sql: format!("{PUSH_PREFIX}{select}"), namespace: String::new() };
+        match self.create(caller, new).await {
+            Err(error) if error.class() != Some(Class::QueryExists) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// A client may resume at any node, so all nodes must know push queries.
+    fn check_push_support(&self) -> Result<()> {
+        let present = self.foundation.ownership.present();
+        let catalogue = self.foundation.catalogue.read();
+        match present.into_iter().find(|node| catalogue.word(*node).is_some_and(|word| !word.push)) {
+            Some(earlier) => {
+                let text = format!(
+                    "node {} runs an earlier release, which does not have the call PushQuery",
+                    earlier.node
+                );
+                Err(ServerError::new(Class::Unimplemented, text))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check_push_limit(&self, caller: &Principal) -> Result<()> {
+        let is_own = |one: &&Arc<Definition>| one.is_push() && one.maker.as_deref() == Some(caller.name());
+        if self.foundation.catalogue.read().definitions().filter(is_own).count() < MAX_PER_TOKEN {
+            return Ok(());
+        }
+        let text = format!(
+            "{} has {MAX_PER_TOKEN} push queries, which is the limit; close some, or wait five minutes for abandoned ones to expire",
+            caller.name()
+        );
+        Err(ServerError::new(Class::ResourceExhausted, text))
+    }
+
+    /// The number of push queries in the cluster.
+    pub fn push_count(&self) -> usize {
+        self.foundation.catalogue.read().definitions().filter(|one| one.is_push()).count()
+    }
+
+    /// The rows of a push query, for a caller that may read its sources.
+    ///
+    /// # Errors
+    /// [`Class::QueryNotFound`], [`Class::PermissionDenied`]; what the stores report.
+    pub async fn push_results(
+        self: &Arc<Self>,
+        caller: &Principal,
+        PushId(id): &PushId,
+    ) -> Result<PushResults> {
+        let QueriesStart { streams, journals, .. } = &*self.foundation;
+        let definition = match self.find(id).await {
+            Err(error) if error.class() == Some(Class::QueryNotFound) => return Err(gone()),
+            found => found?,
+        };
+        definition.check_read(caller)?;
+        if streams.by_id(definition.result.stream).is_none() {
+            // Another node may have created it a moment ago.
+            streams.fresh().await?;
+        }
+        let stream = streams.by_id(definition.result.stream).ok_or_else(gone)?;
+        let shard = stream.shards.first().ok_or_else(gone)?.id;
+        journals.catch_up(&[shard]).await?;
+        self.renew_use(&definition).await?;
+        Ok(PushResults { queries: self.clone(), definition, shard, received: AtomicU64::new(0) })
+    }
+
+    /// Closes a push query and waits until its owner has deleted it. Closing one that is gone succeeds.
+    ///
+    /// # Errors
+    /// [`Class::ServerNotAvailable`] if the owner does not delete it in time; what the store reports.
+    pub async fn close_push(&self, PushId(id): &PushId) -> Result<()> {
+        let catalogue = &self.foundation.catalogue;
+        let mut changes = catalogue.changes();
+        if catalogue.fetch(&Definition::key(id)).await?.is_none() {
+            return Ok(());
+        }
+        // The marker outlives this node and the owner.
+        let marker = closed_key(id);
+        catalogue.put(&marker, Bytes::from_static(b"closed"), Expect::Any).await?;
+        let deleted = async {
+            while catalogue.read().definition(id).is_some() {
+                // It cannot fail: this node holds the catalogue.
+                let _ = changes.changed().await;
+            }
+        };
+        if timeout(CLOSE_TIMEOUT, deleted).await.is_err() {
+            let text =
+                "the push query is closed, but its node has not deleted it yet; it will do so by itself";
+            return Err(ServerError::new(Class::ServerNotAvailable, text));
+        }
+        Ok(())
+    }
+}
+
+fn gone() -> ServerError {
+    ServerError::new(
+        Class::QueryNotFound,
+        "the push query was closed, or it expired while its client was disconnected",
+    )
+}
+
+/// The rows of a push query during one call.
+#[derive(Debug)]
+pub struct PushResults {
+    queries: Arc<Queries>,
+    definition: Arc<Definition>,
+    shard: ShardId,
+    /// The last batch that the client has received.
+    received: AtomicU64,
+}
+
+impl PushResults {
+    /// The query.
+    pub fn definition(&self) -> &Arc<Definition> {
+        &self.definition
+    }
+
+    /// Notes that the client has received the batches up to this one.
+    pub fn acknowledge(&self, batch: Lsn) {
+        self.received.fetch_max(batch, Ordering::Relaxed);
+    }
+
+    /// The shard of the rows, and the range that the client has not received.
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub fn unreceived(&self) -> Result<(ShardId, ShardRange)> {
+        let start = match self.received.load(Ordering::Relaxed) {
+            0 => self.queries.foundation.journals.trim_point(self.shard)?,
+            received => received.saturating_add(1),
+        };
+        Ok((self.shard, ShardRange { start, end: None }))
+    }
+
+    /// Keeps the query from expiring and deletes the rows that the client has received. Resolves with the reason when no further row
+    /// will come.
+    pub async fn maintain(&self) -> ServerError {
+        let mut trimmed = 0;
+        loop {
+            sleep(UPKEEP_INTERVAL).await;
+            match self.upkeep(&mut trimmed).await {
+                Ok(None) => {}
+                Ok(Some(end)) => return end,
+                Err(error) => {
+                    tracing::debug!(query = self.definition.id, %error, "the upkeep of a push query failed")
+                }
+            }
+        }
+    }
+
+    /// One round of [`PushResults::maintain`]; gives the reason if the query has ended.
+    async fn upkeep(&self, trimmed: &mut Lsn) -> Result<Option<ServerError>> {
+        let QueriesStart { catalogue, journals, tokens, .. } = &*self.queries.foundation;
+        let id = &self.definition.id;
+        if catalogue.read().definition(id).is_none_or(|current| current.intent.wanted == Wanted::Deleted) {
+            return Ok(Some(gone()));
+        }
+        if let Err(why) = self.definition.check_maker(tokens) {
+            return Ok(Some(ServerError::new(
+                Class::PermissionDenied,
+                format!("the push query has stopped: {why}"),
+            )));
+        }
+        self.queries.renew_use(&self.definition).await?;
+        let received = self.received.load(Ordering::Relaxed);
+        if received > *trimmed {
+            journals.trim(self.shard, received).await?;
+            *trimmed = received;
+        }
+        if !self.queries.has_failed(&self.definition) {
+            return Ok(None);
+        }
+        // The client gets the failure after the last row.
+        journals.catch_up(&[self.shard]).await?;
+        if journals.trim_point(self.shard)? <= journals.tail(self.shard)? {
+            return Ok(None);
+        }
+        let why = self.queries.report_of(id).trouble().unwrap_or_else(|| "it is aborted".to_owned());
+        Ok(Some(ServerError::plain(
+            Code::FailedPrecondition,
+            format!("the query has ended on the server: {why}"),
+        )))
+    }
+}

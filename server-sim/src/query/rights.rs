@@ -1,0 +1,123 @@
+//! The rights that callers need to create, see, change and read queries and views, and the rights with which queries run.
+
+use super::definition::Definition;
+use crate::auth::{Principal, Right, Tokens};
+use crate::error::Result;
+
+/// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).
+impl Definition {
+    /// Checks that a caller may create this query, or replace its statement. A replacement keeps the state, so the caller is checked
+    /// against the old definition and the new one.
+    pub fn check_create(&self, caller: &Principal) -> Result<()> {
+        self.check_run(caller)?;
+        if self.is_view { caller.check(Right::Manage, &self.result.name) } else { Ok(()) }
+    }
+
+    /// Checks that a caller may pause, resume, terminate or delete this query.
+    pub fn check_change(&self, caller: &Principal) -> Result<()> {
+        if self.is_view { caller.check(Right::Manage, &self.result.name) } else { self.check_run(caller) }
+    }
+
+    /// Checks that a caller may see the statement and the state of this query.
+    pub fn check_see(&self, caller: &Principal) -> Result<()> {
+        if !self.is_view {
+            caller.check(Right::Describe, &self.result.name)?;
+        } else if self.check_change(caller).is_ok() {
+            return Ok(());
+        }
+        self.check_sources(caller, Right::Describe)
+    }
+
+    /// Checks that a caller may see values that come from the sources: the rows of a view or a push query, or why a row was dropped.
+    pub fn check_read(&self, caller: &Principal) -> Result<()> {
+        self.check_sources(caller, Right::Read)
+    }
+
+    fn check_sources(&self, caller: &Principal, right: Right) -> Result<()> {
+        self.sources.iter().try_for_each(|source| caller.check(right, &source.name))
+    }
+
+    /// Checks that a caller may do what the running query does. A view needs no right for its name to keep running: earlier releases
+    /// created views without one.
+    fn check_run(&self, caller: &Principal) -> Result<()> {
+        self.check_read(caller)?;
+        if let Some(stream) = &self.dead_letters {
+            caller.check(Right::Write, &stream.name)?;
+        }
+        if self.is_view || self.is_push() {
+            return Ok(());
+        }
+        caller.check(Right::Write, &self.result.name)?;
+        if self.result.made.is_some() { caller.check(Right::Manage, &self.result.name) } else { Ok(()) }
+    }
+
+    /// Notes with whose rights it runs from now on.
+    pub fn belongs_to(&mut self, caller: &Principal) {
+        // A token that allows everything may go, and its queries stay.
+        self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
+    }
+
+    /// Checks that it may run.
+    ///
+    /// # Errors
+    /// Why not, and what to do, as a sentence.
+    pub fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
+        let Some(name) = &self.maker else { return Ok(()) };
+        let remedy = "give the right to the token, or create the query again with another one";
+        let rights = tokens.rights_of(name).ok_or_else(|| {
+            format!("it runs with the rights of {name}, and this node has no token of that name; {remedy}")
+        })?;
+        self.check_run(&Principal::new(name, rights)).map_err(|refused| format!("{refused}; {remedy}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::definition::{Source, Target};
+    use super::*;
+    use crate::stream::StreamId;
+
+    fn query() -> Definition {
+        let (task, _) = Definition::new_journal();
+        let mut definition = Definition::new("late".into(), "CREATE …;".into(), task, StreamId(7), 1);
+        definition.sources = vec![Source { name: "rides".into(), stream: StreamId(1), start: vec![(2, 3)] }];
+        definition.result = Target { name: "late".into(), stream: StreamId(4), made: Some((Some(1), 60, 1)) };
+        definition
+    }
+
+    fn tokens(rights: &str) -> Tokens {
+        Tokens::new([format!("secret name=app {rights}")])
+    }
+
+    fn caller(rights: &str) -> Principal {
+        tokens(rights).accept(Some("secret")).unwrap()
+    }
+
+    #[test]
+    fn a_query_runs_as_long_as_its_maker_may_do_what_it_does() {
+        let mut query = query();
+        for (rights, allowed) in [
+            ("read:rides write:late manage:late", true),
+            ("read:rides write:late", false),
+            ("write:late manage:late", false),
+            ("all", true),
+        ] {
+            assert_eq!(query.check_create(&caller(rights)).is_ok(), allowed, "{rights}");
+        }
+        query.belongs_to(&caller("read write manage"));
+        assert_eq!(query.check_maker(&tokens("read write manage")), Ok(()));
+        assert!(query.check_maker(&tokens("read write")).unwrap_err().contains("app may not manage late"));
+        assert!(query.check_maker(&Tokens::default()).unwrap_err().contains("no token of that name"));
+    }
+
+    #[test]
+    fn a_view_that_a_reader_created_in_an_earlier_release_keeps_running() {
+        let mut view = query();
+        (view.is_view, view.result.made) = (true, None);
+        let reader = caller("read:rides");
+        view.belongs_to(&reader);
+        assert!(view.check_create(&reader).is_err() && view.check_change(&reader).is_err());
+        assert_eq!(view.check_maker(&tokens("read:rides")), Ok(()));
+        assert!(view.check_maker(&tokens("manage:late")).unwrap_err().contains("app may not read rides"));
+    }
+}
