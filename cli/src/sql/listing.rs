@@ -2,6 +2,7 @@
 
 use crate::show;
 use crate::table::table;
+use crate::text::plain;
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::Value as Json;
 
@@ -70,7 +71,14 @@ pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
             columns.iter().map(|(_, member, form)| cell(thing.get(member).unwrap_or(&Json::Null), *form));
         cells.collect::<Vec<_>>()
     });
-    Some(table(columns.iter().map(|(title, ..)| *title).collect::<Vec<_>>(), rows))
+    let drawn = table(columns.iter().map(|(title, ..)| *title).collect::<Vec<_>>(), rows);
+    Some(things.iter().filter_map(trouble).fold(drawn, |text, line| format!("{text}\n{line}")))
+}
+
+/// The reason why a query does not run, as a line for below the table.
+fn trouble(query: &Json) -> Option<String> {
+    let why = query.get("trouble").filter(|why| !why.is_null())?;
+    Some(format!("{}: {}", cell(query.get("id")?, Form::Plain), plain(why.as_str()?)))
 }
 
 fn cell(json: &Json, form: Form) -> String {
@@ -127,6 +135,16 @@ mod tests {
         let drawn = table_of(label, &[thing]).unwrap();
         let row = drawn.lines().nth(3).unwrap();
         row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect()
+    }
+
+    #[test]
+    fn a_query_that_does_not_run_has_its_reason_below_the_table() {
+        let queries = [
+            json!({"id": "q1", "trouble": null}),
+            json!({"id": "q2", "trouble": "c may not read\u{1b} orders"}),
+        ];
+        let drawn = table_of("queries", &queries).unwrap();
+        assert!(drawn.ends_with("+\nq2: c may not read\\u{1b} orders"), "{drawn}");
     }
 
     #[test]

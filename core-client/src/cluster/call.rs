@@ -1,7 +1,7 @@
 //! One unary call: finds its node, keeps its deadline, and is tried again where that is safe.
 
 use super::{
-    Admitted, ApiClient, AtHome, Cluster, NodeAddress, Patience,
+    Admitted, ApiClient, AtHome, Cluster, Contact, NodeAddress, Patience,
     route::{Progress, Stage, Target},
 };
 use crate::{
@@ -94,9 +94,25 @@ impl Cluster {
         F: Fn(ApiClient) -> Fut + Sync,
         Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
+        self.call_contact(operation, resource, target, |contact| f(contact.client.clone())).await
+    }
+
+    /// [`call_response`](Self::call_response) for calls that the generated client does not have.
+    pub(crate) async fn call_contact<T, F, Fut>(
+        &self,
+        operation: Operation,
+        resource: Option<&str>,
+        target: Target<'_>,
+        f: F,
+    ) -> Result<(NodeAddress, tonic::Response<T>)>
+    where
+        T: Send,
+        F: Fn(&Contact) -> Fut + Sync,
+        Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
+    {
         let answer = Mutex::new(None);
-        let try_it = |client: ApiClient| -> Try<'_> {
-            let (call, answer) = (f(client), &answer);
+        let try_it = |contact: &Contact| -> Try<'_> {
+            let (call, answer) = (f(contact), &answer);
             Box::pin(async move {
                 *answer.lock() = Some(call.await?);
                 Ok(())
@@ -112,7 +128,7 @@ impl Cluster {
         operation: Operation,
         resource: Option<&str>,
         target: Target<'_>,
-        f: &(dyn Fn(ApiClient) -> Try<'a> + Sync),
+        f: &(dyn Fn(&Contact) -> Try<'a> + Sync),
     ) -> Result<NodeAddress> {
         if let Some(resource) = resource
             && resource.len() > LONGEST_NAME
@@ -145,7 +161,7 @@ impl Cluster {
         &'a self,
         operation: Operation,
         target: &'a Target<'_>,
-        f: &'a (dyn Fn(ApiClient) -> Try<'b> + Sync),
+        f: &'a (dyn Fn(&Contact) -> Try<'b> + Sync),
         span: &'a Span,
     ) -> AtHome<'a, Result<NodeAddress>> {
         self.at_home(self.try_until_done(operation, target, f, span).instrument(span.clone()))
@@ -172,7 +188,7 @@ impl Cluster {
         &self,
         operation: Operation,
         target: &Target<'_>,
-        f: &(dyn Fn(ApiClient) -> Try<'a> + Sync),
+        f: &(dyn Fn(&Contact) -> Try<'a> + Sync),
         span: &Span,
     ) -> Result<NodeAddress> {
         let started = Instant::now();
@@ -306,7 +322,7 @@ impl Cluster {
         target: &Target<'_>,
         tried: &[NodeAddress],
         progress: &Progress,
-        f: &(dyn Fn(ApiClient) -> Try<'a> + Sync),
+        f: &(dyn Fn(&Contact) -> Try<'a> + Sync),
         (limit, patience): (Duration, Patience),
     ) -> Result<NodeAddress> {
         let mut node = self.route(target, tried, progress).await?;
@@ -340,7 +356,7 @@ impl Cluster {
         if changes {
             Changes::begin();
         }
-        let answer = self.answered(&node, &contact, patience, f(contact.client.clone())).await;
+        let answer = self.answered(&node, &contact, patience, f(&contact)).await;
         drop(turn);
         let answer = answer.inspect_err(|_| progress.at(&node, Stage::Silent));
         match answer.map_err(|error| error.with_operation(operation.name))? {

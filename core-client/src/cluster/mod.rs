@@ -66,7 +66,8 @@ use futures::future::{BoxFuture, join_all, pending};
 use home::Home;
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
-    CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_READ_SHARDS, CAPABILITY_SUBSCRIPTION_POLICY,
+    CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS,
+    CAPABILITY_SUBSCRIPTION_POLICY,
 };
 use identity::Identity;
 use line::Lines;
@@ -107,6 +108,8 @@ pub(crate) struct Capabilities {
     pub append_batches: bool,
     /// It reads several shards in one call.
     pub read_shards: bool,
+    /// It runs a push query for one call.
+    pub push_query: bool,
 }
 
 impl Capabilities {
@@ -121,6 +124,7 @@ impl Capabilities {
             batch_credit: has(CAPABILITY_BATCH_CREDIT),
             append_batches: has(CAPABILITY_APPEND_BATCHES),
             read_shards: has(CAPABILITY_READ_SHARDS),
+            push_query: has(CAPABILITY_PUSH_QUERY),
         })
     }
 }
@@ -470,6 +474,18 @@ impl Cluster {
     pub(crate) fn likely_capabilities(&self, address: &NodeAddress) -> Option<Capabilities> {
         let known = self.0.capabilities.lock();
         known.get(address).or_else(|| known.values().next()).copied()
+    }
+
+    /// Whether a node of the cluster has a capability. Asks a node unless one is known to have it: it may have been upgraded.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub(crate) async fn any_node_has(&self, capability: fn(&Capabilities) -> bool) -> Result<bool> {
+        let is_known = || self.0.capabilities.lock().values().any(capability);
+        if !is_known() {
+            self.describe(Target::Any).await?;
+        }
+        Ok(is_known())
     }
 
     /// Learns from the metadata of an answer, which also shows that the node is well.

@@ -1,5 +1,6 @@
 //! Push queries: rows of a `SELECT` over streams as they come, until it is closed.
 
+mod remote;
 mod statement;
 mod temporary;
 
@@ -11,9 +12,9 @@ use crate::{
     lock::Mutex,
     reader::Reader,
     record::ReceivedBatch,
-    runtime::Changes,
 };
 use futures::future::BoxFuture;
+use remote::{Form, REMOVAL_TIMEOUT, Remote};
 use statement::Statement;
 use std::{
     fmt,
@@ -21,7 +22,6 @@ use std::{
     time::Duration,
     vec,
 };
-use temporary::Temporary;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -29,10 +29,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 const LOOK_AFTER: Duration = Duration::from_secs(5);
 /// Rows that are given at once, unless the server has stored more of them together.
 const ROWS_AT_ONCE: usize = 1000;
-/// How long the removal of what the server has may take: a query may have to find a new node first.
-const REMOVED_WITHIN: Duration = Duration::from_secs(15);
-/// How long its consumer may take to leave.
-const LEAVES_WITHIN: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Runs a `SELECT` over streams and gives its rows as they come, until it is closed. It sees what is appended from now on, or with
@@ -48,8 +44,9 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// For it the server has a query, a stream and a subscription whose names begin with `cli_`. They are removed when it is closed or
-    /// dropped; if the program is killed, our server removes them after five minutes.
+    /// It takes only the right to read its sources. The server removes the query when it is closed or dropped, or within five minutes
+    /// if the program is killed. On published servers and earlier releases the client creates a query, a stream and a subscription
+    /// whose names begin with `cli_`.
     ///
     /// # Errors
     /// `InvalidArgument` for a statement that the server refuses, with the place (402), and for one that is no `SELECT`; `NotFound` when a
@@ -61,7 +58,7 @@ impl Client {
 
 /// The rows of a push query; made by [`Client::query`]. Each comes once, in the order of the results.
 ///
-/// A reader that is slow holds the server up: a bounded number of rows is received ahead.
+/// A bounded number of rows is received ahead. The server keeps further rows until the client has room for them.
 #[derive(Debug)]
 pub struct Rows {
     query: PushQuery,
@@ -74,7 +71,8 @@ impl Rows {
     /// [`plain_row`](crate::plain_row) has them. Dropping the future loses nothing.
     ///
     /// # Errors
-    /// Once: `FailedPrecondition` or `NotFound` when the query has ended on the server, `Unavailable` after a minute without the cluster.
+    /// Once: `FailedPrecondition` or `NotFound` when the query has ended on the server, `PermissionDenied` when the token has lost the
+    /// right to read a source, `Unavailable` after a minute without the cluster.
     /// `Codec` for rows that cannot be read; the next call goes on behind them.
     pub async fn next(&mut self) -> Result<Option<Row>> {
         loop {
@@ -117,7 +115,9 @@ pub struct PushQuery(Arc<Running>);
 struct Running {
     client: Client,
     results: Reader,
-    temporary: Arc<Temporary>,
+    remote: Remote,
+    /// The name of a query that the client has to watch. The call `PushQuery` reports the end of its query by itself.
+    watched: Option<String>,
     /// When the server was asked last whether the query runs.
     looked_at: Mutex<Instant>,
     /// Its consumer leaves when this is cancelled or dropped.
@@ -132,25 +132,34 @@ impl PushQuery {
     /// Those of [`Client::query`].
     pub async fn start(client: &Client, sql: &str) -> Result<Self> {
         let statement = Statement::read(sql)?;
-        let started = Self::starting(client, &statement).await;
+        let started = Self::starting(client, statement).await;
         started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))
     }
 
-    fn starting<'a>(client: &'a Client, statement: &'a Statement) -> AtHome<'a, Result<Self>> {
-        // What it creates on the way is removed again.
-        client.cluster.at_home(Changes::none_of(Self::start_at_home(client, statement)))
+    fn starting(client: &Client, statement: Statement) -> AtHome<'_, Result<Self>> {
+        client.cluster.at_home(Self::start_at_home(client, statement))
     }
 
-    async fn start_at_home(client: &Client, statement: &Statement) -> Result<Self> {
-        let temporary = Temporary::create(client, statement).await?;
-        let results = client.stream_reader(&temporary.names.stream).open().await?;
+    async fn start_at_home(client: &Client, statement: Statement) -> Result<Self> {
+        let (remote, form) = Remote::create(&client.cluster, statement).await?;
         let attended = CancellationToken::new();
-        let consumer = attend(client.clone(), temporary.names.subscription.clone(), attended.clone());
-        client.cluster.home().spawn(consumer);
+        let (results, watched) = match form {
+            Form::Hidden(calls) => (calls.read()?, None),
+            Form::Temporary(names) => {
+                let results = client.stream_reader(&names.stream).open().await?;
+                client.cluster.home().spawn(temporary::attend(
+                    client.clone(),
+                    names.subscription,
+                    attended.clone(),
+                ));
+                (results, Some(names.query))
+            }
+        };
         let running = Arc::new(Running {
             client: client.clone(),
             results,
-            temporary: Arc::new(temporary),
+            remote,
+            watched,
             looked_at: Mutex::new(Instant::now()),
             _ends: attended.clone().drop_guard(),
             attended,
@@ -201,7 +210,7 @@ impl PushQuery {
     }
 
     fn closing(&self) -> AtHome<'_, Result<()>> {
-        self.0.client.cluster.at_home(self.0.end(REMOVED_WITHIN))
+        self.0.client.cluster.at_home(self.0.end(REMOVAL_TIMEOUT))
     }
 }
 
@@ -219,29 +228,15 @@ pub fn rows_of(batches: &[ReceivedBatch]) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Keeps a consumer attached until it is cancelled. Some servers answer it only with the first record, so nothing waits for that.
-async fn attend(client: Client, subscription: String, until: CancellationToken) {
-    let Some(started) = until.run_until_cancelled(client.consumer(&subscription).start()).await else {
-        return;
-    };
-    match started {
-        Ok(consumer) => {
-            until.cancelled().await;
-            // What it could not say is of no use any more.
-            let _ = consumer.stop(LEAVES_WITHIN).await;
-        }
-        Err(error) => tracing::warn!(%error, "a push query has no consumer; the server may remove it"),
-    }
-}
-
 impl Running {
     /// Resolves when the query does not run any more although it was not closed.
     async fn end_on_server(&self) -> Error {
+        let Some(query) = &self.watched else { return std::future::pending().await };
         loop {
             let due = *self.looked_at.lock() + LOOK_AFTER;
             sleep_until(due).await;
             *self.looked_at.lock() = Instant::now();
-            match self.client.get_query(&self.temporary.names.query).await {
+            match self.client.get_query(query).await {
                 Ok(query) if matches!(query.state, TaskState::Aborted | TaskState::Terminated) => {
                     return Error::new(ErrorKind::FailedPrecondition, "query").with_message(format!(
                         "the query has ended on the server: it is {}",
@@ -260,8 +255,7 @@ impl Running {
     fn end(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
         self.results.close();
         self.attended.cancel();
-        let temporary = self.temporary.clone();
-        Box::pin(async move { temporary.remove(timeout).await })
+        self.remote.remove(timeout)
     }
 }
 
@@ -273,6 +267,6 @@ impl Closable for Running {
 
 impl fmt::Debug for PushQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PushQuery").field("names", &self.0.temporary.names).finish_non_exhaustive()
+        f.debug_struct("PushQuery").field("query", &self.0.watched).finish_non_exhaustive()
     }
 }

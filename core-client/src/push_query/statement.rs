@@ -47,6 +47,11 @@ impl Statement {
         Ok(Statement { select })
     }
 
+    /// The `SELECT` alone.
+    pub fn select(&self) -> &str {
+        &self.select
+    }
+
     /// The statement that fills a stream.
     pub fn filling(&self, stream: &str) -> String {
         format!("{}{}", opening(stream), self.select)

@@ -1,22 +1,23 @@
-//! What a push query has on the server: a query, the stream that it fills, and a subscription to that stream.
+//! A push query on a server without the call `PushQuery`: a query, the stream that it fills, and a subscription to that stream.
 //!
 //! Their names begin as those of the published shell. Our server removes such a query when its subscription has had no consumer for
 //! five minutes, so one is attached as long as the rows are in use. It receives nothing: a reader gives the rows, since a subscription
 //! does not keep the order of records over a lost connection.
 
-use super::{REMOVED_WITHIN, statement::Statement};
+use super::statement::Statement;
 use crate::{
     client::Client,
     cluster::{Cluster, Target, unary},
-    error::{Error, ErrorKind, Result},
+    error::{ErrorKind, Result},
     retry::Operation,
 };
 use hstreamdb_proto::api::{self, ResourceType, SpecialOffset};
 use rand::Rng as _;
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// How long the consumer may take to leave.
+const LEAVES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Names that nothing else has.
 #[derive(Debug, Clone)]
@@ -27,7 +28,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let named = |prefix: &str, letters: usize| {
             let mut random = rand::rng();
             let letters = (0..letters).map(|_| random.random_range('a'..='z'));
@@ -45,70 +46,47 @@ impl Names {
     }
 }
 
-/// A push query on the server. Dropped, it is removed in the background.
-pub(super) struct Temporary {
-    cluster: Cluster,
-    pub names: Names,
-    is_there: AtomicBool,
+/// Creates the query, and with it the stream.
+///
+/// # Errors
+/// What the server finds wrong with the statement, with its place there.
+pub(super) async fn create_query(cluster: &Cluster, names: &Names, statement: &Statement) -> Result<()> {
+    let request =
+        api::CreateQueryRequest { sql: statement.filling(&names.stream), query_name: names.query.clone() };
+    // Statements may hold secrets, so errors and spans do not repeat them.
+    let created = unary!(cluster, create_query(request), Operation::repeatable("query"), None, names.query());
+    there(created.await).map_err(|error| Statement::place(error, &names.stream))
 }
 
-impl Temporary {
-    /// Starts a query for a statement.
-    ///
-    /// # Errors
-    /// What the server finds wrong with the statement, with its place there. Nothing is left then.
-    pub async fn create(client: &Client, statement: &Statement) -> Result<Self> {
-        let cluster = client.cluster.clone();
-        let temporary = Temporary { cluster, names: Names::new(), is_there: AtomicBool::new(true) };
-        let Temporary { cluster, names, .. } = &temporary;
-        let operation = Operation::repeatable("query");
-        let request = api::CreateQueryRequest {
-            sql: statement.filling(&names.stream),
-            query_name: names.query.clone(),
-        };
-        // Statements may hold secrets, so errors and spans do not repeat them.
-        let created = unary!(cluster, create_query(request), operation, None, names.query()).await;
-        if let Err(error) = there(created) {
-            temporary.is_there.store(error.may_have_been_applied(), Ordering::Release);
-            return Err(Statement::place(error, &names.stream));
-        }
-        let request = api::Subscription {
-            subscription_id: names.subscription.clone(),
-            stream_name: names.stream.clone(),
-            ack_timeout_seconds: 600,
-            // So it delivers nothing.
-            max_unacked_records: 0,
-            offset: SpecialOffset::Earliest as i32,
-            creation_time: None,
-        };
-        there(unary!(cluster, create_subscription(request), operation, None).await)?;
-        Ok(temporary)
-    }
-
-    /// Removes it within the time. After an error it can be tried again.
-    ///
-    /// # Errors
-    /// What could not be removed, and why.
-    pub async fn remove(&self, timeout: Duration) -> Result<()> {
-        if self.is_there.load(Ordering::Acquire) {
-            remove(&self.cluster, &self.names, timeout).await?;
-            self.is_there.store(false, Ordering::Release);
-        }
-        Ok(())
-    }
+/// Creates the subscription.
+///
+/// # Errors
+/// Those of a call.
+pub(super) async fn create_subscription(cluster: &Cluster, names: &Names) -> Result<()> {
+    let request = api::Subscription {
+        subscription_id: names.subscription.clone(),
+        stream_name: names.stream.clone(),
+        ack_timeout_seconds: 600,
+        // So it delivers nothing.
+        max_unacked_records: 0,
+        offset: SpecialOffset::Earliest as i32,
+        creation_time: None,
+    };
+    there(unary!(cluster, create_subscription(request), Operation::repeatable("query"), None).await)
 }
 
-impl Drop for Temporary {
-    fn drop(&mut self) {
-        if !*self.is_there.get_mut() || self.cluster.is_closed() {
-            return;
+/// Keeps a consumer attached until it is cancelled. Some servers answer it only with the first record, so nothing waits for that.
+pub(super) async fn attend(client: Client, subscription: String, until: CancellationToken) {
+    let Some(started) = until.run_until_cancelled(client.consumer(&subscription).start()).await else {
+        return;
+    };
+    match started {
+        Ok(consumer) => {
+            until.cancelled().await;
+            // What it could not say is of no use any more.
+            let _ = consumer.stop(LEAVES_WITHIN).await;
         }
-        let (cluster, names) = (self.cluster.clone(), self.names.clone());
-        self.cluster.home().spawn(async move {
-            if let Err(error) = remove(&cluster, &names, REMOVED_WITHIN).await {
-                tracing::warn!(%error, "a push query was dropped and is left on the server");
-            }
-        });
+        Err(error) => tracing::warn!(%error, "a push query has no consumer; the server may remove it"),
     }
 }
 
@@ -127,17 +105,11 @@ fn gone(removed: Result<()>) -> Result<()> {
     }
 }
 
-async fn remove(cluster: &Cluster, names: &Names, timeout: Duration) -> Result<()> {
-    tokio::time::timeout(timeout, remove_all(cluster, names)).await.unwrap_or_else(|_| {
-        let Names { query, stream, subscription } = names;
-        let left = format!("query {query}, stream {stream} and subscription {subscription} may be left");
-        Err(Error::new(ErrorKind::Timeout, "close query")
-            .with_message(format!("not done within {timeout:?}; {left}"))
-            .with_may_have_been_applied(true))
-    })
-}
-
-async fn remove_all(cluster: &Cluster, names: &Names) -> Result<()> {
+/// Removes all three. The query goes last: as long as it exists, our server finishes an interrupted removal.
+///
+/// # Errors
+/// What could not be removed, and why.
+pub(super) async fn remove(cluster: &Cluster, names: &Names) -> Result<()> {
     let operation = Operation::repeatable("close query");
     let Names { query, stream, subscription } = names;
     let of_subscription = async {
@@ -149,18 +121,18 @@ async fn remove_all(cluster: &Cluster, names: &Names) -> Result<()> {
         let request = api::TerminateQueryRequest { query_id: query.clone() };
         match unary!(cluster, terminate_query(request), operation, Some(query), names.query()).await {
             // It has ended already.
-            Err(error) if error.kind() == ErrorKind::FailedPrecondition => {}
-            terminated => gone(terminated)?,
+            Err(error) if error.kind() == ErrorKind::FailedPrecondition => Ok(()),
+            terminated => gone(terminated),
         }
-        let request = api::DeleteQueryRequest { id: query.clone() };
-        gone(unary!(cluster, delete_query(request), operation, Some(query), names.query()).await)
     };
     let (of_subscription, of_query) = futures::join!(of_subscription, of_query);
     // Both first: they are in the way of the stream.
     of_subscription.and(of_query)?;
     let request =
         api::DeleteStreamRequest { stream_name: stream.clone(), ignore_non_exist: true, force: true };
-    gone(unary!(cluster, delete_stream(request), operation, Some(stream)).await)
+    gone(unary!(cluster, delete_stream(request), operation, Some(stream)).await)?;
+    let request = api::DeleteQueryRequest { id: query.clone() };
+    gone(unary!(cluster, delete_query(request), operation, Some(query), names.query()).await)
 }
 
 #[cfg(test)]

@@ -23,6 +23,10 @@ use std::time::Duration;
 
 /// How many shards are asked about at a time.
 const LOOKUPS_AT_ONCE: usize = 8;
+/// Defaults of the options of these names.
+pub(super) const PREFETCH_BATCHES: usize = 100;
+pub(super) const PREFETCH_BYTES: usize = 16 << 20;
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone)]
 enum Source {
@@ -83,9 +87,9 @@ impl ReaderBuilder {
             until: None,
             max_batches: 0,
             timeout: None,
-            prefetch_batches: 100,
-            prefetch_bytes: 16 << 20,
-            probe_interval: Duration::from_secs(15),
+            prefetch_batches: PREFETCH_BATCHES,
+            prefetch_bytes: PREFETCH_BYTES,
+            probe_interval: PROBE_INTERVAL,
         }
     }
 

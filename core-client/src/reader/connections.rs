@@ -23,6 +23,9 @@ const HOLDERS: usize = 2000;
 /// Pause before a connection is looked at again on which silence says nothing now.
 const UNREAD_PAUSE: Duration = Duration::from_secs(1);
 
+/// A call whose connection was alive for this long has worked, even if no record came.
+const HEALTHY_AFTER: Duration = Duration::from_secs(10);
+
 /// Shared by the sources of one reader. A reader that is not read fills the window of its connection, so it must not
 /// be one that other calls use.
 pub(super) struct Connections {
@@ -138,6 +141,12 @@ impl Line {
 
     fn heard(&self) -> Instant {
         *self.heard.lock()
+    }
+
+    /// Whether a call that began then has worked for a while. Its failure starts a new outage: the time without records before it does
+    /// not count towards giving up.
+    pub fn has_served_since(&self, began: Instant) -> bool {
+        self.heard() >= began + HEALTHY_AFTER
     }
 
     /// Something came.

@@ -17,6 +17,7 @@ pub(crate) mod opening;
 pub(crate) mod polled;
 mod position;
 mod progress;
+pub(crate) mod push;
 mod shard;
 mod sharing;
 mod source;

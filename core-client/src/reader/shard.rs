@@ -16,6 +16,7 @@ use hstreamdb_proto::api::{
 };
 use hstreamdb_proto::id_runs;
 use std::sync::Arc;
+use tokio::time::Instant;
 
 /// A shard, and how far it was read.
 pub(super) struct ShardSource {
@@ -149,12 +150,14 @@ impl Source for ShardSource {
             Err(error) => return Step::Lost(error),
         };
         self.progress.begin_call();
-        let mut batches = self.call(&line, self.shares_calls(&line));
+        let (mut batches, began) = (self.call(&line, self.shares_calls(&line)), Instant::now());
         loop {
             if !line.room(&self.queue, self.lane).await {
                 return Step::Done;
             }
-            let received = match batches.next().await {
+            let next = batches.next().await;
+            *progress |= line.has_served_since(began);
+            let received = match next {
                 Ok(Some(received)) => received,
                 Ok(None) if self.bounds.until.is_some() => return Step::Done,
                 Err(_) if matches!(&batches, Batches::Shared(read) if read.is_refused) => {

@@ -26,7 +26,7 @@ pub(super) enum Step {
 
 /// One call after another until the source is done.
 pub(super) trait Source: Send {
-    /// Makes a call that continues behind what was delivered; sets `progress` when something was.
+    /// Makes a call that continues behind what was delivered; sets `progress` when something was, or the call has worked for a while.
     fn read(&mut self, progress: &mut bool) -> impl Future<Output = Step> + Send;
     /// Whether contradicting bounds mean that nothing is left to read.
     fn conflict_is_end(&self) -> bool;

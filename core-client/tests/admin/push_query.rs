@@ -151,3 +151,17 @@ async fn a_server_without_queries_says_so_and_other_statements_are_not_sent() {
     let error = soon(client.query("SHOW STREAMS;")).await.unwrap_err();
     assert_eq!((error.kind(), error.node()), (ErrorKind::InvalidArgument, None));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn closing_the_client_waits_for_queries_that_were_dropped_or_cancelled_while_they_started() {
+    let node = TestNode::start().await;
+    let published = Published::start_before(node.address().port()).await;
+    let client = published.client().await;
+    for round in 0..30 {
+        drop(tokio::time::timeout(Duration::from_micros(round * 700), client.query(SQL)).await);
+    }
+    drop(soon(client.query(SQL)).await.unwrap());
+    soon(client.close(Duration::from_secs(30))).await.unwrap();
+    assert_eq!(left(&node.client().await).await, (0, 0));
+    assert!(published.state().queries.is_empty());
+}

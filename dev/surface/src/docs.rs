@@ -42,8 +42,11 @@ const PUSH_QUERIES: &str = "
   delays its own query only.
 - Numbers are numbers; dates, times and intervals are text in ISO 8601, and bytes are Base64.
 - For a statement that the server refuses, the error names the line and column.
-- On the server the client creates a query, a stream and a subscription, whose names begin with `cli_`, and removes them when the rows are closed. If
-  the program is killed, our server removes them after five minutes. Published servers keep them.
+- The query takes only the right to read its sources, and no other client can see it. The server keeps rows until the client has received them, for
+  seven days at most. It removes the query when the rows or the client are closed, or within five minutes of a lost connection.
+- With published servers, and while a cluster has nodes of an earlier release, the client creates a query, a stream and a subscription whose names
+  begin with `cli_`, and removes them when the rows are closed. If the program is killed, our server removes them within five minutes. Published
+  servers keep them.
 ";
 
 pub fn written() -> Vec<Written> {

@@ -195,8 +195,10 @@ impl Node {
     /// Creates the streams that queries fill, if streams are real.
     async fn create_results(&self) {
         let Some(backend) = &self.backend else { return };
+        let created = self.state.lock().unwrap().result_streams.clone();
+        let mut created = created.lock().await;
         let queries: Vec<_> = self.state.lock().unwrap().queries.values().cloned().collect();
-        for query in queries {
+        for query in queries.into_iter().filter(|query| created.insert(query.result_name.clone())) {
             let stream = api::Stream {
                 stream_name: query.result_name,
                 replication_factor: 1,

@@ -14,6 +14,8 @@ pub type Answer<T> = Result<T, Status>;
 
 #[derive(Default)]
 pub struct State {
+    /// Result streams that were created once. One that a client has deleted does not come back.
+    pub result_streams: std::sync::Arc<tokio::sync::Mutex<std::collections::HashSet<String>>>,
     ports: Vec<u16>,
     /// By kind and id; what is not here belongs to node 0.
     pub owners: HashMap<(i32, String), usize>,

@@ -1,5 +1,10 @@
 //! The server program with SQL, as its users have it: real processes that are killed.
 
+mod push_queries;
+mod revocation;
+mod statement_rights;
+mod with_tokens;
+
 use hstream_testkit::{Port, ServerOptions, ServerProcess, eventually, sample};
 use hstreamdb::{Client, Offset, Record, RecordBatch, Row, StreamOptions, plain_row};
 use serde_json::{Value, json};

@@ -1,0 +1,149 @@
+//! Creates and removes the server's side of a push query.
+//!
+//! Creation runs in a task of its own and holds a lock, so a removal never overtakes it, even if the caller has cancelled. The client's
+//! `close` waits for both.
+
+use super::statement::Statement;
+use super::temporary::{self, Names};
+use crate::{
+    cluster::{Closable, Cluster},
+    error::{Error, ErrorKind, Result},
+    reader::push::PushCalls,
+    runtime::CallLimit,
+};
+use futures::future::BoxFuture;
+use std::{
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::sync::Mutex;
+
+/// How long a removal may take: a query may have to find a new node first.
+pub(super) const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The form in which the server has a push query.
+#[derive(Clone)]
+pub(super) enum Form {
+    /// A hidden query, from a server with the call `PushQuery`.
+    Hidden(PushCalls),
+    /// A query, a stream and a subscription.
+    Temporary(Names),
+}
+
+/// The server's side of a push query. When it is dropped, the query is removed in the background.
+pub(super) struct Remote(Arc<Cleanup>);
+
+#[derive(Clone)]
+struct Cleanup {
+    cluster: Cluster,
+    /// What the server may have. Locked during creation and removal.
+    form: Arc<Mutex<Option<Form>>>,
+    is_dropped: Arc<AtomicBool>,
+}
+
+impl Remote {
+    /// Starts a query for a statement.
+    ///
+    /// # Errors
+    /// What the server finds wrong with the statement, with its place there; those of a call.
+    pub async fn create(cluster: &Cluster, statement: Statement) -> Result<(Remote, Form)> {
+        let cleanup = Cleanup { cluster: cluster.clone(), form: Arc::default(), is_dropped: Arc::default() };
+        let mut form = cleanup.form.clone().lock_owned().await;
+        let remote = Remote(Arc::new(cleanup));
+        let closable: Weak<Cleanup> = Arc::downgrade(&remote.0);
+        cluster.register(closable)?;
+        let creator = cluster.clone();
+        let creation = cluster.home().spawn(async move { create(&creator, &statement, &mut form).await });
+        let created = async { creation.await.unwrap_or_else(|_| Err(cluster.closed_error("query"))) };
+        let late = || cluster.trouble().explain(Error::new(ErrorKind::Timeout, "query"));
+        Ok((remote, CallLimit::keep(created, late).await?))
+    }
+
+    /// Removes the query within the time. After an error it can be tried again.
+    pub fn remove(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
+        self.0.close(timeout)
+    }
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        let cleanup = self.0.clone();
+        let is_removed = cleanup.form.try_lock().is_ok_and(|form| form.is_none());
+        if is_removed || cleanup.cluster.is_closed() {
+            return;
+        }
+        cleanup.is_dropped.store(true, Ordering::Relaxed);
+        // The task keeps `cleanup` registered with the client.
+        self.0.cluster.home().spawn(async move { cleanup.close(REMOVAL_TIMEOUT).await });
+    }
+}
+
+/// Creates the query, and notes in `form` what the server may have afterwards.
+async fn create(cluster: &Cluster, statement: &Statement, form: &mut Option<Form>) -> Result<Form> {
+    let may_exist = |created: &Result<()>| created.as_ref().err().is_none_or(Error::may_have_been_applied);
+    if cluster.any_node_has(|capabilities| capabilities.push_query).await? {
+        let calls = PushCalls::new(cluster.clone());
+        let started = calls.start(statement.select()).await;
+        let hidden = Form::Hidden(calls);
+        *form = may_exist(&started).then(|| hidden.clone());
+        match started {
+            // The cluster has earlier nodes, or this one has no SQL.
+            Err(error) if error.kind() == ErrorKind::Unimplemented => {}
+            started => return started.map(|()| hidden),
+        }
+    }
+    let names = Names::new();
+    let created = temporary::create_query(cluster, &names, statement).await;
+    *form = may_exist(&created).then(|| Form::Temporary(names.clone()));
+    created?;
+    temporary::create_subscription(cluster, &names).await?;
+    Ok(Form::Temporary(names))
+}
+
+impl Cleanup {
+    async fn remove(&self, timeout: Duration) -> Result<()> {
+        let mut left = "the query may be left on the server".to_owned();
+        let removal = async {
+            let mut form = self.form.lock().await;
+            match &*form {
+                None => {}
+                Some(Form::Hidden(calls)) => {
+                    left = "the server removes the query within five minutes".to_owned();
+                    calls.close().await?;
+                }
+                Some(Form::Temporary(names @ Names { query, stream, subscription })) => {
+                    left =
+                        format!("query {query}, stream {stream} and subscription {subscription} may be left");
+                    temporary::remove(&self.cluster, names).await?;
+                }
+            }
+            *form = None;
+            Ok(())
+        };
+        let removed = tokio::time::timeout(timeout, removal).await;
+        removed.unwrap_or_else(|_| {
+            Err(Error::new(ErrorKind::Timeout, "close query")
+                .with_message(format!("not done within {timeout:?}; {left}"))
+                .with_may_have_been_applied(true))
+        })
+    }
+}
+
+impl Closable for Cleanup {
+    fn close(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
+        let cleanup = self.clone();
+        Box::pin(async move {
+            match cleanup.remove(timeout).await {
+                // The application has let go of the query, so the failure is not one of its calls.
+                Err(error) if cleanup.is_dropped.load(Ordering::Relaxed) => {
+                    tracing::warn!(%error, "a push query was dropped and is left on the server");
+                    Ok(())
+                }
+                removed => removed,
+            }
+        })
+    }
+}

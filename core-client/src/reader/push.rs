@@ -1,0 +1,217 @@
+//! The call `PushQuery`: starts, reads, resumes and closes a query that the server runs for this client alone.
+
+use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES, PROBE_INTERVAL};
+use super::connections::{Connections, Line};
+use super::gap::{Gaps, ReadGap};
+use super::incoming::{Incoming, asking, told_gap};
+use super::source::{self, Source, Step};
+use super::{Reader, StreamPosition};
+use crate::cluster::{Cluster, Contact, Target};
+use crate::consumer::prefetch::Prefetch;
+use crate::error::{Error, ErrorKind, Result};
+use crate::record::ReceivedBatch;
+use crate::retry::Operation;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use hstreamdb_proto::api::{ReadStreamResponse, ReceivedRecord};
+use hstreamdb_proto::extension::{PUSH_QUERY, PushQueryRequest};
+use hstreamdb_proto::id_runs;
+use http::uri::PathAndQuery;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tonic::{Response, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+/// While the application does not read, the client would not notice a lost connection, and the server would let the query expire. So it
+/// renews the query at this interval.
+const RENEW_INTERVAL: Duration = Duration::from_secs(30);
+/// Errors name it so.
+const RESOURCE: &str = "push query";
+
+/// One push query on the server. Its resume token is a secret, so it has no `Debug`.
+#[derive(Clone)]
+pub(crate) struct PushCalls {
+    cluster: Cluster,
+    resume_token: Bytes,
+}
+
+impl PushCalls {
+    /// Chooses a resume token; nothing is sent yet.
+    pub fn new(cluster: Cluster) -> Self {
+        PushCalls { cluster, resume_token: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()) }
+    }
+
+    /// Starts the query. The token makes the call idempotent.
+    ///
+    /// # Errors
+    /// What the server finds wrong with the statement; `Unimplemented` from a cluster that has earlier nodes.
+    pub async fn start(&self, select: &str) -> Result<()> {
+        self.brief("query", PushQueryRequest { select: select.to_owned(), ..self.request() }).await
+    }
+
+    /// Removes the query, if it is there.
+    ///
+    /// # Errors
+    /// Those of a call.
+    pub async fn close(&self) -> Result<()> {
+        self.brief("close query", PushQueryRequest { close: true, ..self.request() }).await
+    }
+
+    /// Reads the rows over a connection of their own, and resumes when it is lost.
+    ///
+    /// # Errors
+    /// `Closed`.
+    pub fn read(&self) -> Result<Reader> {
+        let cluster = &self.cluster;
+        let queue = Arc::new(Prefetch::new(1, PREFETCH_BATCHES, PREFETCH_BYTES, None));
+        let gaps = Arc::new(Gaps::new(RESOURCE.to_owned(), cluster.shared_metrics()));
+        let source = PushSource {
+            calls: self.clone(),
+            connections: Connections::new(cluster.clone(), PROBE_INTERVAL, gaps.clone()),
+            queue: queue.clone(),
+            route: u64::from(rand::random::<u8>()) + 1,
+            received: watch::Sender::new(0),
+        };
+        let task =
+            cluster.home().spawn(source::run(source, cluster.clone(), queue.clone(), 0)).abort_handle();
+        Reader::new(cluster, RESOURCE.to_owned(), queue, gaps, StreamPosition::new(), vec![task], None)
+    }
+
+    fn request(&self) -> PushQueryRequest {
+        PushQueryRequest { resume_token: self.resume_token.clone(), ..PushQueryRequest::default() }
+    }
+
+    /// A call with one message, over a shared connection. The server has done what the message says when it answers with headers.
+    async fn brief(&self, operation: &'static str, request: PushQueryRequest) -> Result<()> {
+        let send = |contact: &Contact| self.call(contact, stream::iter([request.clone()]).boxed());
+        // Statements may hold secrets, so errors and spans do not repeat them.
+        self.cluster.call_contact(Operation::repeatable(operation), None, Target::Any, send).await.map(drop)
+    }
+
+    fn call(
+        &self,
+        contact: &Contact,
+        requests: BoxStream<'static, PushQueryRequest>,
+    ) -> BoxFuture<'static, Result<Response<Streaming<ReadStreamResponse>>, Status>> {
+        let max_bytes = self.cluster.settings().connection.max_receive_bytes;
+        let mut grpc = tonic::client::Grpc::new(contact.channel.clone()).max_decoding_message_size(max_bytes);
+        Box::pin(async move {
+            grpc.ready().await.map_err(Status::from_error)?;
+            grpc.streaming(asking(requests), PathAndQuery::from_static(PUSH_QUERY), ProstCodec::default())
+                .await
+        })
+    }
+}
+
+/// The rows of a push query, and how far they were received.
+struct PushSource {
+    calls: PushCalls,
+    connections: Connections,
+    queue: Arc<Prefetch>,
+    /// Stands for a shard id in the lookup that spreads readers over the nodes.
+    route: u64,
+    /// The last batch that is in the queue or was handed out. The server deletes the rows up to it.
+    received: watch::Sender<u64>,
+}
+
+impl PushSource {
+    /// The position to resume after, and then each new position.
+    fn requests(&self) -> BoxStream<'static, PushQueryRequest> {
+        let mut received = self.received.subscribe();
+        let first = PushQueryRequest { received: *received.borrow_and_update(), ..self.calls.request() };
+        let acknowledgements = stream::unfold(received, async |mut received| {
+            received.changed().await.ok()?;
+            let batch = *received.borrow_and_update();
+            Some((PushQueryRequest { received: batch, ..PushQueryRequest::default() }, received))
+        });
+        stream::iter([first]).chain(acknowledgements).boxed()
+    }
+
+    /// Waits until the application has made room; false if it takes no more rows.
+    async fn room(&self, line: &Line) -> bool {
+        tokio::select! {
+            biased;
+            has_room = line.room(&self.queue, 0) => has_room,
+            never = self.keep_renewing() => match never {},
+        }
+    }
+
+    async fn keep_renewing(&self) -> Infallible {
+        loop {
+            sleep(RENEW_INTERVAL).await;
+            let renewal = PushQueryRequest { received: *self.received.borrow(), ..self.calls.request() };
+            if let Err(error) = self.calls.brief("renew query", renewal).await {
+                tracing::debug!(%error, "a push query could not be renewed");
+            }
+        }
+    }
+
+    fn deliver(&self, mut received: ReceivedRecord) -> Result<()> {
+        if let Some((kind, first, last)) = told_gap(&received) {
+            let shard_id = received.record_ids.first().map_or(0, |id| id.shard_id);
+            self.connections.gaps.tell(ReadGap { shard_id, kind, batches: Some((first, last)) });
+            return Ok(());
+        }
+        received.record_ids = id_runs::expanded(received.record_ids);
+        let batch = ReceivedBatch::from_wire(received, self.connections.decoded_limit())?;
+        let Some(batch_id) = batch.ids().last().map(|id| id.batch_id) else { return Ok(()) };
+        self.connections.count(&batch);
+        self.queue.push(0, batch);
+        self.received.send_replace(batch_id);
+        Ok(())
+    }
+}
+
+impl Source for PushSource {
+    async fn read(&mut self, progress: &mut bool) -> Step {
+        let line = match self.connections.for_shard(self.route).await {
+            Ok(line) => line,
+            Err(error) => return Step::Lost(error),
+        };
+        // The request stream of an earlier call ends with its sender.
+        let received = *self.received.borrow();
+        self.received = watch::Sender::new(received);
+        let mut incoming = Incoming::new(line.clone(), self.calls.call(&line.contact, self.requests()));
+        let began = Instant::now();
+        let error = loop {
+            if !self.room(&line).await {
+                return Step::Done;
+            }
+            let next = incoming.next().await;
+            *progress |= line.has_served_since(began);
+            match next {
+                Ok(Some(response)) => {
+                    *progress = true;
+                    if let Err(error) =
+                        response.received_records.into_iter().try_for_each(|batch| self.deliver(batch))
+                    {
+                        return Step::Lost(error.with_node(&line.node));
+                    }
+                }
+                Ok(None) => {
+                    break Error::new(ErrorKind::Unavailable, "read")
+                        .with_node(&line.node)
+                        .with_message("the server ended the read");
+                }
+                Err(error) => break error,
+            }
+        };
+        self.connections.lost(self.route, &line, error.with_operation("query")).await
+    }
+
+    fn conflict_is_end(&self) -> bool {
+        false
+    }
+
+    fn resource(&self) -> String {
+        RESOURCE.to_owned()
+    }
+
+    fn shard(&self) -> (&str, u64) {
+        (RESOURCE, 0)
+    }
+}

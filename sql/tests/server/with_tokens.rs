@@ -1,0 +1,115 @@
+//! A server process with a token file, an HTTP port and the connector programs of the server's tests.
+
+use crate::SOON;
+use hstream_testkit::{Port, ServerOptions, ServerProcess};
+use hstreamdb::Client;
+use serde_json::json;
+use std::path::PathBuf;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::net::TcpStream;
+
+/// A token with all rights, which every token file has.
+pub const ADMIN: &str = "admin-token";
+
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../server-sim/tests/connectors/fixtures");
+
+pub struct Server {
+    process: ServerProcess,
+    http: Port,
+    folder: TempDir,
+}
+
+impl Server {
+    /// Starts it with these lines in the token file.
+    pub fn start(tokens: &str) -> Server {
+        let (folder, http) = (TempDir::new().unwrap(), Port::keep());
+        write_tokens(&folder, tokens);
+        let path = |name: &str| folder.path().join(name).display().to_string();
+        let flags = [
+            ["--http-port".into(), http.number().to_string()],
+            ["--token-path".into(), path("tokens")],
+            ["--io-tasks-path".into(), path("tasks")],
+            ["--io-connector".into(), format!("source fixture {} -S -E {FIXTURES}/source.py", python())],
+            ["--io-connector".into(), format!("sink fixture {} -S -E {FIXTURES}/destination.py", python())],
+        ];
+        let binary = env!("CARGO_BIN_EXE_hstream-server-sql").into();
+        let options = ServerOptions { binary, flags: flags.concat(), ..ServerOptions::new(path("data")) };
+        Server {
+            process: ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}")),
+            http,
+            folder,
+        }
+    }
+
+    pub fn url(&self) -> String {
+        self.process.url()
+    }
+
+    pub fn set_tokens(&self, tokens: &str) {
+        write_tokens(&self.folder, tokens);
+    }
+
+    pub async fn client(&self, token: &str) -> Client {
+        Client::builder().url(self.url()).auth_token(token).unwrap().connect().await.unwrap()
+    }
+
+    /// The file into which a sink of [`Server::create_sink`] writes a line for each record.
+    pub fn sink_file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(format!("{name}.jsonl"))
+    }
+
+    /// The statement that creates a sink.
+    pub fn create_sink(&self, name: &str, stream: &str) -> String {
+        let config = json!({"file": self.sink_file(name)});
+        format!(
+            r#"CREATE SINK CONNECTOR {name} TO fixture WITH ("stream" = '{stream}', config = CAST ('{config}' AS JSONB));"#
+        )
+    }
+
+    /// Sends an HTTP request and waits for the head of a successful response. HTTP/1.0 keeps the body free of chunk headers.
+    pub async fn http(&self, token: &str, request: &str, body: &str) -> Body {
+        let mut socket = TcpStream::connect(("127.0.0.1", self.http.number())).await.unwrap();
+        let head = format!("{request} HTTP/1.0\r\nhost: 127.0.0.1\r\nauthorization: Bearer {token}\r\n");
+        let whole = format!("{head}content-type: text/plain\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        socket.write_all(whole.as_bytes()).await.unwrap();
+        let mut response = Body(BufReader::new(socket).lines());
+        let status = response.line().await.unwrap();
+        assert!(status.contains(" 200 "), "{request}: {status} {}", response.rest().await);
+        while !response.line().await.unwrap().is_empty() {}
+        response
+    }
+}
+
+/// The body of an HTTP response, as it arrives.
+pub struct Body(Lines<BufReader<TcpStream>>);
+
+impl Body {
+    pub async fn line(&mut self) -> Option<String> {
+        tokio::time::timeout(SOON, self.0.next_line()).await.expect("a line in time").unwrap()
+    }
+
+    /// Everything up to the end of the response.
+    pub async fn rest(&mut self) -> String {
+        let mut rest = String::new();
+        while let Some(line) = self.line().await {
+            rest += &line;
+            rest.push('\n');
+        }
+        rest
+    }
+}
+
+/// Replaces the file in one step, so that the server never reads half of it.
+fn write_tokens(folder: &TempDir, tokens: &str) {
+    let next = folder.path().join("tokens.next");
+    std::fs::write(&next, format!("{ADMIN} name=admin all\n{tokens}")).unwrap();
+    std::fs::rename(next, folder.path().join("tokens")).unwrap();
+}
+
+/// The path of the interpreter itself: connectors run without the `PATH` that a version manager needs.
+fn python() -> String {
+    let output =
+        std::process::Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
+    String::from_utf8(output.expect("Python is installed").stdout).unwrap().trim().to_owned()
+}
