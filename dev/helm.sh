@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Checks the Helm chart: lint, values, rendering, the schemas of Kubernetes; then the pods it describes, started as processes in
-# network namespaces. Arguments go to pytest; HSTREAM_TEST_ALL=1 adds what takes long. `helm.sh lock` chooses the versions of the tools again.
+# network namespaces. Arguments go to pytest; HSTREAM_TEST_ALL=1 adds what takes long. `helm.sh lock` chooses the versions of the tools again,
+# and `helm.sh tools` only installs them. dev/helm-api.sh has the tests that need a Kubernetes API server.
 #
 # HSTREAM_SERVER_BINARY and HSTREAM_CLI_BINARY name other binaries than those of target/debug, which are built otherwise.
 set -euo pipefail
@@ -29,6 +30,7 @@ if ! cmp -s "$requirements" "$environment/installed.txt"; then
         broken "the tools cannot be installed"
     cp "$requirements" "$environment/installed.txt"
 fi
+[ "${1:-}" != tools ] || exit 0
 
 if [ -z "${HSTREAM_SERVER_BINARY:-}" ] || [ -z "${HSTREAM_CLI_BINARY:-}" ]; then
     dev/build.sh -p hstream-server -p hstream-cli || broken "server and command line do not build"
@@ -53,6 +55,6 @@ trap 'rm -f "$report"' EXIT
 status=0
 HSTREAM_TEST_ALONE=${#alone[@]} "${alone[@]}" "$environment/bin/python" -m pytest -q -p no:cacheprovider \
     -o tmp_path_retention_policy=failed \
-    --junitxml "$report" "${chosen[@]}" "$tests" "$@" || status=$?
+    --junitxml "$report" "${chosen[@]}" --ignore "$tests/test_api_server.py" "$tests" "$@" || status=$?
 python3 dev/junit.py "$report" helm
 exit "$status"

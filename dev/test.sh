@@ -140,6 +140,8 @@ else
     suite histories env HSTREAM_HISTORY_ROUNDS="$(size 10 50)" dev/rust-tests.sh histories -p hstreamdb --test histories
     # The REST calls against their OpenAPI document.
     suite openapi dev/openapi.sh
+    # The chart's upgrade checks and its CronJob, against a real Kubernetes API server.
+    suite helm-api dev/helm-api.sh
     suite console server-sim/tests/http/browser/test.sh
     suite "large clusters" dev/rust-tests.sh swim -p hstream-cluster --lib --run-ignored only \
         -E "test(/^swim::/) $(size '- test(/128_nodes/)' '')"

@@ -191,3 +191,47 @@ tests:
             exp_annotations:
               summary: "NATS peer hstream-nats-0 uses 90% of its disk"
               description: "Appends are refused when the disks are almost full. Trim or delete streams, keep records for a shorter time, or enlarge the volumes."
+
+  - name: a backup that failed or never succeeded is an alert, and one that runs or succeeded is not
+    interval: 1m
+    input_series:
+      - series: kube_cronjob_status_last_schedule_time{namespace="failed",cronjob="hstream-backup"}
+        values: "200x60"
+      - series: kube_cronjob_status_last_successful_time{namespace="failed",cronjob="hstream-backup"}
+        values: "110x60"
+      - series: kube_cronjob_status_active{namespace="failed",cronjob="hstream-backup"}
+        values: "0x60"
+      - series: kube_cronjob_status_last_schedule_time{namespace="never",cronjob="hstream-backup"}
+        values: "200x60"
+      - series: kube_cronjob_status_active{namespace="never",cronjob="hstream-backup"}
+        values: "0x60"
+      - series: kube_cronjob_status_last_schedule_time{namespace="running",cronjob="hstream-backup"}
+        values: "200x60"
+      - series: kube_cronjob_status_last_successful_time{namespace="running",cronjob="hstream-backup"}
+        values: "110x60"
+      - series: kube_cronjob_status_active{namespace="running",cronjob="hstream-backup"}
+        values: "1x60"
+      - series: kube_cronjob_status_last_schedule_time{namespace="done",cronjob="hstream-backup"}
+        values: "200x60"
+      - series: kube_cronjob_status_last_successful_time{namespace="done",cronjob="hstream-backup"}
+        values: "210x60"
+      - series: kube_cronjob_status_active{namespace="done",cronjob="hstream-backup"}
+        values: "0x60"
+      - series: kube_cronjob_status_last_schedule_time{namespace="failed",cronjob="other-backup"}
+        values: "200x60"
+      - series: kube_cronjob_status_last_successful_time{namespace="failed",cronjob="other-backup"}
+        values: "110x60"
+      - series: kube_cronjob_status_active{namespace="failed",cronjob="other-backup"}
+        values: "0x60"
+    alert_rule_test:
+      - alertname: HStreamBackupFailed
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: failed, cronjob: hstream-backup }
+            exp_annotations:
+              summary: "The last backup of CronJob failed/hstream-backup failed"
+              description: "The log of its Job has the reason, or `kubectl describe job` if the Job got no pod."
+          - exp_labels: { severity: warning, namespace: never, cronjob: hstream-backup }
+            exp_annotations:
+              summary: "The last backup of CronJob never/hstream-backup failed"
+              description: "The log of its Job has the reason, or `kubectl describe job` if the Job got no pod."

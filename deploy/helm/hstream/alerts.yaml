@@ -123,6 +123,22 @@ groups:
           summary: "Node {{ $labels.instance }} refuses callers: {{ $labels.limit }} is at its limit"
           description: "Look for clients that open too many connections or consumers, or add nodes."
 
+  # Needs kube-state-metrics. The chart's CronJob has a name that ends with -backup.
+  - name: hstream-backup
+    rules:
+      - alert: HStreamBackupFailed
+        # The last scheduled Job has ended, and no Job has succeeded since it was due. A Job that hangs ends after backup.timeoutSeconds.
+        expr: |
+          max by (namespace, cronjob) (kube_cronjob_status_last_schedule_time{cronjob=~".*hstream.*-backup"})
+            unless max by (namespace, cronjob) (kube_cronjob_status_last_successful_time)
+              >= max by (namespace, cronjob) (kube_cronjob_status_last_schedule_time)
+            unless max by (namespace, cronjob) (kube_cronjob_status_active) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup of CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} failed"
+          description: "The log of its Job has the reason, or `kubectl describe job` if the Job got no pod."
+
   # What prometheus-nats-exporter tells of each NATS peer, with its options -prefix=nats -varz -healthz -jsz=streams.
   - name: hstream-nats
     rules:

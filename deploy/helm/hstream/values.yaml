@@ -18,7 +18,7 @@ store:
   # external  a NATS JetStream cluster that is there already
   # volume    one node and its volume, without NATS
   type: nats
-  # What everything in NATS is called after. Clusters with different names can share one NATS.
+  # What everything in NATS is called after. Clusters with different names can share one NATS. Stop the nodes before you change it.
   name: hstream
   # Copies of new streams whose creator has not chosen, 1 to 5. Default: as many as the metadata have, three on three NATS peers.
   streamReplicas: null
@@ -28,6 +28,8 @@ store:
     # nats://host,host:4222 or tls://…, without a user. With a user and a password it goes into a Secret instead, as `url`.
     url: ""
     urlSecret: ""
+    # Secret with a NATS credentials file as `nats.creds`, instead of a user and a password.
+    credentialsSecret: ""
     # Secret with ca.crt, the authority of the NATS servers.
     tlsSecret: ""
     # Show tls.crt and tls.key of that Secret to them.
@@ -39,7 +41,7 @@ store:
 
 # For store.type nats.
 nats:
-  # One or three, or five to survive the loss of two.
+  # One or three, or five to survive the loss of two. The only later change is from three to five.
   replicaCount: 3
   image:
     repository: nats
@@ -64,6 +66,25 @@ nats:
       pullPolicy: IfNotPresent
     resources:
       requests: { cpu: 10m, memory: 32Mi }
+
+# A CronJob that backs up a store on NATS. To restore see docs/kubernetes.md.
+backup:
+  # As "15 2 * * *". Default: no backups.
+  schedule: ""
+  # As Europe/Berlin. Default: that of the Kubernetes controller manager.
+  timeZone: ""
+  # Backups that stay on the volume. It needs space for one more.
+  keep: 7
+  # A backup that takes longer is stopped and counts as failed.
+  timeoutSeconds: 21600
+  # The claim that the chart creates. It stays when the release is removed.
+  volume:
+    size: 100Gi
+    storageClassName: ""
+  # A claim of your own instead.
+  existingClaim: ""
+  resources:
+    requests: { cpu: 250m, memory: 256Mi }
 
 # Secret with what pods prove themselves with to each other: `gossip-key` and, for store.type nats, `nats-password`.
 # Default: the chart makes one at the first install and keeps it. Needed where charts are rendered away from the cluster (Argo CD).

@@ -87,6 +87,11 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
             ["what follows the hosts is store.name"],
         ),
         ({"store": {"external": {"url": "nats://nats"}}}, ["no effect while store.type is nats"]),
+        ({"backup": {"schedule": "daily"}}, ["/backup/schedule", "does not match"]),
+        (
+            {"replicaCount": 1, "store": {"type": "volume"}, "backup": {"schedule": "@daily"}},
+            ["backup.schedule", "snapshots of the node's volume"],
+        ),
         ({"nats": {"goMemLimit": "3Gi"}}, ["/nats/goMemLimit", "does not match"]),
         (
             {"nats": {"resources": {"limits": {"memory": "2 GB"}}}},
@@ -128,6 +133,8 @@ def test_every_pod_fits_the_strictest_policy_of_kubernetes(example: Path) -> Non
     release = Release(values(example))
     pods = [each["spec"]["template"]["spec"] for each in release.of_kind("StatefulSet")]
     pods += [each["spec"] for each in release.of_kind("Pod")]
+    pods += [each["spec"]["template"]["spec"] for each in release.of_kind("Job")]
+    pods += [each["spec"]["jobTemplate"]["spec"]["template"]["spec"] for each in release.of_kind("CronJob")]
     for pod in pods:
         assert pod["securityContext"]["runAsNonRoot"] and pod["securityContext"]["runAsUser"] > 0
         assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
@@ -193,6 +200,19 @@ def test_copies_of_new_streams_get_into_the_configuration() -> None:
     assert not {"stream-replicas", "min-stream-replicas"} & set(store({})), (
         "nodes of an earlier release take the file, too"
     )
+
+
+def test_nodes_and_backups_get_the_files_for_an_external_store() -> None:
+    external = {"url": "tls://nats", "tlsSecret": "authority", "credentialsSecret": "user"}
+    release = Release({"store": {"type": "external", "external": external}, "backup": {"schedule": "@daily"}})
+    job = release.find("CronJob", "hstream-backup")["spec"]["jobTemplate"]
+    for name, owner in (("hstream", release.find("StatefulSet", "hstream")), ("hstream-backup", job)):
+        pod = owner["spec"]["template"]["spec"]
+        secrets = {each["name"]: each.get("secret", {}).get("secretName") for each in pod["volumes"]}
+        mounts = {each["mountPath"]: secrets[each["name"]] for each in pod["containers"][0]["volumeMounts"]}
+        store = json.loads(release.find("ConfigMap", name)["data"]["config.yaml"])["store"]
+        assert mounts[store["credentials-path"].removesuffix("/nats.creds")] == "user"
+        assert mounts[store["tls-ca-path"].removesuffix("/ca.crt")] == "authority"
 
 
 def test_clients_outside_get_a_load_balancer_for_each_node() -> None:
@@ -283,6 +303,8 @@ def test_ports_between_pods_are_closed_to_others_if_asked_for() -> None:
     assert let_in(secured, "hstream-nats") == {4222: ["node", "others"], 6222: ["nats"], 8222: ["others"]}
     measured = Release({"networkPolicy": {"enabled": True}, "nats": {"exporter": {"enabled": True}}})
     assert let_in(measured, "hstream-nats") == {4222: ["node"], 6222: ["nats"], 7777: ["all"]}
+    backed_up = Release({"networkPolicy": {"enabled": True}, "backup": {"schedule": "@daily"}})
+    assert let_in(backed_up, "hstream-nats") == {4222: ["node", "backup"], 6222: ["nats"]}
     by_port = Release({"networkPolicy": {"enabled": True}, "outside": {"domain": "example.com", "type": "NodePort"}})
     ports = by_port.find("NetworkPolicy", "hstream")["spec"]["ingress"][0]["ports"]
     assert ports[-1] == {"port": 31580, "endPort": 31582}
@@ -292,8 +314,9 @@ def test_ports_between_pods_are_closed_to_others_if_asked_for() -> None:
 
 
 def test_names_fit_however_long_the_release_is_called() -> None:
-    release = Release(name="a-release-with-the-longest-name-that-helm-accepts-153")
-    assert max(len(name) for name in release.names("StatefulSet")) <= 52
+    release = Release({"backup": {"schedule": "@daily"}}, name="a-release-with-the-longest-name-that-helm-accepts-153")
+    assert max(len(name) for name in release.names("StatefulSet") + release.names("CronJob")) <= 52
+    assert max(len(name) for name in release.names("Job")) <= 63
 
 
 def test_the_image_has_what_pods_run_and_the_user_they_run_as() -> None:

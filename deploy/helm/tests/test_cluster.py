@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import copy
+import shutil
 from base64 import b64decode
+from pathlib import Path
 from typing import List
 
 import pytest
@@ -180,5 +183,42 @@ def test_nats_peers_are_replaced_with_empty_disks_and_grow_to_five(kubernetes: K
     for name in [*reversed(PEERS), "hstream-0"]:
         kubernetes.replace(name)
         kubernetes.await_ready()
+    records.append("after")
+    assert records.read("after") == ["before", "after"]
+
+
+def test_the_backup_job_keeps_the_newest_backups_and_restores_one(kubernetes: Kubernetes, tmp_path: Path) -> None:
+    nats = {"replicaCount": 1, "passwordKeys": ["second"]}
+    values = {"replicaCount": 1, "nats": nats, "backup": {"schedule": "@daily", "keep": 2}}
+    kubernetes.apply(Release(values).objects)
+    kubernetes.start_all()
+    kubernetes.await_ready()
+    records = Records(kubernetes, "orders")
+    records.create()
+    records.append("before")
+
+    def run_job(name: str, **variables: str) -> str:
+        pod = copy.deepcopy(kubernetes.find("CronJob", "hstream-backup")["spec"]["jobTemplate"]["spec"]["template"])
+        pod["metadata"]["name"] = name
+        pod["spec"]["containers"][0]["env"] += [{"name": key, "value": value} for key, value in variables.items()]
+        kubernetes.apply([{"kind": "Pod", **pod}])
+        return kubernetes.finish(name)
+
+    volume = tmp_path / "claims" / "hstream-backups"
+    oldest, older, unfinished = (f"hstream-2020-01-0{day}-021500" for day in (1, 2, 3))
+    foreign = "hstream-other-2020-01-01-021500"
+    for name in (oldest, older, unfinished, foreign):
+        (volume / name).mkdir(parents=True)
+        (volume / name / ("metadata.zst" if name == unfinished else "manifest.json")).touch()
+        shutil.chown(volume / name, 10001)
+    newest = run_job("backup").split()[-1]
+    assert sorted(path.name for path in volume.glob("hstream-*")) == [older, newest, foreign]
+
+    records.append("lost")
+    assert "done: " in run_job("restore", RESTORE_FOLDER=newest, RESTORE_NAME="restored")
+    kubernetes.stop("hstream-0")
+    kubernetes.apply(Release({**values, "store": {"name": "restored"}}).objects)
+    kubernetes.start("hstream-0")
+    kubernetes.await_ready()
     records.append("after")
     assert records.read("after") == ["before", "after"]

@@ -17,7 +17,7 @@ from release import CHART, Release
 Object = Dict[str, Any]
 REPOSITORY = CHART.parents[2]
 #: Names of the value files that the release came with.
-EXAMPLES = ["connectors", "external-nats", "monitored", "outside", "secured", "single-node"]
+EXAMPLES = ["connectors", "external-nats", "monitored", "node-ports", "outside", "secured", "single-node"]
 
 
 @pytest.fixture(scope="module")

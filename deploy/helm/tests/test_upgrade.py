@@ -32,7 +32,10 @@ ANSWERS: Dict[str, Object] = {
     "/api/v1": {
         "kind": "APIResourceList",
         "groupVersion": "v1",
-        "resources": [{"name": "secrets", "kind": "Secret", "namespaced": True, "verbs": ["get", "patch"]}],
+        "resources": [
+            {"name": "secrets", "kind": "Secret", "namespaced": True, "verbs": ["get", "patch"]},
+            {"name": "persistentvolumeclaims", "kind": "PersistentVolumeClaim", "namespaced": True, "verbs": ["get"]},
+        ],
     },
     "/openapi/v3": {"paths": {"api/v1": {"serverRelativeURL": "/openapi/v3/api/v1"}}},
     "/openapi/v3/api/v1": {

@@ -20,12 +20,16 @@
 {{- if and $store.external.url $store.external.urlSecret -}}
 {{- fail "store.external: give url or urlSecret; both name the same thing" -}}
 {{- end -}}
-{{- if and (ne $store.type "external") (or $store.external.url $store.external.urlSecret) -}}
+{{- if and (ne $store.type "external") (or $store.external.url $store.external.urlSecret $store.external.credentialsSecret) -}}
 {{- fail (printf "store.external: it has no effect while store.type is %s. Set store.type: external" $store.type) -}}
 {{- end -}}
 {{- if and $store.external.clientCertificate (not $store.external.tlsSecret) -}}
 {{- fail "store.external.clientCertificate: name the Secret with tls.crt and tls.key in store.external.tlsSecret" -}}
 {{- end -}}
+{{- if and (eq $store.type "volume") (.Values.backup).schedule -}}
+{{- fail "backup.schedule: it backs up a store on NATS, and store.type is volume. Take snapshots of the node's volume instead" -}}
+{{- end -}}
+{{- include "hstream.upgrade-checks" . -}}
 {{- if eq $store.type "nats" -}}
 {{- include "hstream.nats-password-check" . -}}
 {{- end -}}

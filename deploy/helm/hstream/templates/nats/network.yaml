@@ -13,6 +13,10 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "hstream.selector" (list . "node") | nindent 14 }}
+        {{- if (.Values.backup).schedule }}
+        - podSelector:
+            matchLabels: {{- include "hstream.selector" (list . "backup") | nindent 14 }}
+        {{- end }}
       ports:
         - port: 4222
     - from:

@@ -37,6 +37,9 @@
 {{- with .Values.store.external.tlsSecret -}}
 {{- $_ := set $store "tls-ca-path" "/etc/hstream/store-tls/ca.crt" -}}
 {{- end -}}
+{{- if .Values.store.external.credentialsSecret -}}
+{{- $_ := set $store "credentials-path" "/etc/hstream/store-credentials/nats.creds" -}}
+{{- end -}}
 {{- if .Values.store.external.clientCertificate -}}
 {{- $_ := set $store "tls-cert-path" "/etc/hstream/store-tls/tls.crt" -}}
 {{- $_ := set $store "tls-key-path" "/etc/hstream/store-tls/tls.key" -}}

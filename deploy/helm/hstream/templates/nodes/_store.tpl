@@ -37,3 +37,31 @@ The first three nodes are enough, and a list that does not grow restarts no pod 
 {{- end -}}
 {{- join "," $seeds -}}
 {{- end }}
+
+{{/* Volumes with the files that an external store needs, for nodes and backups. */}}
+{{- define "hstream.store-volumes" -}}
+{{- with .Values.store.external.tlsSecret }}
+- name: store-tls
+  secret:
+    secretName: {{ . }}
+    defaultMode: 0440
+{{- end }}
+{{- with .Values.store.external.credentialsSecret }}
+- name: store-credentials
+  secret:
+    secretName: {{ . }}
+    defaultMode: 0440
+    items: [{ key: nats.creds, path: nats.creds }]
+{{- end }}
+{{- end }}
+
+{{- define "hstream.store-mounts" -}}
+{{- if .Values.store.external.tlsSecret }}
+- name: store-tls
+  mountPath: /etc/hstream/store-tls
+{{- end }}
+{{- if .Values.store.external.credentialsSecret }}
+- name: store-credentials
+  mountPath: /etc/hstream/store-credentials
+{{- end }}
+{{- end }}

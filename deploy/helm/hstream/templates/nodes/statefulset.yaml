@@ -132,10 +132,7 @@ spec:
             - name: tls
               mountPath: /etc/hstream/tls
             {{- end }}
-            {{- if .Values.store.external.tlsSecret }}
-            - name: store-tls
-              mountPath: /etc/hstream/store-tls
-            {{- end }}
+            {{- include "hstream.store-mounts" . | nindent 12 }}
             {{- range .Values.connectors.images }}
             - name: program-{{ .name }}
               mountPath: {{ .path }}
@@ -177,12 +174,7 @@ spec:
             secretName: {{ . }}
             defaultMode: 0440
         {{- end }}
-        {{- with .Values.store.external.tlsSecret }}
-        - name: store-tls
-          secret:
-            secretName: {{ . }}
-            defaultMode: 0440
-        {{- end }}
+        {{- include "hstream.store-volumes" . | nindent 8 }}
         {{- range .Values.connectors.images }}
         - name: program-{{ .name }}
           emptyDir: {}
