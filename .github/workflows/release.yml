@@ -1,6 +1,6 @@
 # Builds what a release consists of and keeps it as artifacts of the run; a person publishes it, see docs/releasing.md.
 # Only linux-x64-gnu is tested by the project (make test-all). The other platforms are untested: where the runner is such a machine, the
-# library of the Node package is loaded once.
+# library of the Node package is loaded once, and so is the Python package on Windows.
 name: release
 on: workflow_dispatch
 
@@ -35,6 +35,14 @@ jobs:
       # Server, command line and the Erlang library need Unix.
       - if: matrix.platform == 'win32-x64'
         run: node bindings-node/npm/library.mjs ${{ matrix.platform }}
+      - if: matrix.platform == 'win32-x64'
+        name: Build the Python wheel and import it
+        shell: bash
+        run: |
+          python -m pip install 'maturin>=1.7,<2'
+          python -m maturin build --locked --profile release --target ${{ matrix.target }} -m bindings-python/Cargo.toml -o dist
+          python -m pip install --no-index --find-links dist hstreamdb
+          python -c 'import hstreamdb, hstreamdb.sync'
       - if: startsWith(matrix.platform, 'darwin')
         run: |
           brew install coreutils erlang gnu-sed gnu-tar rebar3
@@ -59,8 +67,7 @@ jobs:
       # The client for npm names all platforms, so it is packed below.
       - if: matrix.platform != 'win32-x64'
         run: rm dist/hstreamdb-[0-9]*.tgz dist/hstreamdb-client-* dist/SHA256SUMS dist/CONTENTS.md
-      - if: matrix.platform != 'win32-x64'
-        uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.platform }}
           path: dist
