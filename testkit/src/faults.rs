@@ -77,6 +77,8 @@ pub enum Fault {
     EveryCreatorWins,
     /// Each shard is said to take the keys of another one.
     WrongRanges,
+    /// The server takes no delivery reports, like earlier releases.
+    DropReports,
     /// Streams and subscriptions are described with other figures than they were created with.
     WrongDescriptions,
 }
@@ -88,6 +90,7 @@ impl Fault {
             Fault::DropStamps => {
                 &[metadata::PRODUCER_ID, metadata::PRODUCER_EPOCH, metadata::PRODUCER_SEQUENCE]
             }
+            Fault::DropReports => &[metadata::DELIVERY_REPORTS],
             Fault::DropPolicies => {
                 &[metadata::REDELIVER_ON_DISCONNECT, metadata::MAX_DELIVERIES, metadata::DEAD_LETTER_STREAM]
             }
@@ -103,6 +106,7 @@ impl Fault {
                 metadata::SUBSCRIPTION_INCARNATION,
                 metadata::READ_GAPS,
                 metadata::BATCH_CREDIT,
+                metadata::DELIVERY_REPORTS,
                 metadata::ID_RUNS,
                 metadata::TRIM_BEFORE,
                 metadata::EXACT_START,

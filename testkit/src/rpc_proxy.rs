@@ -249,9 +249,12 @@ impl Proxy {
         mut request: Request,
     ) -> Result<Response, tonic::transport::Error> {
         let fault = match self.shared.broken {
-            Fault::None | Fault::DropStamps | Fault::DropPolicies | Fault::Published | Fault::WrongErrors => {
-                *self.shared.fault()
-            }
+            Fault::None
+            | Fault::DropStamps
+            | Fault::DropPolicies
+            | Fault::DropReports
+            | Fault::Published
+            | Fault::WrongErrors => *self.shared.fault(),
             broken => broken,
         };
         if let Some(answer) = fault.instead(method) {

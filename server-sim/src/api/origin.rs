@@ -38,6 +38,8 @@ pub(super) struct Origin {
     pub(super) record_limit: Option<u64>,
     /// Whether the consumer understands ids in short.
     pub(super) short_ids: bool,
+    /// Whether the consumer reports which records its application has.
+    pub(super) reports: bool,
     /// The listener it came in through; `None` is the main one.
     pub(super) listener: Option<ListenerKey>,
     /// As they came.
@@ -64,6 +66,8 @@ impl Origin {
                 .and_then(|text| text.parse::<u32>().ok())
                 .map(u64::from),
             short_ids: text(metadata::ID_RUNS).as_deref() == Some("1"),
+            reports: text(metadata::DELIVERY_REPORTS)
+                .is_some_and(|version| version.parse::<u32>().is_ok_and(|version| version >= 1)),
             listener: peer.and_then(|peer| peer.listener.clone()),
             keys: keys.clone(),
         }

@@ -1,12 +1,17 @@
 //! What one shard of a subscription has delivered and not yet seen acknowledged.
 //!
-//! Batches in flight, or the parts in which a large one goes out, lie in one row in the order of their records, 56 bytes
+//! Batches in flight, or the parts in which a large one goes out, lie in one row in the order of their records, 64 bytes
 //! each; a part keeps its open records only while some of them are acknowledged. What is done between two parts in flight
 //! leaves the row once it makes up half of it: each part remembers the last batch that was delivered before its own, so
 //! the complete prefix still ends right before the oldest one, however many millions of records behind it are done.
 //! Deadlines are a queue, because almost every one is later than all before it; those that are not stand aside.
 
+mod reports;
+
+pub(super) use reports::count;
+
 use super::ConsumerId;
+use super::attempt::{Attempts, Stage};
 use super::open_records::OpenRecords;
 use hstream_store::Lsn;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -17,7 +22,7 @@ use tokio::time::Instant;
 /// Slots and queued deadlines that may be stale without being cleared away, on top of as many as are not.
 const STALE: usize = 64;
 
-/// Records that went out together for the first time, named by the first of them: a whole batch, or a part of one.
+/// Records that share a deadline and their attempts, named by the first of them: a whole batch, or a part of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Part {
     pub(super) lsn: Lsn,
@@ -29,6 +34,8 @@ pub(super) struct Part {
 pub(super) struct Delivery {
     pub(super) consumer: ConsumerId,
     pub(super) message: u64,
+    /// The consumer reports which records its application has.
+    pub(super) reports: bool,
 }
 
 /// Nanoseconds since the window was made; half the size of an `Instant` and good for 584 years.
@@ -37,25 +44,31 @@ type Tick = u64;
 /// Records of a shard that are acknowledged although ones before them are open: batches with ranges of indexes.
 pub(super) type AckedAhead = Vec<(Lsn, Range<u32>)>;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Slot {
     lsn: Lsn,
     /// The last batch that was delivered or skipped before this one.
     before: Lsn,
-    last: Delivery,
+    /// The consumer that got it last, and as which of its messages.
+    holder: ConsumerId,
+    message: u64,
     deadline: Tick,
     /// Index of its first record in the batch.
     first: u32,
     records: u32,
     /// Records not acknowledged; 0 for a part that is done.
     open: u32,
-    /// Times it went out.
-    deliveries: u32,
+    attempts: Attempts,
 }
 
 impl Slot {
     fn part(&self) -> Part {
         Part { lsn: self.lsn, first: self.first }
+    }
+
+    /// Index behind its last record.
+    fn end(&self) -> u32 {
+        self.first + self.records
     }
 }
 
@@ -141,7 +154,8 @@ impl AckWindow {
         let (first, records) = (records.start, records.end - records.start);
         let deadline = self.tick(deadline);
         let before = self.position;
-        let slot = Slot { lsn, before, last: to, deadline, first, records, open: records, deliveries: 1 };
+        let (holder, message, attempts) = (to.consumer, to.message, Attempts::first(to.reports));
+        let slot = Slot { lsn, before, holder, message, deadline, first, records, open: records, attempts };
         self.slots.push_back(slot);
         self.queue_deadline(deadline, Part { lsn, first });
         self.take_hold(to.consumer, records);
@@ -171,7 +185,7 @@ impl AckWindow {
         }
         slot.open -= 1;
         self.unacked -= 1;
-        let (holder, done) = (slot.last.consumer, slot.open == 0);
+        let (holder, done) = (slot.holder, slot.open == 0);
         self.let_go(holder, done, 1);
         if done {
             self.finish(at);
@@ -200,7 +214,7 @@ impl AckWindow {
     pub(super) fn drop_part(&mut self, part: Part) -> Option<(ConsumerId, u32)> {
         let at = self.find(part)?;
         let slot = self.slots.get_mut(at)?;
-        let (holder, open) = (slot.last.consumer, std::mem::take(&mut slot.open));
+        let (holder, open) = (slot.holder, std::mem::take(&mut slot.open));
         self.unacked -= u64::from(open);
         self.let_go(holder, true, open);
         self.finish(at);
@@ -252,14 +266,14 @@ impl AckWindow {
         })
     }
 
-    /// The consumer message a part in flight last went out as.
-    pub(super) fn last_delivery(&self, part: Part) -> Option<Delivery> {
-        self.slots.get(self.find(part)?).map(|slot| slot.last)
+    /// The consumer that a part in flight last went to, and the number of that message.
+    pub(super) fn last_delivery(&self, part: Part) -> Option<(ConsumerId, u64)> {
+        self.slots.get(self.find(part)?).map(|slot| (slot.holder, slot.message))
     }
 
-    /// How often a part in flight went out.
-    pub(super) fn deliveries(&self, part: Part) -> u32 {
-        self.find(part).and_then(|at| self.slots.get(at)).map_or(0, |slot| slot.deliveries)
+    /// The attempts of a part in flight.
+    pub(super) fn attempts(&self, part: Part) -> Option<Attempts> {
+        self.slots.get(self.find(part)?).map(|slot| slot.attempts)
     }
 
     /// The part whose deadline passed first.
@@ -292,8 +306,9 @@ impl AckWindow {
     ) -> Option<(ConsumerId, u32)> {
         self.postpone(part, deadline);
         let slot = self.find(part).and_then(|at| self.slots.get_mut(at))?;
-        let from = std::mem::replace(&mut slot.last, to).consumer;
-        slot.deliveries = slot.deliveries.saturating_add(1);
+        let from = std::mem::replace(&mut slot.holder, to.consumer);
+        slot.message = to.message;
+        slot.attempts = slot.attempts.sent(to.reports);
         let open = slot.open;
         self.let_go(from, true, open);
         self.take_hold(to.consumer, open);
@@ -302,15 +317,22 @@ impl AckWindow {
 
     /// Makes every part due that went to `consumer` as message `from` or later, in their order.
     pub(super) fn expire(&mut self, consumer: ConsumerId, from: u64, now: Instant) {
+        let now = self.tick(now);
+        // An abandoned part has left this node, if only in an earlier call of its consumer.
+        let is_unsent = |slot: &Slot| slot.message >= from && slot.attempts.stage != Stage::Abandoned;
+        self.reschedule(consumer, |slot| (from == 0 || is_unsent(slot)).then_some(now));
+    }
+
+    /// Gives the parts of `consumer` the deadline that `change` returns, if any. Parts with the same deadline are due in their order.
+    fn reschedule(&mut self, consumer: ConsumerId, mut change: impl FnMut(&mut Slot) -> Option<Tick>) {
         if !self.held.contains_key(&consumer) {
             return;
         }
-        let now = self.tick(now);
-        for slot in &mut self.slots {
-            if slot.open > 0 && slot.last.consumer == consumer && slot.last.message >= from {
-                let old = std::mem::replace(&mut slot.deadline, now);
+        for slot in self.slots.iter_mut().filter(|slot| slot.open > 0 && slot.holder == consumer) {
+            if let Some(deadline) = change(slot) {
+                let old = std::mem::replace(&mut slot.deadline, deadline);
                 self.aside.remove(&(old, slot.part()));
-                self.aside.insert((now, slot.part()));
+                self.aside.insert((deadline, slot.part()));
             }
         }
     }

@@ -5,6 +5,7 @@ use hstream_records::decoder::{Unpacked, envelope};
 use hstream_records::received::with_ids;
 use hstream_store::{Lsn, ShardId, StoredBatch};
 use hstreamdb_proto::api::{BatchedRecord, StreamingFetchResponse};
+use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::id_runs;
 use std::ops::Range;
 
@@ -19,11 +20,25 @@ impl Outgoing {
     pub(super) fn records(&self) -> usize {
         records(&self.message)
     }
+
+    /// Index behind its last record.
+    pub(super) fn end(&self) -> u32 {
+        let ids = self.message.received_records.as_ref().map_or(&[][..], |received| &received.record_ids);
+        id_runs::runs(ids).last().map_or(0, |run| run.last.saturating_add(1))
+    }
+
+    /// Adds a directive behind the ids.
+    pub(super) fn add(&mut self, directive: Directive) {
+        if let Some(received) = &mut self.message.received_records {
+            received.record_ids.push(directive.entry());
+        }
+    }
 }
 
 /// Records in a message.
 pub(super) fn records(message: &StreamingFetchResponse) -> usize {
-    message.received_records.as_ref().map_or(0, |received| id_runs::count(&received.record_ids))
+    let ids = message.received_records.as_ref().map_or(&[][..], |received| &received.record_ids);
+    id_runs::count(ids.split_at(directives::start(ids)).0)
 }
 
 /// The batch as stored, with its append time.

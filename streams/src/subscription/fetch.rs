@@ -7,7 +7,7 @@ use crate::limits::Budget;
 use futures::{Stream, StreamExt as _};
 use hstream_store::background;
 use hstreamdb_proto::api::{RecordId, StreamingFetchRequest, StreamingFetchResponse};
-use hstreamdb_proto::id_runs;
+use hstreamdb_proto::{directives, id_runs};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -34,6 +34,8 @@ pub struct Caller {
     pub record_limit: Option<u64>,
     /// Whether it understands ids in short.
     pub short_ids: bool,
+    /// Whether it reports which records its application has; this requires `short_ids`.
+    pub reports: bool,
     /// Memory for what is on its way to it.
     pub memory: Option<Arc<Budget>>,
 }
@@ -64,13 +66,15 @@ impl Fetch {
         outbox: Arc<Outbox>,
         informed: bool,
         short_ids: bool,
+        reports: bool,
         requests: S,
     ) -> Self
     where
         S: Stream<Item = Result<StreamingFetchRequest, Status>> + Send + Unpin + 'static,
     {
         let gone = CancellationToken::new();
-        let reader = Reader { live: live.clone(), id, outbox: outbox.clone(), informed, gone: gone.clone() };
+        let reader =
+            Reader { live: live.clone(), id, outbox: outbox.clone(), informed, reports, gone: gone.clone() };
         background::spawn(reader.run(requests));
         Fetch { live, id, outbox, over: false, short_ids, _gone: gone.drop_guard() }
     }
@@ -87,6 +91,8 @@ struct Reader {
     id: ConsumerId,
     outbox: Arc<Outbox>,
     informed: bool,
+    /// Its messages may have directives.
+    reports: bool,
     /// The client no longer reads the call.
     gone: CancellationToken,
 }
@@ -133,6 +139,8 @@ impl Reader {
     }
 
     fn take(&self, mut ids: Vec<RecordId>) {
+        let mut reported = if self.reports { ids.split_off(directives::start(&ids)) } else { Vec::new() };
+        reported.truncate(directives::MAX_ENTRIES);
         if self.outbox.is_credited() {
             // No shard has the id 0: such an entry allows more batches. See `docs/protocol.md`.
             let allowed =
@@ -142,6 +150,9 @@ impl Reader {
             }
         }
         self.live.ack(&ids, self.informed);
+        if self.reports {
+            self.live.report(self.id, &reported, !ids.is_empty());
+        }
     }
 }
 

@@ -190,6 +190,14 @@ impl Live {
         }
     }
 
+    /// Takes the directives of one message of a consumer that reports, and whether the message acknowledged records.
+    pub(super) fn report(&self, id: ConsumerId, entries: &[RecordId], acknowledged: bool) {
+        self.state().report(id, entries, acknowledged, Instant::now());
+        if !entries.is_empty() {
+            self.wake.notify_one();
+        }
+    }
+
     /// Notes a message that left.
     pub(super) fn sent(&self, message: &StreamingFetchResponse) {
         // Without a record it confirms checkpoints.

@@ -14,6 +14,7 @@
 //! | `state` | every decision about delivery, without I/O |
 //! | `shard` | how far one shard was read, delivered, acknowledged |
 //! | `ack_window`, `open_records` | what one shard has in flight |
+//! | `attempt` | the stage of delivered records, and the number of their attempts |
 //! | `early_acks` | what was acknowledged before it was delivered |
 //! | `assignment` | which consumer owns which shard |
 //! | `share` | how much of the window each consumer can count on |
@@ -28,6 +29,7 @@
 mod ack_window;
 mod agenda;
 mod assignment;
+mod attempt;
 mod creating;
 mod dead_letter;
 mod definition;

@@ -9,7 +9,8 @@ use crate::error::ServerError;
 use crate::limits::{Budget, Charge, hand_over};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::{ReceivedRecord, RecordId, StreamingFetchResponse};
-use std::collections::{BTreeMap, VecDeque};
+use hstreamdb_proto::directives::Directive;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
@@ -34,6 +35,10 @@ struct Inner {
     queue: VecDeque<(StreamingFetchResponse, usize, Option<Charge>)>,
     /// Durable checkpoints the consumer has not been told of; the newest of a shard replaces the one before.
     confirmed: BTreeMap<ShardId, Lsn>,
+    /// The newest receipt that the consumer has asked for and not got.
+    receipt: Option<u64>,
+    /// Shards whose prefetched records were revoked, and of which the consumer has not been told.
+    revoked: BTreeSet<ShardId>,
     bytes: usize,
     /// Messages taken so far, which is the number of the first one in the queue.
     taken: u64,
@@ -130,6 +135,20 @@ impl Outbox {
         }
     }
 
+    /// Tells the consumer, before any batch, that its reports up to the request of this number are applied.
+    pub(super) fn receipt(&self, number: u64) {
+        let mut inner = self.lock();
+        inner.receipt = Some(number);
+        wake(inner);
+    }
+
+    /// Tells the consumer, before any batch, to drop the records of a shard that it has not started.
+    pub(super) fn revoke(&self, shard: ShardId) {
+        let mut inner = self.lock();
+        inner.revoked.insert(shard);
+        wake(inner);
+    }
+
     /// Records that wait.
     pub(super) fn records(&self) -> usize {
         self.lock().queue.iter().map(|(message, ..)| records(message)).sum()
@@ -163,9 +182,8 @@ impl Outbox {
         context: &mut Context<'_>,
     ) -> Poll<Result<(StreamingFetchResponse, bool), End>> {
         let mut inner = self.lock();
-        if !inner.confirmed.is_empty() {
-            let confirmed = std::mem::take(&mut inner.confirmed);
-            return Poll::Ready(Ok((confirmation(confirmed), false)));
+        if !inner.confirmed.is_empty() || inner.receipt.is_some() || !inner.revoked.is_empty() {
+            return Poll::Ready(Ok((notice(&mut inner), false)));
         }
         if let Some((message, bytes, charge)) = inner.queue.pop_front() {
             charge.into_iter().for_each(hand_over);
@@ -185,10 +203,15 @@ impl Outbox {
     }
 }
 
-/// A message without a record: its ids are checkpoints. See `docs/protocol.md`.
-fn confirmation(confirmed: BTreeMap<ShardId, Lsn>) -> StreamingFetchResponse {
+/// A message without a record: its ids are checkpoints, and directives behind them. See `docs/protocol.md`.
+fn notice(inner: &mut Inner) -> StreamingFetchResponse {
     let id = |(shard_id, batch_id)| RecordId { shard_id, batch_id, batch_index: 0 };
-    let record_ids = confirmed.into_iter().map(id).collect();
+    let mut record_ids: Vec<_> = std::mem::take(&mut inner.confirmed).into_iter().map(id).collect();
+    if !inner.revoked.is_empty() {
+        record_ids.push(Directive::Revoked.entry());
+        record_ids.extend(std::mem::take(&mut inner.revoked).into_iter().map(|shard| id((shard, 0))));
+    }
+    record_ids.extend(inner.receipt.take().map(|number| Directive::Receipt(number).entry()));
     StreamingFetchResponse { received_records: Some(ReceivedRecord { record_ids, record: None }) }
 }
 

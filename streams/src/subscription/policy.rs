@@ -11,7 +11,7 @@ pub struct Policy {
     /// Whether what a departed consumer has not acknowledged goes to others at once, instead of when its ack
     /// timeout is over. A consumer that only lost its connection then competes with whoever gets its records.
     pub redeliver_on_disconnect: bool,
-    /// Times a record is delivered before it goes to the dead-letter stream; 0 is no limit. Counted since the
+    /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit. Counted since the
     /// subscription last started on a node, so a restart begins anew.
     pub max_deliveries: u32,
     /// Where records go after that. Present if and only if there is a limit.

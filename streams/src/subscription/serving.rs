@@ -76,6 +76,7 @@ impl Serving {
             credit,
             record_limit,
             short_ids,
+            reports,
             memory,
         } = caller;
         check_incarnation(&live, first, incarnation)?;
@@ -90,9 +91,10 @@ impl Serving {
             instance,
             credit,
             record_limit,
+            reports,
             memory,
         })?;
-        Ok(Fetch::new(live, consumer, outbox, incarnation.is_some(), short_ids, requests))
+        Ok(Fetch::new(live, consumer, outbox, incarnation.is_some(), short_ids, reports, requests))
     }
 
     /// Takes what `first` acknowledges, without a consumer, and returns once that is durable.

@@ -2,13 +2,15 @@
 
 mod consumers;
 mod new_records;
+mod reports;
 
 pub(super) use consumers::Introduction;
 
 use super::ConsumerId;
-use super::ack_window::{AckedAhead, Delivery, Part};
+use super::ack_window::{AckedAhead, Delivery, Part, count};
 use super::agenda::Agenda;
 use super::assignment::Assignment;
+use super::attempt::Stage;
 use super::delivery::Outgoing;
 use super::early_acks::EarlyAcks;
 use super::shard::{NewRecords, Shard};
@@ -30,6 +32,9 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Number of a message that never was one: its batch is due without having gone out.
 const NEVER: u64 = u64::MAX;
+
+/// Most parts in flight, so that the memory of a subscription is bounded whatever `maxUnackedRecords` says.
+const MAX_IN_FLIGHT: usize = 1 << 20;
 
 /// Pause after the node's memory for deliveries was found taken.
 const MEMORY_RETRY: Duration = Duration::from_millis(100);
@@ -61,7 +66,7 @@ pub(super) struct Rules {
     pub(super) max_unacked: u64,
     /// Whether what a departed consumer has goes to others at once.
     pub(super) redeliver_on_disconnect: bool,
-    /// Times a record goes out before it is buried; 0 is no limit.
+    /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit.
     pub(super) max_deliveries: u32,
 }
 
@@ -322,38 +327,42 @@ impl State {
     }
 
     fn job_of(&mut self, id: ShardId, now: Instant) -> Option<Job> {
-        let owner = self.assignment.owner(id);
         let shard = self.shards.get_mut(&id)?;
         if shard.retry_at.is_some_and(|at| at > now) {
             return None;
         }
         shard.retry_at = None;
         shard.yields_until.take_if(|until| *until <= now);
-        while let Some(part) = shard.window.first_due(now) {
+        while let Some(part) = self.shards.get_mut(&id)?.window.first_due(now) {
             // Without a consumer it stays due, and the next one gets it at once.
-            let owner_id = owner?;
+            let owner_id = self.assignment.owner(id)?;
             let owner = self.consumers.get(&owner_id)?;
+            let shard = self.shards.get_mut(&id)?;
+            let (holder, message) = shard.window.last_delivery(part)?;
+            let attempts = shard.window.attempts(part)?;
+            if attempts.stage == Stage::Prefetched {
+                self.prefetch_expired(id, part, holder, now);
+                continue;
+            }
             // What still waits to leave for the same consumer would only arrive twice.
-            let waits = shard
-                .window
-                .last_delivery(part)
-                .filter(|last| last.consumer == owner_id && last.message != NEVER)
-                .is_some_and(|last| !owner.outbox.took(last.message));
-            if waits {
+            if holder == owner_id && message != NEVER && !owner.outbox.took(message) {
                 shard.window.postpone(part, now + self.rules.ack_timeout);
                 continue;
             }
-            let deliveries = shard.window.deliveries(part);
-            if self.rules.max_deliveries > 0 && deliveries >= self.rules.max_deliveries {
+            if self.rules.max_deliveries > 0 && attempts.count >= self.rules.max_deliveries {
                 let open = shard.window.open(part)?;
-                return Some(Job::Bury { shard: id, part, open, deliveries });
+                return Some(Job::Bury { shard: id, part, open, deliveries: attempts.count });
             }
             // New batches stay behind what is due, so a full outbox holds back both.
             owner.outbox.room()?;
             if self.shares.wants(owner_id) == 0 {
                 return None;
             }
-            let open = shard.window.open(part)?;
+            let mut open = shard.window.open(part)?;
+            if owner.introduction.reports && self.in_flight < MAX_IN_FLIGHT {
+                let portion = attempts.portion(count(&open), self.rules.max_deliveries);
+                keep_first(&mut open, portion);
+            }
             return Some(Job::Redeliver { shard: id, part, open });
         }
         self.send_new(id, now)
@@ -370,16 +379,26 @@ impl State {
     }
 
     /// Takes the result of a [`Job::Redeliver`].
-    pub(super) fn again(&mut self, id: ShardId, part: Part, outgoing: Outgoing, now: Instant) {
+    pub(super) fn again(&mut self, id: ShardId, part: Part, mut outgoing: Outgoing, now: Instant) {
         let owner = self.assignment.owner(id);
         let Some(shard) = self.shards.get_mut(&id) else { return };
         // Acknowledged meanwhile, or nobody there: the next round decides.
-        let (Some(owner), Some(_)) = (owner, shard.window.open(part)) else { return };
+        let (Some(owner), Some(attempts)) = (owner, shard.window.attempts(part)) else { return };
         let Some(consumer) = self.consumers.get(&owner) else { return };
-        let records = outgoing.records();
+        let (records, end, reports) = (outgoing.records(), outgoing.end(), consumer.introduction.reports);
+        if shard.window.open(part).is_none_or(|open| open.first().is_none_or(|open| open.start >= end)) {
+            return;
+        }
+        // Split only now: a batch that cannot be taken apart has come whole, and must stay one part.
+        let parts = shard.window.parts();
+        shard.window.portion(part, end, u32::try_from(records).unwrap_or(u32::MAX));
+        self.in_flight += shard.window.parts() - parts;
+        if let Some(warning) = attempts.warning(self.rules.max_deliveries).filter(|_| reports) {
+            outgoing.add(warning);
+        }
         if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
             self.stats.resent(records);
-            let delivery = Delivery { consumer: owner, message };
+            let delivery = Delivery { consumer: owner, message, reports };
             let moved = shard.window.redeliver(part, delivery, now + self.rules.ack_timeout);
             if let Some((from, records)) = moved {
                 self.shares.hand_over(from, owner, u64::from(records));
@@ -460,6 +479,16 @@ impl State {
         };
         self.shards.iter().map(progress).collect()
     }
+}
+
+/// Shortens ranges to their first `records` indexes.
+fn keep_first(ranges: &mut Vec<Range<u32>>, mut records: u32) {
+    ranges.retain_mut(|range| {
+        let kept = records.min(range.end - range.start);
+        range.end = range.start + kept;
+        records -= kept;
+        kept > 0
+    });
 }
 
 #[cfg(test)]

@@ -120,15 +120,19 @@ impl Call {
             credit: self.origin.credit,
             record_limit: self.origin.record_limit,
             short_ids: self.origin.short_ids,
+            reports: self.origin.reports && self.origin.short_ids && self.origin.record_limit.is_none(),
             memory: Some(node.deliveries.clone()),
         };
-        let short_ids = caller.short_ids;
+        let (short_ids, reports) = (caller.short_ids, caller.reports);
         let fetch = serving.attach(&self.first, self.rest, caller).map_err(status)?;
         let incarnation = fetch.incarnation();
         let mut response = announce(Response::new(fetch.boxed()));
         response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         if short_ids {
             response.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
+        }
+        if reports {
+            response.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
         }
         Ok(response)
     }

@@ -4,8 +4,8 @@ use super::*;
 use std::collections::HashSet;
 use std::time::Duration;
 
-const A: Delivery = Delivery { consumer: ConsumerId(1), message: 0 };
-const B: Delivery = Delivery { consumer: ConsumerId(2), message: 0 };
+const A: Delivery = Delivery { consumer: ConsumerId(1), message: 0, reports: false };
+const B: Delivery = Delivery { consumer: ConsumerId(2), message: 0, reports: false };
 
 fn window(batches: &[(Lsn, u32)]) -> (AckWindow, Instant) {
     let now = Instant::now();
@@ -89,7 +89,13 @@ fn batches_that_never_left_are_due_at_once() {
     let later = now + Duration::from_secs(600);
     let mut window = AckWindow::new(0, now);
     for lsn in 1..=4 {
-        deliver(&mut window, lsn, 1, Delivery { consumer: ConsumerId(1), message: lsn }, later);
+        deliver(
+            &mut window,
+            lsn,
+            1,
+            Delivery { consumer: ConsumerId(1), message: lsn, reports: false },
+            later,
+        );
     }
     window.expire(ConsumerId(1), 3, now);
     assert_eq!(window.first_due(now), Some(whole(3)));
@@ -208,7 +214,7 @@ proptest::proptest! {
         let (mut position, mut committed_before, mut now) = (0, 0, 100);
         for (step, number, index) in steps {
             let consumer = ConsumerId(u64::from(index) % 2);
-            let to = Delivery { consumer, message: number };
+            let to = Delivery { consumer, message: number, reports: false };
             let named = Part { lsn: number, first: index };
             match step {
                 0..=2 => {
@@ -290,7 +296,7 @@ proptest::proptest! {
                 let expected: Vec<u32> = known.indexes().filter(|i| !known.acked.contains(i)).collect();
                 proptest::prop_assert_eq!(listed, expected);
                 if known.open() > 0 {
-                    proptest::prop_assert_eq!(window.deliveries(known.part), known.deliveries);
+                    proptest::prop_assert_eq!(window.attempts(known.part).unwrap().count, known.deliveries);
                 }
             }
         }

@@ -4,6 +4,7 @@ use super::State;
 use crate::error::{Class, ServerError};
 use crate::limits::Budget;
 use crate::subscription::ConsumerId;
+use crate::subscription::attempt::Departure;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;
 use hstreamdb_proto::api::Consumer;
@@ -29,6 +30,8 @@ pub(in crate::subscription) struct Introduction {
     pub(in crate::subscription) credit: Option<u64>,
     /// Records it takes altogether. Such a consumer comes for a moment: what it was sent is in other hands when it leaves.
     pub(in crate::subscription) record_limit: Option<u64>,
+    /// It reports which records its application has.
+    pub(in crate::subscription) reports: bool,
     /// Memory for what is on its way to it; without one, only the limits of its outbox hold.
     pub(in crate::subscription) memory: Option<Arc<Budget>>,
 }
@@ -41,7 +44,11 @@ pub(super) struct Attached {
     /// wait behind it, or their smaller batches would take all that becomes free.
     pub(super) waiting: Option<(ShardId, Instant)>,
     /// Its call is over, and its last acknowledgements are being read.
-    departing: bool,
+    pub(super) departing: bool,
+    /// When it last acknowledged or started a record, if it reports.
+    pub(super) active_at: Instant,
+    /// It has stalled, and owns no shards until it reports that it is ready.
+    pub(super) suspended: bool,
 }
 
 impl State {
@@ -74,15 +81,21 @@ impl State {
             }
         }
         let record_limit = introduction.record_limit;
-        self.consumers
-            .insert(id, Attached { introduction, outbox: outbox.clone(), waiting: None, departing: false });
+        let attached = Attached {
+            introduction,
+            outbox: outbox.clone(),
+            waiting: None,
+            departing: false,
+            active_at: now,
+            suspended: false,
+        };
+        self.consumers.insert(id, attached);
         let moved = self.assignment.attach(id);
         self.shares.attach(id);
         if let Some(records) = record_limit {
             self.shares.limit(id, records);
         }
-        self.shares.share_among(|consumer| self.assignment.owns(consumer));
-        self.hand_over(moved, now);
+        self.reassigned(moved, now);
         Some((id, outbox))
     }
 
@@ -98,26 +111,36 @@ impl State {
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
         let is_brief = |consumer: &Attached| consumer.introduction.record_limit.is_some();
         let keeps = self.consumers.get(&id).is_some_and(is_brief);
-        self.remove(id, now, self.rules.redeliver_on_disconnect && !keeps);
+        self.remove(id, now, self.rules.redeliver_on_disconnect && !keeps, false);
     }
 
     /// Removes a consumer that said that it acknowledges nothing more. What it still has, most of which its application never
     /// saw, is due at once, if the consumer has a name of its own: otherwise others may speak for it. Where deliveries are limited
-    /// it waits for its time: a few restarts would bury records that no consumer has handled.
+    /// and the consumer does not report, it waits for its time: a few restarts would bury records that no consumer has handled.
     pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
-        let named = self.consumers.get(&id).is_some_and(|consumer| consumer.introduction.instance.is_some());
-        let at_once = named && self.rules.max_deliveries == 0;
-        self.remove(id, now, at_once || self.rules.redeliver_on_disconnect);
+        let Some(Attached { introduction, .. }) = self.consumers.get(&id) else { return };
+        let at_once =
+            introduction.reports || (introduction.instance.is_some() && self.rules.max_deliveries == 0);
+        self.remove(id, now, at_once || self.rules.redeliver_on_disconnect, true);
     }
 
-    fn remove(&mut self, id: ConsumerId, now: Instant, all_is_due: bool) {
+    fn remove(&mut self, id: ConsumerId, now: Instant, all_is_due: bool, orderly: bool) {
         let Some(consumer) = self.consumers.remove(&id) else { return };
         self.stats.not_sent(consumer.outbox.records());
         let first_unsent = consumer.outbox.close();
         let from = if all_is_due { 0 } else { first_unsent };
+        let departure = consumer.introduction.reports.then(|| {
+            let windows = self.shards.values().map(|shard| &shard.window);
+            let held = windows.filter(|window| window.held_by(id) > 0);
+            let single_record = held.map(|window| window.started_by(id)).sum::<u64>() == 1;
+            Departure { orderly, single_record, max_deliveries: self.rules.max_deliveries }
+        });
         let mut touched = Vec::new();
         for (shard, state) in &mut self.shards {
             if state.window.held_by(id) > 0 {
+                if let Some(departure) = departure {
+                    state.window.abandon(id, departure, first_unsent);
+                }
                 // With what is due already, or it would come behind that, and a shard's batches out of order.
                 let due = state.window.next_deadline().map_or(now, |first| first.min(now));
                 state.window.expire(id, from, due);
@@ -127,6 +150,17 @@ impl State {
         touched.into_iter().for_each(|shard| self.note(shard));
         let moved = self.assignment.detach(id);
         self.shares.detach(id);
+        self.reassigned(moved, now);
+        // Shards need an owner, even a stalled one.
+        if self.consumers.values().all(|other| other.suspended)
+            && let Some(&first) = self.consumers.keys().next()
+        {
+            self.reinstate(first, now);
+        }
+    }
+
+    /// Follows every change of the assignment.
+    pub(super) fn reassigned(&mut self, moved: Vec<ShardId>, now: Instant) {
         self.shares.share_among(|consumer| self.assignment.owns(consumer));
         self.hand_over(moved, now);
     }

@@ -3,7 +3,7 @@
 //! `maxUnackedRecords` is never exceeded. A batch that does not fit into what its consumer may have goes out in parts. Those
 //! are cut outside the lock ([`Job::Part`]); whole batches leave as they were stored.
 
-use super::{Job, NEVER, RETRY, State};
+use super::{Job, MAX_IN_FLIGHT, NEVER, RETRY, State};
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Delivery;
 use crate::subscription::delivery::{self, Outgoing};
@@ -13,8 +13,6 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most parts in flight, so that the memory of a subscription is bounded whatever `maxUnackedRecords` says.
-const MAX_IN_FLIGHT: usize = 1 << 20;
 /// Most batches of one read.
 const READ_BATCHES: usize = 100;
 /// Batches that are read even if the window has room for fewer.
@@ -169,7 +167,7 @@ impl State {
                         (NEVER, now)
                     }
                 };
-                let to = Delivery { consumer: owner, message };
+                let to = Delivery { consumer: owner, message, reports: consumer.introduction.reports };
                 self.deliver(id, &NewRecords { lsn: batch.lsn, indexes: 0..batch.records }, to, deadline);
             }
             Err(reason) => tracing::error!(
@@ -231,7 +229,8 @@ impl State {
         let Some(consumer) = self.consumers.get(&owner) else { return };
         let count = outgoing.records();
         if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
-            self.deliver(id, records, Delivery { consumer: owner, message }, now + self.rules.ack_timeout);
+            let to = Delivery { consumer: owner, message, reports: consumer.introduction.reports };
+            self.deliver(id, records, to, now + self.rules.ack_timeout);
             if let Some(shard) = self.shards.get_mut(&id) {
                 shard.went_up_to(records.indexes.end);
             }

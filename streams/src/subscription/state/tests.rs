@@ -1,5 +1,7 @@
 //! Delivery decisions, driven through a log kept in memory and a clock that only moves when told to.
 
+mod reports;
+
 use super::consumers::HANDOVER;
 use super::new_records::PATIENCE;
 use super::*;

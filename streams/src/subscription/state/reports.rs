@@ -1,0 +1,141 @@
+//! Applies delivery reports, and takes prefetched records from consumers that do not get to them.
+
+use super::{MAX_IN_FLIGHT, State};
+use crate::subscription::ConsumerId;
+use crate::subscription::ack_window::Part;
+use crate::subscription::attempt::{Attempts, Stage};
+use hstream_store::ShardId;
+use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::id_runs::{self, Run};
+use tokio::time::Instant;
+
+impl State {
+    /// Applies the directives of one message of a consumer. The message `acknowledged` records, too, or not.
+    pub(in crate::subscription) fn report(
+        &mut self,
+        id: ConsumerId,
+        entries: &[RecordId],
+        acknowledged: bool,
+        now: Instant,
+    ) {
+        let mut is_active = acknowledged;
+        for (directive, ids) in directives::parse(entries) {
+            let Some(consumer) = self.consumers.get(&id) else { return };
+            match directive {
+                Directive::Started | Directive::StartedAlone => {
+                    is_active = true;
+                    let alone = directive == Directive::StartedAlone;
+                    id_runs::runs(ids).into_iter().for_each(|run| self.start(id, run, alone, now));
+                }
+                Directive::Returned => {
+                    id_runs::runs(ids).into_iter().for_each(|run| self.withdraw(id, run, now))
+                }
+                Directive::Ready => {
+                    is_active = true;
+                    self.reinstate(id, now);
+                }
+                Directive::Receipt(number) => consumer.outbox.receipt(number),
+                Directive::Suspect | Directive::LastAttempt | Directive::Revoked => {}
+            }
+        }
+        if is_active && let Some(consumer) = self.consumers.get_mut(&id) {
+            consumer.active_at = now;
+        }
+    }
+
+    /// Counts an attempt and starts the ack timeout. The records may have come in an earlier call of the consumer.
+    fn start(&mut self, id: ConsumerId, run: Run, alone: bool, now: Instant) {
+        let applies = |holder, attempts: Attempts| match attempts.stage {
+            Stage::Prefetched => holder == id,
+            Stage::Returned | Stage::Abandoned => true,
+            Stage::Sent | Stage::Started | Stage::StartedAlone => false,
+        };
+        let parts = self.parts_of(run, applies);
+        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return };
+        for part in parts {
+            let moved = shard.window.start(part, id, alone, now + self.rules.ack_timeout);
+            if let Some((from, records)) = moved.filter(|(from, _)| *from != id) {
+                self.shares.hand_over(from, id, u64::from(records));
+            }
+        }
+        self.note(run.shard_id);
+    }
+
+    fn withdraw(&mut self, id: ConsumerId, run: Run, now: Instant) {
+        let applies = |holder, attempts: Attempts| {
+            holder == id && (attempts.stage == Stage::Prefetched || attempts.is_started())
+        };
+        let parts = self.parts_of(run, applies);
+        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return };
+        parts.into_iter().for_each(|part| shard.window.withdraw(part, now));
+        self.note(run.shard_id);
+    }
+
+    fn parts_of(&mut self, run: Run, applies: impl Fn(ConsumerId, Attempts) -> bool) -> Vec<Part> {
+        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return Vec::new() };
+        let before = shard.window.parts();
+        let parts = shard.window.parts_of(run, self.in_flight < MAX_IN_FLIGHT, applies);
+        self.in_flight += shard.window.parts() - before;
+        parts
+    }
+
+    /// Handles a part that has waited in the buffer of `holder` for the ack timeout. It stays there unless another consumer can do
+    /// better: the new owner of its shard, or any consumer if the holder has made no progress in that time.
+    pub(super) fn prefetch_expired(&mut self, id: ShardId, part: Part, holder: ConsumerId, now: Instant) {
+        let stalls_at =
+            self.consumers.get(&holder).map_or(now, |held| held.active_at + self.rules.ack_timeout);
+        if self.assignment.owner(id) != Some(holder) {
+            self.revoke(holder, id, now);
+        } else if stalls_at <= now && self.has_substitute(holder) {
+            self.suspend(holder, now);
+        } else if let Some(shard) = self.shards.get_mut(&id) {
+            let next = if stalls_at > now { stalls_at } else { now + self.rules.ack_timeout };
+            shard.window.postpone(part, next);
+        }
+    }
+
+    /// Whether another consumer could take over shards. One with a record limit leaves in a moment.
+    fn has_substitute(&self, stalled: ConsumerId) -> bool {
+        self.consumers.iter().any(|(id, other)| {
+            *id != stalled
+                && !other.suspended
+                && !other.departing
+                && other.introduction.record_limit.is_none()
+        })
+    }
+
+    fn revoke(&mut self, holder: ConsumerId, id: ShardId, now: Instant) {
+        if self.shards.get_mut(&id).is_some_and(|shard| shard.window.revoke(holder, now)) {
+            if let Some(consumer) = self.consumers.get(&holder) {
+                consumer.outbox.revoke(id);
+            }
+            self.note(id);
+            // Other shards than the one under inspection may be due now.
+            self.sent = true;
+        }
+    }
+
+    /// Gives the shards and the prefetched records of a stalled consumer to the others, until it reports that it is ready.
+    fn suspend(&mut self, id: ConsumerId, now: Instant) {
+        let Some(consumer) = self.consumers.get_mut(&id) else { return };
+        consumer.suspended = true;
+        tracing::info!(
+            subscription = self.rules.subscription,
+            consumer = consumer.introduction.name,
+            "the consumer took no record within the ack timeout; its shards go to other consumers"
+        );
+        let shards: Vec<ShardId> = self.shards.keys().copied().collect();
+        shards.into_iter().for_each(|shard| self.revoke(id, shard, now));
+        let moved = self.assignment.detach(id);
+        self.reassigned(moved, now);
+    }
+
+    /// Lets a suspended consumer own shards again.
+    pub(super) fn reinstate(&mut self, id: ConsumerId, now: Instant) {
+        if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.suspended)) {
+            let moved = self.assignment.attach(id);
+            self.reassigned(moved, now);
+        }
+    }
+}
