@@ -273,8 +273,7 @@ impl NativeClient {
     /// Idempotent; closes what was made from this client.
     #[napi]
     pub fn close(&self, env: &Env, to: f64, timeout_ms: u32) -> Result<()> {
-        let client = self.inner.clone();
-        let close = async move { client.close(Duration::from_millis(u64::from(timeout_ms))).await };
+        let close = self.inner.close(Duration::from_millis(u64::from(timeout_ms)));
         self.port.run(env, to, None, close, |()| ())
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, RunOptions, bindings::Value};
+use hstreamdb::bindings::{Value, admit_handler};
+use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, RunOptions};
 use napi::bindgen_prelude::{BigUint64Array, Env, Result};
 use napi_derive::napi;
 
@@ -140,8 +141,7 @@ impl NativeConsumer {
 
     #[napi]
     pub fn stop(&self, env: &Env, to: f64, timeout_ms: u32) -> Result<()> {
-        let consumer = self.inner.clone();
-        let stop = async move { consumer.stop(Duration::from_millis(u64::from(timeout_ms))).await };
+        let stop = self.inner.stop(Duration::from_millis(u64::from(timeout_ms)));
         self.port.run(env, to, None, stop, |report| StopResult {
             unsent_acks: report.unsent_acks as f64,
             clean: report.clean,
@@ -182,7 +182,12 @@ impl Handlers {
             self.watch(&context);
         }
         let (batch, tries) = (decode(), context.tries());
-        let question = move |question| Question { batch: Some(batch), tries: Some(tries), ..question };
+        // Runs on the thread of JavaScript, right before the handler. A question without a batch is only answered.
+        let question = move |question| Question {
+            batch: admit_handler(&context).then_some(batch),
+            tries: Some(tries),
+            ..question
+        };
         self.asked.ask(question).await.map(|_| ())
     }
 

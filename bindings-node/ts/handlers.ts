@@ -78,7 +78,9 @@ export async function runHandlers(
   const stopping = new AbortController()
   const left: Promise<unknown>[] = []
   const handle = async ({ reply, batch: received, tries = 1 }: Question) => {
-    const batch = ReceivedBatch.of(received!, ack)
+    // The consumer was stopped while the call waited for the event loop.
+    if (!received) return reply.give('null')
+    const batch = ReceivedBatch.of(received, ack)
     try {
       await handler(batch, { tries, signal: stopping.signal })
       reply.give('null')

@@ -119,8 +119,12 @@ impl ClientBase {
     fn close_within<'py>(&self, py: Python<'py>, timeout: Duration) -> PyResult<Bound<'py, PyAny>> {
         let (core, providers) = (self.core.clone(), self.providers.clone());
         let handler = run::calling_handler(py)?;
+        self.caller.check(py)?;
+        self.caller.check_loop(py)?;
+        // Begun here and not in the task: no handler is called after this method has returned.
+        let closing = gate::detach(py, || core.close(timeout));
         let close = async move {
-            let closed = run::within(handler, core.close(timeout)).await;
+            let closed = run::within(handler, closing).await;
             Ok((closed, core.is_closed()))
         };
         self.caller.call(py, close, move |py, (closed, is_closed)| {

@@ -112,13 +112,19 @@ impl ConsumerBase {
         timeout: Duration,
         convert: impl FnOnce(Python<'_>, StopReport) -> PyResult<Py<PyAny>> + Copy + Send + 'static,
     ) -> PyResult<Bound<'py, PyAny>> {
+        self.caller.check(py)?;
+        self.caller.check_loop(py)?;
         let stop = |handler| {
-            let (slot, returned) = (self.slot.clone(), self.returned.clone());
-            let stop = async move {
-                let Some(handout) = slot.closing() else { return Ok(NOTHING_TO_STOP) };
+            // Begun here and not in the task: no handler is called after this method has returned.
+            let stopping = gate::detach(py, || {
+                let handout = self.slot.closing()?;
                 handout.close();
-                returned.close();
-                handout.source().stop(timeout).await
+                Some(handout.source().stop(timeout))
+            });
+            self.returned.close();
+            let stop = async move {
+                let Some(stopping) = stopping else { return Ok(NOTHING_TO_STOP) };
+                stopping.await
             };
             self.caller.call(py, run::within(handler, stop), convert)
         };
@@ -256,7 +262,7 @@ impl ConsumerBase {
     }
 
     /// Ends delivery, waits at most `timeout` seconds (30; `None`: without limit) until handlers have ended and the acks are sent, and gives a `StopReport`.
-    /// May be called again. A handler does not wait for itself: it is told at once that it is unfinished.
+    /// No handler is called after this call, even if it is not awaited. May be called again. A handler does not wait for itself: it is told at once that it is unfinished.
     #[pyo3(signature = (timeout = Some(30.0)))]
     fn stop<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.stop_with(py, arguments::time_limit(timeout)?, reports::stop)

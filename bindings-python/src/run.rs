@@ -12,7 +12,7 @@ use crate::{
 use hstreamdb::{
     Acker, Consumer as CoreConsumer, FailureAction, FailureReason, HandlerContext as CoreContext, Result,
     RunOptions,
-    bindings::{CancelToken, OptionScope},
+    bindings::{CancelToken, OptionScope, admit_handler},
 };
 use pyo3::{
     IntoPyObjectExt,
@@ -245,6 +245,15 @@ impl HandlerCall {
     #[getter]
     fn abandoned(&self) -> bool {
         self.reply.abandoned.load(Relaxed)
+    }
+
+    /// Whether the handler may be called. If not, the consumer was stopped while the call waited, and the call is over.
+    fn admit(&self) -> bool {
+        let is_admitted = self.context.as_ref().is_some_and(|context| admit_handler(&context.get().inner));
+        if !is_admitted {
+            self.reply.give(Ok(()));
+        }
+        is_admitted
     }
 
     fn succeed(&self) {

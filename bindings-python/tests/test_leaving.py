@@ -70,6 +70,48 @@ class Leaving(ServerTestCase):
         self.assertEqual(self.handled, [b"1", b"2", b"3"])
         self.left(b"4")
 
+    def test_stop_and_close_take_effect_without_being_awaited(self):
+        payloads = [b"%d" % number for number in range(11)]
+        self.client.append_many(self.stream, payloads)
+
+        async def main(closes: bool) -> None:
+            client = await hstreamdb.connect(self.url)
+            consumer = await client.consumer(self.stream)
+
+            def handle(record: hstreamdb.ReceivedRecord) -> None:
+                self.handled.append(record.payload)
+                if closes:
+                    client.close()
+                else:
+                    consumer.stop()
+
+            await consumer.run_records(handle)
+            await client.close()
+
+        for number in range(10):
+            run(main(closes=number % 2 == 1))
+            self.assertEqual(self.handled, payloads[: number + 1])
+        self.left(payloads[10])
+
+    def test_a_call_that_waits_for_the_event_loop_reaches_no_handler_after_stop(self):
+        self.append(b"1")
+
+        async def main() -> None:
+            async with await hstreamdb.connect(self.url) as client:
+                consumer = await client.consumer(self.stream)
+                running = asyncio.ensure_future(consumer.run_records(self.handled.append))
+                # Without a turn of the loop.
+                while consumer.stats.running_handlers == 0:
+                    self.assertLess(time.monotonic() - self.began, AT_ONCE)
+                    time.sleep(0.001)
+                stopped = consumer.stop()
+                await running
+                self.assertTrue((await stopped).clean)
+
+        run(main())
+        self.assertEqual(self.handled, [])
+        self.left(b"1")
+
     def test_a_function_in_any_thread_stops_its_consumer_or_closes_the_client(self):
         self.append(b"1", b"2", b"3", b"4", b"5")
         for leave in ("stop", "close"):

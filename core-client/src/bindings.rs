@@ -17,9 +17,10 @@ pub use hstreamdb_proto::written::number::key as number_key;
 
 use crate::{
     client::Client,
+    consumer::{Consumer, HandlerContext},
     error::{Error, Result},
     producer::{AppendOutcome, Completion, Posted, Producer},
-    record::RecordBatch,
+    record::{RecordBatch, RecordId},
 };
 
 /// [`Producer::post`] for records in memory of the application, such as buffers of another language: they are written from there into the
@@ -57,4 +58,15 @@ pub async fn append_batch(
     options: AppendOptions,
 ) -> Result<AppendOutcome> {
     client.append_packed(stream, batch, options).await
+}
+
+/// Whether a call that waited for a thread or event loop of another language may still go to the application's handler. If not, the
+/// consumer was stopped meanwhile: the binding ends the call with any result, and the records go back to the server as unseen.
+pub fn admit_handler(context: &HandlerContext) -> bool {
+    context.admit()
+}
+
+/// Returns the records of a batch that a sink has got and the application has not looked at. They count as no attempt.
+pub fn return_unseen(consumer: &Consumer, ids: &[RecordId]) {
+    consumer.return_unseen(ids);
 }

@@ -110,13 +110,17 @@ impl Client {
     /// Closes in order: producers flush, consumers hand back their acks, then calls under way end as `Closed` and
     /// the connections go. Takes at most `timeout`; a second call waits for the first, later ones do nothing.
     ///
+    /// Consumers are stopped before this function returns: no handler is called after that. The future does the rest.
+    ///
     /// In a handler of [`Consumer::run`](crate::Consumer::run) it returns at once, and the client closes when the handler has returned.
     ///
     /// # Errors
     /// `Timeout` when something did not finish in time, or the first error of what had to be flushed. The client is
     /// closed all the same.
-    pub async fn close(&self, timeout: Duration) -> Result<()> {
-        self.closing(timeout).await
+    pub fn close(&self, timeout: Duration) -> impl Future<Output = Result<()>> + Send + use<> {
+        self.cluster.begin_close(timeout);
+        let client = self.clone();
+        async move { client.closing(timeout).await }
     }
 
     fn closing(&self, timeout: Duration) -> AtHome<'_, Result<()>> {

@@ -10,7 +10,7 @@ use crate::{
     reader::{PolledReader, Reader, StreamPosition},
     record::ReceivedBatch,
 };
-use source::Source;
+use source::{OnArrival, Source};
 use std::{
     collections::VecDeque,
     fmt,
@@ -54,6 +54,7 @@ struct Desk {
     on_its_way: Mutex<Option<OnItsWay>>,
     /// Behind what has arrived; `None` for a source without positions.
     position: Option<Mutex<StreamPosition>>,
+    on_arrival: Option<OnArrival>,
 }
 
 /// What the caller of this turn has been given and has not confirmed. The turn is kept here, where the next call can end it.
@@ -88,6 +89,12 @@ impl Desk {
             // Its turn goes to the call that has waited longest.
             let lost = lock(&self.on_its_way).take_if(|given| given.since.elapsed() >= ARRIVAL_LIMIT);
             drop(lost);
+        }
+    }
+
+    fn note_arrival(&self, batches: &[ReceivedBatch]) {
+        if let Some(on_arrival) = &self.on_arrival {
+            batches.iter().for_each(on_arrival);
         }
     }
 
@@ -126,7 +133,8 @@ impl<S: Source> Handout<S> {
     /// Hands out what `source` gives from now on. Nothing else should ask it for batches.
     pub fn new(source: S) -> Self {
         let position = source.position().map(Mutex::new);
-        Handout { source, desk: Arc::new(Desk { position, ..Desk::default() }) }
+        let on_arrival = source.on_arrival();
+        Handout { source, desk: Arc::new(Desk { position, on_arrival, ..Desk::default() }) }
     }
 
     /// The reader or consumer.
@@ -246,9 +254,11 @@ impl Handed {
         let mut position = desk.position.as_ref().map(lock);
         if send(&self)
             && let Some(Ok(batches)) = self.given.take()
-            && let Some(position) = &mut position
         {
-            advance(position, &batches);
+            desk.note_arrival(&batches);
+            if let Some(position) = &mut position {
+                advance(position, &batches);
+            }
         }
     }
 
@@ -258,6 +268,7 @@ impl Handed {
     /// What the source failed with.
     pub fn take(mut self) -> Result<Vec<ReceivedBatch>> {
         let given = self.given.take().unwrap_or_else(|| Ok(Vec::new()));
+        self.desk.note_arrival(given.as_deref().unwrap_or_default());
         if let (Ok(batches), Some(position)) = (&given, &self.desk.position) {
             advance(&mut lock(position), batches);
         }

@@ -844,7 +844,7 @@ run(Client, Subscription, Options, Handling) ->
 
 %% @doc Asks for batches, as sockets have it: a number for so many more, `once' for one in all, `true' for all that come, `false'
 %% for none. Nothing is delivered that was not asked for. With `true' only the subscription's `max_unacked_records' bounds what
-%% waits in the mailbox.
+%% waits in the mailbox. The ack timeout of a batch begins when it is sent to the process, so a slow process asks for few.
 -spec set_active(consumer(), pos_integer() | once | boolean()) -> ok | {error, error()}.
 set_active({Consumer, _}, true) -> hstreamdb_nif:set_granted(Consumer, -1);
 set_active({Consumer, _}, false) -> hstreamdb_nif:set_granted(Consumer, 0);
@@ -881,9 +881,15 @@ unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 
 %% @doc Leaves cleanly: delivery stops, acks are sent, the server confirms. Reports `clean', `unsent_acks' and `unfinished_handlers'.
 %%
+%% Batches that are still in the caller's mailbox stay there, and count as no attempt.
+%%
 %% In a handler of this consumer it returns at once and reports that handler as unfinished. The consumer leaves when it has returned.
 -spec unsubscribe(consumer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
 unsubscribe({Handle, _} = Consumer, TimeoutMs) ->
+    _ = hstreamdb_nif:stop_delivery(Handle),
+    {messages, Mailbox} = process_info(self(), messages),
+    Unseen = [Batch || {hstreamdb_records, {From, _}, #{handle := Batch}} <- Mailbox, From =:= Handle],
+    _ = [hstreamdb_nif:return_unseen(Handle, Batch) || Batch <- Unseen],
     Leaving = hstreamdb_nif:unsubscribe(Handle, TimeoutMs),
     case hstreamdb_consumer:is_handling(Consumer) of
         true ->

@@ -18,8 +18,8 @@
 %%
 %% A batch is acknowledged when `handle_records/2' has returned `{ok, State}', so delivery is at least once. After
 %% `{error, Reason, State}' the batch is given again as often as the handler's option `retries' says, and then `on_error' decides.
-%% When the process crashes, and after `{stop, Reason, State}', the batch stays unacknowledged and the server delivers it again: at
-%% once where the subscription has `redeliver_on_disconnect', otherwise after its ack timeout. One process handles one batch after
+%% When the process crashes, and after `{stop, Reason, State}', the batch stays unacknowledged and the server delivers it again at
+%% once; published servers wait for the ack timeout. Only that batch counts as an attempt. One process handles one batch after
 %% the other; several of them share a subscription.
 %%
 %% While the client is not connected or the subscription does not exist, the process waits and the log says so. It keeps its state then,
@@ -159,9 +159,12 @@ handle_cast(_Message, State) -> {noreply, State}.
 %% @private
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_info({hstreamdb_handle, Consumer, Task, Batch, _Tries}, #state{consumer = Consumer} = State) ->
-    handle(Task, Batch, State);
+    case hstreamdb_nif:admit(Task) of
+        true -> handle(Task, Batch, State);
+        false -> {noreply, State}
+    end;
 handle_info({hstreamdb_handle, _Earlier, Task, _Batch, _Tries}, State) ->
-    ok = hstreamdb_nif:handled(Task, <<"the consumer has left">>),
+    ok = decline(Task),
     {noreply, State};
 handle_info({hstreamdb_event, _Consumer, Event}, #state{module = Module, user = User} = State) ->
     case erlang:function_exported(Module, handle_event, 2) of
@@ -225,7 +228,8 @@ handle(Task, Batch, #state{module = Module, user = User, consumer = Consumer, cl
             {stop, Reason, State#state{user = Next}}
     catch
         Class:Reason:Stack ->
-            %% Otherwise leaving would wait for this batch.
+            %% Otherwise the next batch would count as tried while the process ends, and leaving would wait for this one.
+            ok = hstreamdb:stop_delivery(Consumer),
             ok = hstreamdb_nif:handled(Task, <<"the handler crashed">>),
             erlang:raise(Class, Reason, hstreamdb_secret:without_arguments(Stack))
     after
@@ -251,8 +255,15 @@ left(Reference) ->
         {hstreamdb, Reference, _Report} ->
             ok;
         {hstreamdb_handle, _Consumer, Task, _Batch, _Tries} ->
-            ok = hstreamdb_nif:handled(Task, <<"the handler stops">>),
+            ok = decline(Task),
             left(Reference)
+    end.
+
+%% Ends a task without calling the handler. The batch of a stopped consumer goes back to the server as unseen.
+decline(Task) ->
+    case hstreamdb_nif:admit(Task) of
+        true -> hstreamdb_nif:handled(Task, <<"the consumer has left">>);
+        false -> ok
     end.
 
 %% @private What crash reports and `sys:get_status/1' show. The state of the handler may hold secrets, and records may be large.

@@ -26,6 +26,8 @@
     subscribe/4,
     run/4,
     handled/2,
+    admit/1,
+    return_unseen/2,
     grant/2,
     set_granted/2,
     ack/2,
@@ -81,6 +83,8 @@
     subscribe/4,
     run/4,
     handled/2,
+    admit/1,
+    return_unseen/2,
     grant/2,
     set_granted/2,
     ack/2,
@@ -199,6 +203,12 @@ run(_Client, _Subscription, _Options, _Handling) -> erlang:nif_error(not_loaded)
 
 -spec handled(reference(), binary()) -> ok.
 handled(_Task, _Problem) -> erlang:nif_error(not_loaded).
+
+-spec admit(reference()) -> boolean().
+admit(_Task) -> erlang:nif_error(not_loaded).
+
+-spec return_unseen(reference(), reference()) -> ok | failed().
+return_unseen(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
 
 -spec grant(reference(), integer()) -> ok | failed().
 grant(_Consumer, _Batches) -> erlang:nif_error(not_loaded).

@@ -65,8 +65,7 @@ async fn pass_on(mut events: Events, speaker: Speaker) {
 
 #[rustler::nif]
 fn close<'a>(env: Env<'a>, client: ResourceArc<ClientResource>, timeout_ms: u64) -> Term<'a> {
-    let client = client.0.clone();
-    start(env, async move { client.close(Duration::from_millis(timeout_ms)).await }, ok)
+    start(env, client.0.close(Duration::from_millis(timeout_ms)), ok)
 }
 
 #[rustler::nif]

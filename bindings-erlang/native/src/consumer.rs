@@ -13,7 +13,7 @@ use crate::{
 };
 use hstreamdb::{
     Consumer, ConsumerEvent, Error, ErrorKind, ReceivedBatch, RecordId, Result,
-    bindings::{CancelToken, ConsumerSink, Value},
+    bindings::{self, CancelToken, ConsumerSink, Value},
 };
 use rustler::{Encoder, Env, LocalPid, Monitor, NifResult, Resource, ResourceArc, Term};
 use std::{
@@ -60,9 +60,8 @@ impl ConsumerResource {
     }
 
     pub fn stop_in_background(&self) {
-        if let (Some(consumer), Ok(runtime)) = (self.0.get().cloned(), runtime()) {
-            let stop = async move { consumer.stop(ORPHAN_STOP).await };
-            runtime.spawn(&CancelToken::new(), stop, |_: Result<_>| ());
+        if let (Some(consumer), Ok(runtime)) = (self.0.get(), runtime()) {
+            runtime.spawn(&CancelToken::new(), consumer.stop(ORPHAN_STOP), |_: Result<_>| ());
         }
     }
 
@@ -277,6 +276,19 @@ fn ack_large_batch<'a>(
     with_consumer(env, &consumer, |consumer| consumer.ack(&batch.0))
 }
 
+/// Returns a batch that is still in the mailbox of the owner; it counts as no attempt.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn return_unseen<'a>(
+    env: Env<'a>,
+    consumer: ResourceArc<ConsumerResource>,
+    batch: ResourceArc<BatchResource>,
+) -> Term<'a> {
+    with_consumer(env, &consumer, |consumer| {
+        bindings::return_unseen(consumer, &batch.0);
+        Ok(())
+    })
+}
+
 #[rustler::nif]
 fn flush_acks<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> Term<'a> {
     start(env, async move { consumer.get()?.flush_acks().await }, ok)
@@ -307,6 +319,7 @@ fn consumer_info<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> T
 
 #[rustler::nif]
 fn unsubscribe<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, timeout_ms: u64) -> Term<'a> {
-    let leave = async move { consumer.get()?.stop(Duration::from_millis(timeout_ms)).await };
+    let stopping = consumer.get().map(|consumer| consumer.stop(Duration::from_millis(timeout_ms)));
+    let leave = async move { stopping?.await };
     start(env, leave, |env, report| (atoms::ok(), fields_term(env, stop(report))).encode(env))
 }

@@ -6,7 +6,10 @@ use crate::{
     options::{options_from, set_all},
     reply::runtime,
 };
-use hstreamdb::{Error, ErrorKind, ReceivedBatch, RunOptions, bindings::ConsumerSink as _};
+use hstreamdb::{
+    Error, ErrorKind, HandlerContext, ReceivedBatch, RunOptions,
+    bindings::{ConsumerSink as _, admit_handler},
+};
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
@@ -16,7 +19,23 @@ mod atoms {
 }
 
 /// A batch in the hands of the process. Should it die, the task fails with its last reference.
-pub struct Task(Mutex<Option<oneshot::Sender<Result<(), String>>>>);
+pub struct Task {
+    waiting: Mutex<Option<oneshot::Sender<Result<(), String>>>>,
+    context: HandlerContext,
+}
+
+impl Task {
+    fn end(&self, outcome: Result<(), String>) {
+        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(waiting) = waiting {
+            // The consumer may have given up on it.
+            let _ = waiting.send(outcome);
+        }
+    }
+}
+
+// The context is only asked for two flags, which a panic cannot leave half-changed.
+impl std::panic::RefUnwindSafe for Task {}
 
 #[rustler::resource_impl]
 impl Resource for Task {}
@@ -46,7 +65,7 @@ fn run<'a>(
         runtime()?.spawn_detached(async move {
             let ended = running.run_with(handling, move |batch, context| {
                 let owner = owner.clone();
-                async move { hand_over(&owner, batch, context.tries()).await }
+                async move { hand_over(&owner, batch, context).await }
             });
             sink.closed(ended.await.err());
         })?;
@@ -54,10 +73,11 @@ fn run<'a>(
     })
 }
 
-async fn hand_over(owner: &Owner, batch: ReceivedBatch, tries: u32) -> Result<(), Error> {
+async fn hand_over(owner: &Owner, batch: ReceivedBatch, context: HandlerContext) -> Result<(), Error> {
     let (send, handled) = oneshot::channel();
     {
-        let task = ResourceArc::new(Task(Mutex::new(Some(send))));
+        let tries = context.tries();
+        let task = ResourceArc::new(Task { waiting: Mutex::new(Some(send)), context });
         owner.tell(|env, consumer| {
             let batch = batch_term(env, consumer, &batch);
             (atoms::hstreamdb_handle(), consumer, task, batch, tries).encode(env)
@@ -74,10 +94,16 @@ async fn hand_over(owner: &Owner, batch: ReceivedBatch, tries: u32) -> Result<()
 /// How it went: an empty text for success, which acknowledges the batch. `problem` is short.
 #[rustler::nif]
 fn handled<'a>(env: Env<'a>, task: ResourceArc<Task>, problem: String) -> Term<'a> {
-    let waiting = task.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-    if let Some(waiting) = waiting {
-        // The consumer may have given up on it.
-        let _ = waiting.send(if problem.is_empty() { Ok(()) } else { Err(problem) });
-    }
+    task.end(if problem.is_empty() { Ok(()) } else { Err(problem) });
     atoms::ok().encode(env)
+}
+
+/// Whether the handler may be called. If not, the consumer was stopped while the batch was in the mailbox, and the task is over.
+#[rustler::nif]
+fn admit(task: ResourceArc<Task>) -> bool {
+    let is_admitted = admit_handler(&task.context);
+    if !is_admitted {
+        task.end(Ok(()));
+    }
+    is_admitted
 }

@@ -53,6 +53,8 @@ def _failed(call: Any, error: BaseException, on_failure: OnFailure) -> None:
 
 
 async def _handle(call: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
+    if not call.admit():
+        return
     # Of this task only.
     current_handler.set(call.context)
     try:
@@ -105,7 +107,7 @@ def _seen(tasks: "Dict[int, asyncio.Task[None]]", number: int, task: "asyncio.Ta
 
 
 def _handle_now(call: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
-    if call.abandoned:
+    if call.abandoned or not call.admit():
         return
     before = current_handler.set(call.context)
     try:

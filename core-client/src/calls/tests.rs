@@ -8,7 +8,6 @@ const WITHOUT_ROW: &[&str] = &[
     "append_batch",
     "append_batch_with",
     "shard_map",
-    "close",
     "call",
     "call_within",
     "read_shard_reader",

@@ -134,8 +134,11 @@ pub(crate) trait Closable: Send + Sync {
     /// Ends in order within the time: flushes, hands back, resolves everything. Idempotent.
     fn close(&self, timeout: Duration) -> BoxFuture<'static, Result<()>>;
 
-    /// Begins to end if the caller is a handler that `close` would wait for, and tells whether it is.
-    fn begin_close_in_handler(&self, _timeout: Duration) -> bool {
+    /// Stops giving records to the application, without waiting. `close` follows.
+    fn begin_close(&self, _timeout: Duration) {}
+
+    /// Whether the caller is a handler that `close` would wait for.
+    fn is_called_by_handler(&self) -> bool {
         false
     }
 }
@@ -541,11 +544,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// The part of [`close`](Self::close) that takes effect at once: consumers call no further handler.
+    pub(crate) fn begin_close(&self, timeout: Duration) {
+        let closables: Vec<_> = self.0.closables.lock().iter().filter_map(Weak::upgrade).collect();
+        closables.iter().for_each(|closable| closable.begin_close(timeout));
+    }
+
     /// Ends everything made from the client in order, within the time, and then the client. The first error is
     /// returned; the client is closed all the same. For a handler, which it waits for, it does so in the background.
     pub(crate) async fn close(&self, timeout: Duration) -> Result<()> {
         let closables: Vec<_> = self.0.closables.lock().iter().filter_map(Weak::upgrade).collect();
-        if !closables.iter().any(|closable| closable.begin_close_in_handler(timeout)) {
+        if !closables.iter().any(|closable| closable.is_called_by_handler()) {
             return self.close_in_order(timeout).await;
         }
         let cluster = self.clone();

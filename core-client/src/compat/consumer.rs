@@ -2,7 +2,7 @@
 
 use super::values::Payload;
 use crate::{
-    consumer::Consumer,
+    consumer::{Consumer, Handover},
     error::{Error, Result},
     lock::Mutex,
     record::{ReceivedRecord, RecordId},
@@ -34,7 +34,7 @@ pub struct Responder {
 impl ConsumerStream {
     pub(super) fn new(consumer: Consumer) -> Self {
         let error = Arc::new(Mutex::new(None));
-        let state = (consumer.clone(), VecDeque::new(), Arc::clone(&error));
+        let state = (consumer.clone(), None, Arc::clone(&error));
         let records = stream::unfold(state, |(consumer, mut ready, error)| async move {
             let record = next(&consumer, &mut ready, &error).await?;
             let payload = Payload::received(&record);
@@ -63,19 +63,30 @@ impl ConsumerStream {
 /// The next record that can be read.
 async fn next(
     consumer: &Consumer,
-    ready: &mut VecDeque<ReceivedRecord>,
+    ready: &mut Option<(VecDeque<ReceivedRecord>, Handover)>,
     error: &Mutex<Option<Error>>,
 ) -> Option<ReceivedRecord> {
     loop {
-        if let Some(record) = ready.pop_front() {
+        if let Some((records, handover)) = ready
+            && let Some(record) = records.pop_front()
+            && handover.begin(1).await
+        {
             return Some(record);
         }
-        match consumer.next_batch().await {
-            Ok(batch) => match batch?.records() {
-                Ok(records) => ready.extend(records),
-                // Not acknowledged: a client that can read it may.
-                Err(error) => tracing::error!(%error, "a batch cannot be decoded and is passed over"),
-            },
+        *ready = None;
+        match consumer.next_unreported().await {
+            Ok(batch) => {
+                let batch = batch?;
+                let mut handover = consumer.hand_over(batch.clone());
+                match batch.records() {
+                    Ok(records) => *ready = Some((records.into(), handover)),
+                    // Not acknowledged: a client that can read it may.
+                    Err(error) => {
+                        tracing::error!(%error, "a batch cannot be decoded and is passed over");
+                        handover.begin(batch.len()).await;
+                    }
+                }
+            }
             Err(reason) => {
                 *error.lock() = Some(reason);
                 return None;

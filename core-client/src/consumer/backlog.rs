@@ -63,6 +63,17 @@ impl Backlog {
         Some(taken)
     }
 
+    /// Drops the batches of a shard, and returns the number of their records.
+    pub fn remove_shard(&mut self, shard: u64) -> u64 {
+        let queue = self.shards.remove(&shard).unwrap_or_default();
+        if let Some(first) = queue.front() {
+            self.oldest.remove(&first.number);
+        }
+        self.batches -= queue.len();
+        self.bytes = self.bytes.saturating_sub(queue.iter().map(|waiting| waiting.bytes).sum());
+        queue.iter().map(|waiting| waiting.batch.len() as u64).sum()
+    }
+
     /// Takes in that records were delivered once more: true if all of them wait here already. Their time begins anew then.
     /// Otherwise the parts of them that wait make room for the new delivery.
     pub fn renew(&mut self, ids: &[RecordId]) -> bool {

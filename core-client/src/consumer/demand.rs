@@ -58,13 +58,14 @@ pub(super) async fn pump(shared: Arc<Shared>, credits: Arc<Credits>, sink: Arc<d
             }
         }
         let next = tokio::select! {
-            next = shared.next_batch() => next,
+            next = shared.pull() => next,
             // They were taken back.
             () = credits.until(false) => continue,
         };
         match next {
             Ok(Some(batch)) => {
                 credits.use_one();
+                shared.note_pulled(&batch);
                 closing.sink.batch(batch);
             }
             Ok(None) => {

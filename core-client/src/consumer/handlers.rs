@@ -3,7 +3,7 @@
 use super::shared::Shared;
 use crate::runtime::CancelToken;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -18,6 +18,8 @@ pub(super) struct Handlers {
     working: AtomicU64,
     /// Handlers given up on.
     unfinished: AtomicU64,
+    /// The application has stopped the consumer. One that ends by itself still hands out the batches that it has received.
+    stop_requested: AtomicBool,
     /// Cancelled when the consumer is asked to stop.
     pub stopping: CancelToken,
     /// Cancelled when handlers are not waited for any longer.
@@ -31,6 +33,7 @@ impl Default for Handlers {
             calls: watch::Sender::new(0),
             working: AtomicU64::new(0),
             unfinished: AtomicU64::new(0),
+            stop_requested: AtomicBool::new(false),
             stopping: CancelToken::new(),
             given_up: CancelToken::new(),
         }
@@ -38,6 +41,16 @@ impl Default for Handlers {
 }
 
 impl Handlers {
+    /// Lets no further handler begin, and tells those at work.
+    pub fn request_stop(&self) {
+        self.stop_requested.store(true, Ordering::Release);
+        self.stopping.cancel();
+    }
+
+    pub fn is_stop_requested(&self) -> bool {
+        self.stop_requested.load(Ordering::Acquire)
+    }
+
     /// Begins a run, which lasts until the guard is dropped.
     pub fn begin_run(&self) -> impl Drop + '_ {
         self.runs.send_modify(|runs| *runs += 1);

@@ -238,13 +238,27 @@ impl Ledger {
     /// Whether all of these records are acknowledged, or safe by a checkpoint.
     pub fn has_all(&self, ids: &[RecordId]) -> bool {
         !ids.is_empty()
-            && runs_of(ids).into_iter().all(|(shard, batch, first, last)| {
-                let is_covered = self.covered.get(&shard).is_some_and(|covered| batch <= *covered);
-                is_covered
-                    || self.shards.get(&shard).and_then(|batches| batches.get(&batch)).is_some_and(|entry| {
-                        (first..=last).all(|index| entry.sent.contains(index) || entry.unsent.contains(index))
-                    })
-            })
+            && runs_of(ids)
+                .into_iter()
+                .all(|(shard, batch, first, last)| self.has_run(shard, batch, first, last))
+    }
+
+    /// The same for the records `first..=last` of a batch.
+    pub fn has_run(&self, shard: u64, batch: u64, first: u32, last: u32) -> bool {
+        if self.covered.get(&shard).is_some_and(|covered| batch <= *covered) {
+            return true;
+        }
+        let Some(entry) = self.shards.get(&shard).and_then(|batches| batches.get(&batch)) else {
+            return false;
+        };
+        let mut next = first;
+        while let Some(end) = entry.sent.end_of(next).or_else(|| entry.unsent.end_of(next)) {
+            if end >= last {
+                return true;
+            }
+            next = end + 1;
+        }
+        false
     }
 
     /// Whether it holds acknowledgements for batches above those of a session. A server that was started again may have
@@ -291,7 +305,7 @@ impl Ledger {
 }
 
 /// Consecutive ids of one batch as `(shard, batch, first, last)`.
-fn runs_of(ids: &[RecordId]) -> Vec<(u64, u64, u32, u32)> {
+pub(super) fn runs_of(ids: &[RecordId]) -> Vec<(u64, u64, u32, u32)> {
     let mut runs: Vec<(u64, u64, u32, u32)> = Vec::new();
     for id in ids {
         match runs.last_mut() {

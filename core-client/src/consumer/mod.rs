@@ -12,25 +12,30 @@ mod demand;
 mod doubt;
 mod event;
 mod handlers;
+mod handover;
 mod identity;
 mod ledger;
 mod name;
 mod owner;
 mod pause;
 pub(crate) mod prefetch;
+mod pull;
 mod quiet;
 mod ranges;
+mod reports;
 mod run;
 mod seen;
 mod session;
 mod settings;
 mod shared;
+mod suspects;
 mod worker;
 
 pub use acker::Acker;
 pub use batches::Batches;
 pub use builder::ConsumerBuilder;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
+pub(crate) use handover::Handover;
 pub(crate) use run::complete_behind_handler;
 pub use run::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions};
 
@@ -42,6 +47,7 @@ use crate::runtime::CallLimit;
 use crate::runtime::spawn_on;
 use demand::{Credits, pump};
 use futures::future::BoxFuture;
+use hstreamdb_proto::directives::Directive;
 use settings::Settings;
 use shared::{Deadlines, Shared};
 use std::fmt;
@@ -88,15 +94,16 @@ impl Drop for Handle {
 impl Closable for Handle {
     fn close(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
         let shared = Arc::clone(&self.shared);
-        Box::pin(async move { stop(&shared, timeout).await.map(|_| ()) })
+        let deadlines = begin_stop(&shared, timeout);
+        Box::pin(async move { stopped(&shared, deadlines).await.map(|_| ()) })
     }
 
-    fn begin_close_in_handler(&self, timeout: Duration) -> bool {
-        let is_called_by_handler = run::is_called_by_handler_of(&self.shared);
-        if is_called_by_handler {
-            self.shared.request_stop(Deadlines::after(timeout.min(MAX_WAIT)));
-        }
-        is_called_by_handler
+    fn begin_close(&self, timeout: Duration) {
+        begin_stop(&self.shared, timeout);
+    }
+
+    fn is_called_by_handler(&self) -> bool {
+        run::is_called_by_handler_of(&self.shared)
     }
 }
 
@@ -110,15 +117,41 @@ impl Consumer {
     /// The next batch; `None` when the consumer has stopped.
     ///
     /// Batches of one shard come in order, except those delivered again after the ack timeout. Dropping the future
-    /// loses nothing. With a sink, batches go there instead.
+    /// loses nothing. With a sink, batches go there instead. The attempt of all records of the batch, and their ack timeout,
+    /// begin when this returns.
     ///
     /// # Errors
     /// Once, after what had been received: the error that ended the consumer (`NotFound`, `FailedPrecondition` when the
     /// subscription is deleted, `Unauthenticated`, `InvalidArgument`). A lost connection is not an error here.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
+        Ok(self.next_unreported().await?.inspect(|batch| self.0.shared.note_pulled(batch)))
+    }
+
+    /// [`next_batch`](Self::next_batch) for a caller that passes the batch on later, and reports that.
+    pub(crate) async fn next_unreported(&self) -> Result<Option<ReceivedBatch>> {
         let shared = &self.0.shared;
         let late = || self.0.trouble.explain(shared.error(ErrorKind::Timeout, WAIT));
-        CallLimit::keep(shared.next_batch(), late).await
+        CallLimit::keep(with_timers(&self.0.runtime, shared.pull()), late).await
+    }
+
+    /// A function that reports a batch of [`next_unreported`](Self::next_unreported) as started. It does not keep the consumer attached.
+    pub(crate) fn reporter(&self) -> impl Fn(&ReceivedBatch) + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.0.shared);
+        move |batch| {
+            if let Some(shared) = shared.upgrade() {
+                shared.note_pulled(batch);
+            }
+        }
+    }
+
+    /// Passes a batch of [`next_unreported`](Self::next_unreported) on record by record.
+    pub(crate) fn hand_over(&self, batch: ReceivedBatch) -> Handover {
+        Handover::announced(&self.0.shared, batch)
+    }
+
+    /// Returns records of one batch to the server that the application did not see, although its sink got them.
+    pub(crate) fn return_unseen(&self, ids: &[RecordId]) {
+        self.0.shared.reports.add(Directive::Returned, ids);
     }
 
     /// The batches as a [`futures::Stream`](futures::Stream), to be combined with others. It keeps the consumer alive.
@@ -190,21 +223,26 @@ impl Consumer {
     /// Ends delivery: nothing more comes out of [`next_batch`](Self::next_batch) or into the sink, while
     /// acknowledgements still go out. For handlers to finish before [`stop`](Self::stop).
     pub fn stop_delivery(&self) {
-        self.0.shared.prefetch.close();
+        self.0.shared.end_delivery();
     }
 
     /// Stops in order: ends delivery, waits for the handlers of [`run`](Self::run) that are at work, sends the
     /// acknowledgements given so far, closes its side of the session and waits for the server to close its own. Takes at
     /// most `timeout`, then cuts the session; handlers get all but a quarter of it (at most 5 s), then they are dropped.
-    /// Batches received ahead and not taken stay unacknowledged. Idempotent; later calls get the same report.
+    /// Batches received ahead and not taken go back to the server. Idempotent; later calls get the same report.
+    ///
+    /// The stop takes effect before this function returns: no handler is called and no batch is given out after that. The future
+    /// only waits for the end, and the consumer leaves even if it is dropped.
     ///
     /// In a handler of this consumer it returns at once, with a report that counts the handler as unfinished: see
     /// [`run`](Self::run).
     ///
     /// # Errors
     /// None; what could not be confirmed is in the report.
-    pub async fn stop(&self, timeout: Duration) -> Result<StopReport> {
-        with_timers(&self.0.runtime, stop(&self.0.shared, timeout)).await
+    pub fn stop(&self, timeout: Duration) -> impl Future<Output = Result<StopReport>> + Send + use<> {
+        let deadlines = begin_stop(&self.0.shared, timeout);
+        let handle = Arc::clone(&self.0);
+        async move { with_timers(&handle.runtime, stopped(&handle.shared, deadlines)).await }
     }
 
     /// Where it is in its life.
@@ -276,9 +314,14 @@ pub struct ConsumerStats {
     pub overdue_records: u64,
 }
 
-async fn stop(shared: &Arc<Shared>, timeout: Duration) -> Result<StopReport> {
+fn begin_stop(shared: &Shared, timeout: Duration) -> Deadlines {
     let deadlines = Deadlines::after(timeout.min(MAX_WAIT));
     shared.request_stop(deadlines);
+    deadlines
+}
+
+/// Waits for the end of a stop that has begun.
+async fn stopped(shared: &Arc<Shared>, deadlines: Deadlines) -> Result<StopReport> {
     if run::is_called_by_handler_of(shared) {
         return Ok(StopReport {
             unsent_acks: shared.book().ledger.unsent(),

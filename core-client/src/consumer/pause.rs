@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 impl Consumer {
     /// Gives out no more batches until [`resume`](Self::resume): [`next_batch`](Self::next_batch) waits, and
     /// [`run`](Self::run) calls no further handler. The consumer stays attached, receives ahead as far as its options allow and
-    /// sends acknowledgements. Batches that wait for longer than the ack timeout are delivered again, maybe to another consumer.
+    /// sends acknowledgements. Batches that wait count as no attempt. After the ack timeout they go to another consumer, if there is one.
     pub fn pause(&self) {
         self.0.shared.paused.store(true, Ordering::Release);
     }
@@ -15,6 +15,7 @@ impl Consumer {
     pub fn resume(&self) {
         self.0.shared.paused.store(false, Ordering::Release);
         self.0.shared.prefetch.look_again();
+        self.0.shared.suspects.look_again();
     }
 
     /// Whether it is paused.

@@ -96,6 +96,12 @@ impl Prefetch {
             })
     }
 
+    /// Whether the lane is below its limit in bytes, whatever the number of its batches.
+    pub fn has_room_in_bytes(&self, lane: usize) -> bool {
+        let state = self.state.lock();
+        !state.closed && state.queues.get(lane).is_some_and(|lane| lane.backlog.bytes() < self.max_lane_bytes)
+    }
+
     /// How many batches the lane takes now, whatever their size.
     pub fn vacancies(&self, lane: usize) -> usize {
         let state = self.state.lock();
@@ -166,6 +172,17 @@ impl Prefetch {
             state.ready.retain(|ready| *ready != lane);
         }
         waits
+    }
+
+    /// Drops the batches of a shard from a lane, and returns the number of their records.
+    pub fn remove_shard(&self, lane: usize, shard: u64) -> u64 {
+        let mut state = self.state.lock();
+        let Some(queue) = state.queues.get_mut(lane) else { return 0 };
+        let records = queue.backlog.remove_shard(shard);
+        if queue.backlog.batches() == 0 {
+            state.ready.retain(|ready| *ready != lane);
+        }
+        records
     }
 
     /// The lane has come to its end; the queue ends with its last lane.

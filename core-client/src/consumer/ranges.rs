@@ -20,8 +20,13 @@ impl Ranges {
     }
 
     pub fn contains(&self, index: u32) -> bool {
+        self.end_of(index).is_some()
+    }
+
+    /// The last index of the range that holds `index`.
+    pub fn end_of(&self, index: u32) -> Option<u32> {
         let at = self.0.partition_point(|&(_, end)| end < index);
-        self.0.get(at).is_some_and(|&(start, _)| start <= index)
+        self.0.get(at).filter(|&&(start, _)| start <= index).map(|&(_, end)| end)
     }
 
     /// Adds `start..=end` and returns how many indices were new.

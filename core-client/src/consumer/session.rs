@@ -1,5 +1,7 @@
 //! One attachment of a consumer to its subscription: batches in, acknowledgements out.
 
+mod reporting;
+
 use super::credit::Credit;
 use super::doubt::Doubt;
 use super::event::{ConsumerEvent, ConsumerState};
@@ -7,16 +9,17 @@ use super::identity::Identity;
 use super::ledger::Delivery;
 use super::owner::{Answer, Owner};
 use super::quiet::{Question, Quiet, sleep_until};
+use super::reports::Urgency;
 use super::shared::{Control, Deadlines, Shared};
 use crate::cluster::{Capabilities, Cluster, NodeAddress, WithoutSession, Word};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::{
-    GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
+    self, GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
 };
 use hstreamdb_proto::id_runs;
-use hstreamdb_proto::metadata::{ID_RUNS, SUBSCRIPTION_OWNER};
+use hstreamdb_proto::metadata::{DELIVERY_REPORTS, ID_RUNS, SUBSCRIPTION_OWNER};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -92,6 +95,10 @@ pub(super) struct Session {
     pub confirms: bool,
     /// The server and this client tell each other ids in short.
     pub short_ids: bool,
+    /// The server takes delivery reports.
+    pub takes_reports: bool,
+    /// When the next delivery reports leave.
+    pub reports_due: Option<Instant>,
     /// Set once a batch has come: the connection is a working one.
     pub delivered: bool,
     /// How long the server has said nothing.
@@ -154,7 +161,9 @@ impl Session {
             // The call is made also while nothing of it may be taken in: because it is not known which subscription it is, or
             // because the application has not yet taken what came before. Acknowledgements need it.
             let opening = matches!(self.incoming, Incoming::Opening(_));
-            let room = opening || (!doubt && self.shared.prefetch.has_room(0));
+            let room = opening || (!doubt && self.may_read());
+            let report_at = self.next_report(now);
+            let report_now = report_at.is_some_and(|at| at <= now);
             let shared = Arc::clone(&self.shared);
             // Dropped with this turn: our side ends when the last sender is gone.
             let requests = self.requests.clone();
@@ -163,9 +172,10 @@ impl Session {
                 biased;
                 _ = self.control.changed() => {}
                 () = sleep_until(give_up_at) => return End::TimedOut,
-                permit = requests.reserve(), if send_now => match permit {
+                permit = requests.reserve(), if send_now || report_now => match permit {
+                    Ok(permit) if report_now => _ = self.send_reports(permit),
                     // A message does not hold all of them; those that are left are as late.
-                    Ok(permit) => due = self.send_acks(permit).then_some(now),
+                    Ok(permit) => due = self.send_acks(permit, Vec::new()).then_some(now),
                     Err(_) => return self.last_words().await,
                 },
                 answer = pending_or(&mut question) => {
@@ -195,6 +205,8 @@ impl Session {
                 }
                 () = sleep_until(due), if !send_now && !doubt => {}
                 () = shared.acks.notified(), if !send_now => {}
+                () = sleep_until(report_at), if !report_now => {}
+                () = shared.reports.changed.notified(), if !report_now => {}
                 true = shared.prefetch.room(0), if !room && !doubt => {}
                 () = shared.prefetch.vacant(0, worth_saying.unwrap_or(usize::MAX)),
                     if room && !send_now && !doubt && worth_saying.is_some() => {}
@@ -283,6 +295,8 @@ impl Session {
         self.confirms = able.ack_confirmation;
         self.credit.is_kept = able.batch_credit;
         self.short_ids = keys.get(ID_RUNS).is_some_and(|value| value == "1");
+        self.takes_reports = keys.get(DELIVERY_REPORTS).is_some_and(|version| version == "1");
+        self.shared.reports.session_began(self.takes_reports);
     }
 
     /// The owner: the node that was called, unless that one passes the call on and says to whom.
@@ -316,6 +330,7 @@ impl Session {
     fn receive(&mut self, message: StreamingFetchResponse) {
         self.quiet.heard(Instant::now());
         let Some(mut received) = message.received_records else { return };
+        let warning = self.take_directives(&mut received);
         if self.note_confirmation(&received) {
             return;
         }
@@ -350,7 +365,7 @@ impl Session {
         if !waiting && !matches!(delivery, Delivery::Known(_)) {
             let shared: Arc<dyn DecodeWatch> = Arc::clone(&self.shared) as Arc<dyn DecodeWatch>;
             let watch: Weak<dyn DecodeWatch> = Arc::downgrade(&shared);
-            self.shared.prefetch.push(0, batch.delivered(again, watch));
+            self.shared.prefetch.push(0, batch.delivered(again, warning, watch));
         }
     }
 
@@ -412,7 +427,7 @@ impl Session {
                 _ = self.control.changed() => {}
                 permit = requests.reserve(), if unsent => match permit {
                     Ok(permit) => {
-                        self.send_acks(permit);
+                        self.send_acks(permit, Vec::new());
                     }
                     Err(_) => return self.last_words().await,
                 },
@@ -431,6 +446,17 @@ impl Session {
         self.settle();
         // The call may not have been answered yet; who announces incarnations understands it, too.
         let understands = self.confirms || shared.book().identity.incarnation.is_some();
+        // The server returns all records that are not reported by the end as unseen.
+        let mut has_reports = self.takes_reports && shared.reports.urgency() != Urgency::None;
+        while has_reports {
+            let requests = self.requests.clone();
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
+                permit = requests.reserve() => has_reports = permit.is_ok_and(|permit| self.send_reports(permit)),
+                error = &mut silent => return End::Lost(error),
+            }
+        }
         if understands {
             // So that what is left goes to others at once.
             tokio::select! {
@@ -463,8 +489,13 @@ impl Session {
         }
     }
 
-    /// Hands the next acknowledgements to the connection, and says how many batches may come. Whether some are left.
-    fn send_acks(&mut self, permit: mpsc::Permit<'_, StreamingFetchRequest>) -> bool {
+    /// Hands the next acknowledgements to the connection, says how many batches may come, and adds `directives`. Whether
+    /// acknowledgements are left.
+    fn send_acks(
+        &mut self,
+        permit: mpsc::Permit<'_, StreamingFetchRequest>,
+        directives: Vec<api::RecordId>,
+    ) -> bool {
         self.acked_at = Some(Instant::now());
         let (ids, all_up_to) = {
             let mut book = self.shared.book();
@@ -479,6 +510,7 @@ impl Session {
             runs.into_iter().for_each(|run| id_runs::push(&mut message.ack_ids, run));
         }
         message.ack_ids.extend(self.credit.raise(self.shared.prefetch.vacancies(0)));
+        message.ack_ids.extend(directives);
         // An empty one would say that no acknowledgement follows.
         if message.ack_ids.is_empty() {
             return false;
@@ -501,6 +533,7 @@ impl Session {
             }
             Ok(Arrival::Message(message)) => {
                 let mut received = message.received_records.unwrap_or_default();
+                self.take_directives(&mut received);
                 if self.note_confirmation(&received) {
                     return Ok(false);
                 }

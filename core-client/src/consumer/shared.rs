@@ -6,12 +6,15 @@ use super::handlers::Handlers;
 use super::identity::Identity;
 use super::ledger::{Ledger, LedgerFull};
 use super::prefetch::Prefetch;
+use super::reports::Reports;
 use super::seen::Seen;
 use super::settings::Settings;
+use super::suspects::Suspects;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use crate::metrics::Metrics;
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
+use hstreamdb_proto::directives::Directive;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -22,6 +25,9 @@ use tokio::time::Instant;
 
 /// Ranges of acknowledgements held at most, about 10 MB.
 const MAX_LEDGER_RANGES: usize = 100_000;
+
+/// Longest time for which a record in its last attempt and other records wait for each other.
+const MAX_ISOLATION: Duration = Duration::from_secs(20);
 
 /// What the session task is asked to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +64,8 @@ pub(super) struct Shared {
     pub instance: String,
     pub settings: Settings,
     pub prefetch: Prefetch,
+    pub reports: Reports,
+    pub suspects: Suspects,
     pub acks: Notify,
     pub control: watch::Sender<Control>,
     pub state: watch::Sender<ConsumerState>,
@@ -124,6 +132,8 @@ impl Shared {
             instance: format!("{:032x}", rand::random::<u128>()),
             prefetch: Prefetch::new(1, settings.prefetch_batches, settings.prefetch_bytes, None),
             settings,
+            reports: Reports::default(),
+            suspects: Suspects::default(),
             acks: Notify::new(),
             control: watch::Sender::new(Control::Run),
             state: watch::Sender::new(ConsumerState::Connecting),
@@ -243,14 +253,27 @@ impl Shared {
         Error::new(kind, operation).with_resource(&*self.subscription)
     }
 
-    /// The next batch for the application. Dropping the future loses nothing.
-    pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
-        self.next_batch_of(|_| true, 1).await
+    /// Notes that the application has got a batch that it pulled. The start of a suspect was reported in advance.
+    pub fn note_pulled(&self, batch: &ReceivedBatch) {
+        if batch.warning().is_none() {
+            self.reports.add(Directive::Started, batch.ids());
+        }
+    }
+
+    /// The subscription's ack timeout, if it is known.
+    fn ack_timeout(&self) -> Option<Duration> {
+        let seconds = self.ack_timeout_secs.load(Ordering::Relaxed);
+        (seconds > 0).then(|| Duration::from_secs(u64::from(seconds)))
+    }
+
+    /// How long a record in its last attempt and other records wait for each other.
+    pub fn isolation_limit(&self) -> Duration {
+        self.ack_timeout().map_or(MAX_ISOLATION, |timeout| timeout.min(MAX_ISOLATION))
     }
 
     /// The next batch whose shard is `free`, see [`Prefetch::next_of`]. Passed over are batches that came again while the
-    /// application had them and have been acknowledged since, and those that waited here for longer than the ack timeout:
-    /// the server gives them out again, maybe to another consumer.
+    /// application had them and have been acknowledged since, and those whose ack timeout has passed while they waited here:
+    /// the server gives them out again, maybe to another consumer. With delivery reports that affects batches of lost sessions only.
     pub async fn next_batch_of(
         &self,
         free: impl Fn(u64) -> bool,
@@ -258,7 +281,14 @@ impl Shared {
     ) -> Result<Option<ReceivedBatch>> {
         let is_paused = || self.paused.load(Ordering::Acquire);
         let free = |shard| !is_paused() && free(shard);
-        let reach = || if is_paused() { 1 } else { reach };
+        // Called at every look into the buffer.
+        let reach = || {
+            if is_paused() {
+                return 1;
+            }
+            self.reports.note_demand();
+            reach
+        };
         loop {
             match self.prefetch.next_of(&free, &reach).await? {
                 None => return Ok(None),
@@ -269,20 +299,31 @@ impl Shared {
     }
 
     fn is_overdue(&self, waiting: &Waiting) -> bool {
-        let limit = Duration::from_secs(u64::from(self.ack_timeout_secs.load(Ordering::Relaxed)));
-        let is_overdue = !limit.is_zero() && waiting.since.elapsed() >= limit;
+        let has_passed = |since: Instant| self.ack_timeout().is_some_and(|limit| since.elapsed() >= limit);
+        let is_overdue =
+            has_passed(waiting.since) && self.reports.timeout_began(waiting.since).is_some_and(has_passed);
         if is_overdue {
-            let records = waiting.batch.len() as u64;
-            if self.overdue.fetch_add(records, Ordering::Relaxed) == 0 {
-                tracing::warn!(
-                    subscription = %self.subscription,
-                    ack_timeout = ?limit,
-                    "records waited in this consumer for longer than the ack timeout and are left to be delivered again; \
-                     a smaller prefetch_batches leaves them to other consumers"
-                );
-            }
+            self.note_overdue(waiting.batch.len() as u64);
         }
         is_overdue
+    }
+
+    fn note_overdue(&self, records: u64) {
+        if records > 0 && self.overdue.fetch_add(records, Ordering::Relaxed) == 0 {
+            tracing::warn!(
+                subscription = %self.subscription,
+                ack_timeout = ?self.ack_timeout().unwrap_or_default(),
+                "records waited in this consumer for longer than the ack timeout and are left to be delivered again; \
+                 a smaller prefetch_batches leaves them to other consumers"
+            );
+        }
+    }
+
+    /// Drops the records of a shard that the application has not got: the server gives them to another consumer.
+    pub fn revoke(&self, shard: u64) {
+        self.reports.revoke(shard);
+        self.note_overdue(self.prefetch.remove_shard(0, shard));
+        self.prefetch.look_again();
     }
 
     /// Whether a batch that came again has been acknowledged since.
@@ -314,6 +355,7 @@ impl Shared {
         };
         let after = book.ledger.unsent();
         drop(book);
+        self.suspects.look_again();
         if before == 0 || after >= self.settings.ack_max_records {
             self.acks.notify_one();
         }
@@ -323,10 +365,16 @@ impl Shared {
         })
     }
 
-    /// Asks the session to leave within the time; the earlier one of several such calls counts.
-    pub fn request_stop(&self, deadlines: Deadlines) {
+    /// Gives the application no further batch.
+    pub fn end_delivery(&self) {
         self.prefetch.close();
-        self.handlers.stopping.cancel();
+        self.suspects.close(&self.reports);
+    }
+
+    /// Asks the session to leave within the time; the earlier one of several such calls counts. No handler is called after this.
+    pub fn request_stop(&self, deadlines: Deadlines) {
+        self.handlers.request_stop();
+        self.end_delivery();
         self.control.send_if_modified(|control| match *control {
             Control::Stop(earlier) if earlier.session <= deadlines.session => false,
             _ => {
@@ -394,12 +442,12 @@ mod tests {
             shared.prefetch.push(0, batch(number));
         }
         tokio::time::advance(Duration::from_secs(2)).await;
-        assert_eq!(shared.next_batch().await.unwrap().unwrap().ids()[0].batch_id, 1);
+        assert_eq!(shared.pull().await.unwrap().unwrap().ids()[0].batch_id, 1);
         // The second one comes again while it waits; the third one has gone to another consumer.
         assert!(shared.prefetch.renew(0, batch(2).ids()));
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(shared.next_batch().await.unwrap().unwrap().ids()[0].batch_id, 2);
-        assert!(shared.next_batch().now_or_never().is_none());
+        assert_eq!(shared.pull().await.unwrap().unwrap().ids()[0].batch_id, 2);
+        assert!(shared.pull().now_or_never().is_none());
         assert_eq!(shared.overdue.load(Ordering::Relaxed), 1);
     }
 
@@ -421,7 +469,7 @@ mod tests {
     async fn a_paused_consumer_gives_out_nothing_until_it_goes_on_or_stops() {
         let metrics = Arc::new(Metrics::new(None));
         let shared = Shared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
-        let mut waiting = Box::pin(shared.next_batch());
+        let mut waiting = Box::pin(shared.pull());
         assert!(waiting.as_mut().now_or_never().is_none());
         shared.paused.store(true, Ordering::Release);
         shared.prefetch.push(0, batch(1));
@@ -432,6 +480,6 @@ mod tests {
         shared.paused.store(true, Ordering::Release);
         shared.prefetch.push(0, batch(2));
         shared.prefetch.close();
-        assert!(shared.next_batch().await.unwrap().is_none());
+        assert!(shared.pull().await.unwrap().is_none());
     }
 }

@@ -89,6 +89,7 @@ impl Worker {
                 book.ledger.session_lost();
                 book.session.clear();
             }
+            self.shared.reports.session_lost();
             if self.note_name(&error) || is_final(&error) {
                 self.shared.prefetch.fail(error);
                 return;
@@ -230,6 +231,7 @@ impl Worker {
         let mut request = Request::new(ReceiverStream::new(outgoing));
         request.metadata_mut().insert(metadata::ACK_CONFIRMATION, MetadataValue::from_static("1"));
         request.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
+        request.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
         // A session of ours that the server has not seen die ends by that.
         if let Ok(instance) = shared.instance.parse() {
             request.metadata_mut().insert(metadata::CONSUMER_INSTANCE, instance);
@@ -259,6 +261,8 @@ impl Worker {
             cluster: self.cluster.clone(),
             confirms: false,
             short_ids: false,
+            takes_reports: false,
+            reports_due: None,
             delivered: false,
             quiet,
             attached: None,

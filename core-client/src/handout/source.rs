@@ -21,11 +21,23 @@ pub trait Source: Send + Sync {
 
     /// Where it begins.
     fn position(&self) -> Option<StreamPosition>;
+
+    /// The function to call for each batch that has reached the application, if the source needs to know.
+    fn on_arrival(&self) -> Option<OnArrival> {
+        None
+    }
 }
+
+/// See [`Source::on_arrival`].
+pub type OnArrival = Box<dyn Fn(&ReceivedBatch) + Send + Sync>;
 
 impl Source for Consumer {
     async fn pull(&self, _: u32) -> Result<Vec<ReceivedBatch>> {
-        Ok(self.next_batch().await?.into_iter().collect())
+        Ok(self.next_unreported().await?.into_iter().collect())
+    }
+
+    fn on_arrival(&self) -> Option<OnArrival> {
+        Some(Box::new(self.reporter()))
     }
 
     fn is_told_once(error: &Error) -> bool {

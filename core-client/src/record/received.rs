@@ -3,7 +3,7 @@
 use super::{BatchContent, HRecord, PayloadKind, RecordId, codec};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
-use hstreamdb_proto::api;
+use hstreamdb_proto::{api, directives::Directive};
 use serde::de::DeserializeOwned;
 use std::{
     fmt,
@@ -22,6 +22,7 @@ struct Inner {
     encoded_bytes: usize,
     limit: usize,
     redelivered: bool,
+    warning: Option<Directive>,
     watch: Option<Weak<dyn DecodeWatch>>,
     content: OnceLock<Result<BatchContent>>,
     decoded: OnceLock<Vec<ReceivedRecord>>,
@@ -109,6 +110,7 @@ impl ReceivedBatch {
             encoded,
             limit,
             redelivered: false,
+            warning: None,
             watch: None,
             content: OnceLock::new(),
             decoded: OnceLock::new(),
@@ -128,6 +130,7 @@ impl ReceivedBatch {
             encoded: api::BatchedRecord::default(),
             limit: 0,
             redelivered: false,
+            warning: None,
             watch: None,
             content: OnceLock::new(),
             decoded: OnceLock::new(),
@@ -137,12 +140,23 @@ impl ReceivedBatch {
     }
 
     /// As delivered to a consumer. For a batch that nobody else has yet.
-    pub(crate) fn delivered(mut self, redelivered: bool, watch: Weak<dyn DecodeWatch>) -> Self {
+    pub(crate) fn delivered(
+        mut self,
+        redelivered: bool,
+        warning: Option<Directive>,
+        watch: Weak<dyn DecodeWatch>,
+    ) -> Self {
         if let Some(inner) = Arc::get_mut(&mut self.0) {
             inner.redelivered = redelivered;
+            inner.warning = warning;
             inner.watch = Some(watch);
         }
         self
+    }
+
+    /// `Suspect` or `LastAttempt`, if the server says that these records may have ended an earlier consumer.
+    pub(crate) fn warning(&self) -> Option<Directive> {
+        self.0.warning
     }
 
     /// Number of records.

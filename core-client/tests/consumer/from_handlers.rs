@@ -84,3 +84,29 @@ async fn a_call_behind_a_handler_that_has_returned_waits_as_usual() {
     assert!(report.clean, "{report:?}");
     soon(run).await.unwrap().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stop_and_close_take_effect_before_their_futures_are_polled() {
+    let mut node = TestNode::start().await;
+    let shard = node.stream("s", 1).await[0];
+    node.subscription("sub", "s").await;
+    let ids = node.append_batches("s", shard, 2, 3).await;
+    let handled = Arc::new(Mutex::new(Vec::new()));
+    for closes in [false, true, false, true] {
+        let client = node.client().await;
+        let consumer = client.consumer("sub").start().await.unwrap();
+        let (seen, its_client, itself) = (handled.clone(), client.clone(), consumer.clone());
+        let run = consumer.run_records(move |record, _| {
+            seen.lock().unwrap().push(record.id);
+            if closes {
+                drop(its_client.close(TIMEOUT))
+            } else {
+                drop(itself.stop(TIMEOUT))
+            }
+            std::future::ready(Result::<()>::Ok(()))
+        });
+        soon(run).await.unwrap();
+        client.close(GRACE).await.unwrap();
+    }
+    assert_eq!(*handled.lock().unwrap(), ids[..4]);
+}

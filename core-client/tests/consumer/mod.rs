@@ -1,5 +1,6 @@
 //! Consumers against a real node.
 
+mod attempts;
 mod crowd;
 mod from_handlers;
 mod sharing;

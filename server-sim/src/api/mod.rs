@@ -95,6 +95,7 @@ fn announce<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_ACK_CONFIRMATION,
             metadata::CAPABILITY_SUBSCRIPTION_POLICY,
             metadata::CAPABILITY_BATCH_CREDIT,
+            metadata::CAPABILITY_DELIVERY_REPORTS,
             metadata::CAPABILITY_APPEND_BATCHES,
             metadata::CAPABILITY_READ_SHARDS,
             metadata::CAPABILITY_PUSH_QUERY,

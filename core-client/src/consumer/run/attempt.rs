@@ -5,6 +5,7 @@ use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
+use crate::consumer::handover::Handover;
 use crate::consumer::shared::Shared;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, ReceivedRecord, RecordId};
@@ -12,7 +13,7 @@ use futures::FutureExt as _;
 use std::error::Error as StdError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,6 +29,8 @@ pub(super) enum Verdict {
     Acknowledge,
     /// Left unacknowledged.
     Leave,
+    /// The consumer was stopped before the application's handler began.
+    Unseen,
     /// The consumer is to stop.
     Stop(Error),
 }
@@ -45,29 +48,39 @@ impl Attempts {
     }
 
     /// The whole batch at once.
-    pub async fn batch<H, F, E>(&self, batch: ReceivedBatch, handler: &H) -> Verdict
+    pub async fn batch<H, F, E>(&self, mut handover: Handover, handler: &H) -> Verdict
     where
         H: Fn(ReceivedBatch, HandlerContext) -> F + Sync,
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
+        let batch = handover.batch().clone();
+        if !handover.begin(batch.len()).await {
+            return Verdict::Unseen;
+        }
         let verdict = self.tries(batch.ids(), Some(&batch), |context| handler(batch.clone(), context)).await;
-        if matches!(verdict, Verdict::Acknowledge) {
-            self.acknowledge(batch.ids()).await;
+        match verdict {
+            Verdict::Acknowledge => self.acknowledge(batch.ids()).await,
+            Verdict::Unseen => handover.withdraw(batch.len()),
+            Verdict::Leave | Verdict::Stop(_) => {}
         }
         verdict
     }
 
     /// The records of a batch, one after the other.
-    pub async fn records<H, F, E>(&self, batch: ReceivedBatch, handler: &H) -> Verdict
+    pub async fn records<H, F, E>(&self, mut handover: Handover, handler: &H) -> Verdict
     where
         H: Fn(ReceivedRecord, HandlerContext) -> F + Sync,
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
+        let batch = handover.batch().clone();
         let records = match batch.decoded() {
             Ok(records) => records,
             Err(error) => {
+                if !handover.begin(batch.len()).await {
+                    return Verdict::Unseen;
+                }
                 let verdict = self.give_up_on(Failure::unreadable(batch.ids(), error)).await;
                 if matches!(verdict, Verdict::Acknowledge) {
                     self.acknowledge(batch.ids()).await;
@@ -77,7 +90,7 @@ impl Attempts {
         };
         let mut done = Done::default();
         for record in records {
-            if self.shared.handlers.stopping.is_cancelled() {
+            if self.shared.handlers.stopping.is_cancelled() || !handover.begin(1).await {
                 break;
             }
             let handled = async {
@@ -92,12 +105,17 @@ impl Attempts {
             match verdict {
                 Verdict::Acknowledge => done.ids.push(record.id),
                 Verdict::Leave => {}
+                Verdict::Unseen => {
+                    handover.withdraw(1);
+                    break;
+                }
                 Verdict::Stop(error) => {
                     self.acknowledge(&done.take()).await;
                     return Verdict::Stop(error);
                 }
             }
-            if done.is_due() {
+            // A suspect may kill the process, so the acknowledgements before it leave with the report of its start.
+            if done.is_due() || batch.warning().is_some() {
                 self.acknowledge(&done.take()).await;
             }
         }
@@ -138,7 +156,7 @@ impl Attempts {
         let mut tries = 0u32;
         loop {
             tries = tries.saturating_add(1);
-            let at_work = Arc::new(());
+            let at_work = Arc::new(AtomicBool::new(false));
             let scope = HandlerScope::new(&self.shared, &at_work);
             let context = HandlerContext {
                 acker: Acker::new(&self.shared),
@@ -147,10 +165,15 @@ impl Attempts {
                 scope: scope.clone(),
             };
             let result = {
-                let _working = (self.shared.handlers.begin_work(), at_work);
+                let _working = self.shared.handlers.begin_work();
                 // The call itself is inside, since it may panic before there is a future.
                 AssertUnwindSafe(scope.run(async { call(context).await })).catch_unwind().await
             };
+            let is_declined = at_work.load(Ordering::Acquire);
+            drop(at_work);
+            if is_declined {
+                return if tries == 1 { Verdict::Unseen } else { Verdict::Leave };
+            }
             let mut failure = match result {
                 Ok(Ok(())) => return Verdict::Acknowledge,
                 Ok(Err(error)) => Failure::of_handler(&self.shared, ids, tries, error.into()),

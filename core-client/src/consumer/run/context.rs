@@ -41,6 +41,11 @@ impl HandlerContext {
         self.tries
     }
 
+    /// See [`admit_handler`](crate::bindings::admit_handler).
+    pub(crate) fn admit(&self) -> bool {
+        self.scope.admit()
+    }
+
     /// Runs calls as part of this handler, for a handler that works in another task. There `stop` of the consumer and `close` of the
     /// client otherwise wait for the handler, since they know a handler by its task:
     ///

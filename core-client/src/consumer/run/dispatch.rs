@@ -1,14 +1,16 @@
 //! Which batch goes to a handler when.
 //!
 //! Batches wait in the consumer's buffer until a handler can take them: the oldest one whose shard is free. So a shard
-//! with a long backlog holds up no other.
+//! with a long backlog holds up no other. A record in its last attempt runs alone, so that a crash is certainly its own.
 
 use super::Job;
 use super::attempt::Verdict;
 use super::options::RunOptions;
+use crate::consumer::handover::Handover;
 use crate::consumer::quiet::sleep_until;
 use crate::consumer::shared::Shared;
 use crate::error::{Error, Result};
+use hstreamdb_proto::directives::Directive;
 use std::collections::HashSet;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -26,13 +28,33 @@ pub(super) async fn run(shared: &Arc<Shared>, options: &RunOptions, job: &Job) -
     let mut end: Option<Result<Option<Error>>> = None;
     // Set when no caller of `stop` bounds how long handlers are waited for.
     let mut until: Option<Instant> = None;
+    // A last attempt that waits for the handlers at work.
+    let mut parked: Option<Handover> = None;
+    // Until then no batch is taken, because a last attempt waits or runs.
+    let mut isolated_until: Option<Instant> = None;
+    let start = |tasks: &mut JoinSet<(u64, Verdict)>, handover: Handover| {
+        let (shard, work) = (handover.batch().shard_id(), job(handover));
+        tasks.spawn(async move { (shard, work.await) });
+    };
     loop {
+        if tasks.is_empty() {
+            isolated_until = None;
+        }
+        if let Some(mut handover) = parked.take_if(|_| isolated_until.is_none())
+            && end.is_none()
+        {
+            if tasks.is_empty() {
+                handover.isolate();
+                isolated_until = Some(Instant::now() + shared.isolation_limit());
+            }
+            start(&mut tasks, handover);
+        }
         if tasks.is_empty()
             && let Some(end) = end.take()
         {
             return end;
         }
-        let pull = end.is_none() && tasks.len() < options.concurrency;
+        let pull = end.is_none() && tasks.len() < options.concurrency && isolated_until.is_none();
         let limit = until;
         let mut ending = |new: Result<Option<Error>>| {
             shared.handlers.stopping.cancel();
@@ -47,6 +69,7 @@ pub(super) async fn run(shared: &Arc<Shared>, options: &RunOptions, job: &Job) -
                 shared.handlers.give_up();
                 return end.unwrap_or(Ok(None));
             }
+            () = sleep_until(isolated_until) => isolated_until = None,
             Some(done) = tasks.join_next(), if !tasks.is_empty() => match done {
                 Ok((shard, verdict)) => {
                     busy.remove(&shard);
@@ -59,12 +82,17 @@ pub(super) async fn run(shared: &Arc<Shared>, options: &RunOptions, job: &Job) -
             },
             next = shared.next_batch_of(|shard| !busy.contains(&shard), options.concurrency), if pull => match next {
                 Ok(Some(batch)) => {
-                    let shard = batch.shard_id();
                     if options.ordered {
-                        busy.insert(shard);
+                        busy.insert(batch.shard_id());
                     }
-                    let work = job(batch);
-                    tasks.spawn(async move { (shard, work.await) });
+                    let is_last_attempt = batch.warning() == Some(Directive::LastAttempt);
+                    let handover = Handover::new(shared, batch);
+                    if is_last_attempt {
+                        parked = Some(handover);
+                        isolated_until = Some(Instant::now() + shared.isolation_limit());
+                    } else {
+                        start(&mut tasks, handover);
+                    }
                 }
                 Ok(None) => end = end.or(Some(Ok(None))),
                 Err(error) => ending(Err(error)),

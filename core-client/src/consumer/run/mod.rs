@@ -14,6 +14,7 @@ pub(crate) use scope::complete_behind_handler;
 pub(super) use scope::is_called_by_handler_of;
 
 use super::Consumer;
+use super::handover::Handover;
 use super::shared::Shared;
 use crate::cluster::with_timers;
 use crate::error::{ErrorKind, Result};
@@ -24,7 +25,7 @@ use std::error::Error as StdError;
 use std::sync::Arc;
 
 /// Handles one batch to the end, failures included.
-type Job = Arc<dyn Fn(ReceivedBatch) -> BoxFuture<'static, Verdict> + Send + Sync>;
+type Job = Arc<dyn Fn(Handover) -> BoxFuture<'static, Verdict> + Send + Sync>;
 
 impl Consumer {
     /// Gives every batch to `handler` and acknowledges it when the handler returns `Ok`. Ends when the consumer does.
@@ -37,8 +38,8 @@ impl Consumer {
     /// through [`HandlerContext::stopping`]. Dropping this future aborts them where they wait; their batches stay
     /// unacknowledged.
     ///
-    /// A handler may call [`stop`](Self::stop) or [`Client::close`](crate::Client::close): both return at once, and take effect when
-    /// the handler has returned. Calls in a task that the handler has spawned wait for the handler, unless they are made in
+    /// A handler may call [`stop`](Self::stop) or [`Client::close`](crate::Client::close): both return at once, no further handler is called, and the
+    /// consumer leaves when the handler has returned. Calls in a task that the handler has spawned wait for the handler, unless they are made in
     /// [`HandlerContext::scope`].
     ///
     /// After a stop this future ends when the consumer has left, acknowledgements included.
@@ -128,7 +129,7 @@ impl Consumer {
     async fn run_job(
         &self,
         options: RunOptions,
-        handle: impl Fn(Attempts, ReceivedBatch) -> BoxFuture<'static, Verdict> + Send + Sync + 'static,
+        handle: impl Fn(Attempts, Handover) -> BoxFuture<'static, Verdict> + Send + Sync + 'static,
     ) -> Result<()> {
         let shared: &Arc<Shared> = &self.0.shared;
         if shared.has_sink() {

@@ -4,6 +4,7 @@
 use crate::consumer::handlers::Handlers;
 use crate::consumer::shared::Shared;
 use crate::runtime::spawn_on;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 
@@ -16,14 +17,23 @@ tokio::task_local! {
 #[derive(Debug, Clone)]
 pub(super) struct HandlerScope {
     consumer: Weak<Shared>,
-    /// Upgrades while the handler is at work.
-    at_work: Weak<()>,
+    /// Upgrades while the handler is at work. Set if the call is declined, see [`HandlerScope::admit`].
+    at_work: Weak<AtomicBool>,
 }
 
 impl HandlerScope {
     /// Of a handler of this consumer, which is at work until `at_work` is dropped.
-    pub fn new(consumer: &Arc<Shared>, at_work: &Arc<()>) -> Self {
+    pub fn new(consumer: &Arc<Shared>, at_work: &Arc<AtomicBool>) -> Self {
         HandlerScope { consumer: Arc::downgrade(consumer), at_work: Arc::downgrade(at_work) }
+    }
+
+    /// Whether the application's handler may begin. After a stop it may not, and the call counts as not made.
+    pub fn admit(&self) -> bool {
+        let is_stopped = self.consumer.upgrade().is_none_or(|shared| shared.handlers.is_stop_requested());
+        if is_stopped && let Some(declined) = self.at_work.upgrade() {
+            declined.store(true, Ordering::Release);
+        }
+        !is_stopped
     }
 
     /// Runs calls as part of the handler.

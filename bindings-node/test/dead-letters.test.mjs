@@ -1,0 +1,93 @@
+// Only records that a handler has got count as attempts.
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { after, before, test } from 'node:test'
+
+import { connect } from '../dist/index.js'
+import { startServer } from './server.mjs'
+
+let server
+let client
+
+before(async () => {
+  server = await startServer()
+  client = await connect(server.url)
+})
+after(async () => {
+  await client?.close()
+  await server?.stop()
+})
+
+/** A stream and a subscription of this name, with one batch of these payloads. Dead letters go to `NAME-dead`. */
+async function queue(name, payloads, options) {
+  await client.createStream(name)
+  await client.createStream(`${name}-dead`)
+  await client.createSubscription(name, name, { offset: 'earliest', deadLetterStream: `${name}-dead`, ...options })
+  await client.appendMany(name, payloads)
+}
+
+async function deadLetters(name) {
+  const payloads = []
+  for await (const batch of await client.streamReader(`${name}-dead`, { until: 'latest' })) {
+    payloads.push(...batch.records.map(({ payload }) => payload.toString()))
+  }
+  return payloads
+}
+
+/** Prints the payloads that it handles. It is killed by `poison`, and stops after `last`. */
+const WORKER = `
+  import { writeSync } from 'node:fs'
+  import { connect } from ${JSON.stringify(new URL('../dist/index.js', import.meta.url).href)}
+  const [url, name, method] = process.argv.slice(1)
+  const client = await connect(url)
+  const consumer = await client.consumer(name)
+  await consumer[method]((given) => {
+    const payloads = (given.records ?? [given]).map(({ payload }) => payload.toString())
+    if (payloads.includes('poison')) process.kill(process.pid, 'SIGKILL')
+    writeSync(1, payloads.join(' ') + ' ')
+    if (payloads.includes('last')) void client.close()
+  })
+`
+
+for (const [method, maxDeliveries] of [
+  ['runRecords', 1],
+  ['run', 3],
+]) {
+  test(`${method}: a record that kills the process is the only dead letter`, async () => {
+    const name = `killed-${method}`
+    const healthy = [...Array.from({ length: 40 }, (_, index) => `${index}`), 'last']
+    await queue(name, [...healthy.slice(0, 20), 'poison', ...healthy.slice(20)], {
+      maxDeliveries,
+      redeliverOnDisconnect: true,
+    })
+    let printed = ''
+    for (let kills = 0; ; kills++) {
+      assert.ok(kills <= maxDeliveries + 1, `it was killed ${kills} times`)
+      const worker = spawn(process.execPath, ['--input-type=module', '-e', WORKER, server.url, name, method], {
+        stdio: ['ignore', 'pipe', 'inherit'],
+      })
+      worker.stdout.on('data', (data) => (printed += data))
+      const [code, signal] = await once(worker, 'close')
+      if (code === 0) break
+      assert.equal(signal, 'SIGKILL')
+    }
+    assert.deepEqual(await deadLetters(name), ['poison'])
+    assert.deepEqual([...new Set(printed.trim().split(' '))], healthy)
+  })
+}
+
+test('a call that waits for the event loop reaches no handler after stop, and does not count', async () => {
+  await queue('declined', ['a'], { maxDeliveries: 1 })
+  const consumer = await client.consumer('declined')
+  const handled = []
+  const run = consumer.runRecords((record) => handled.push(record))
+  const deadline = performance.now() + 20_000
+  // Without a turn of the event loop.
+  while (consumer.stats.runningHandlers === 0) assert.ok(performance.now() < deadline)
+  await Promise.all([consumer.stop(), run])
+  assert.deepEqual(handled, [])
+  const next = await client.consumer('declined')
+  assert.equal((await next.nextBatch({ timeoutMs: 20_000 })).records[0].payload.toString(), 'a')
+  await next.stop()
+})

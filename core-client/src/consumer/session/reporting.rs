@@ -1,0 +1,80 @@
+//! The session's part in delivery reports: sends them, and takes the directives of the server.
+
+use super::{Session, ack_message};
+use crate::consumer::reports::Urgency;
+use hstreamdb_proto::api::{ReceivedRecord, StreamingFetchRequest};
+use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::id_runs::{self, Run};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+/// Delay of a report. Records that are acknowledged within it need none.
+const REPORT_DELAY: Duration = Duration::from_millis(50);
+
+impl Session {
+    /// When the next reports are due.
+    pub(super) fn next_report(&mut self, now: Instant) -> Option<Instant> {
+        let urgency = if self.takes_reports { self.shared.reports.urgency() } else { Urgency::None };
+        self.reports_due = match urgency {
+            Urgency::None => None,
+            Urgency::Soon => self.reports_due.or(Some(now + REPORT_DELAY)),
+            Urgency::Now => Some(now),
+        };
+        self.reports_due
+    }
+
+    /// Whether the next message may be read. Directives must get through to a consumer whose buffer is full; the server's credit limits
+    /// the batches in front of them.
+    pub(super) fn may_read(&self) -> bool {
+        let (prefetch, reports) = (&self.shared.prefetch, &self.shared.reports);
+        if self.takes_reports && self.credit.is_kept {
+            prefetch.has_room_in_bytes(0) || reports.awaits_receipt()
+        } else {
+            prefetch.has_room(0)
+        }
+    }
+
+    /// Hands the next reports to the connection, except those about acknowledged records. Whether some are left.
+    pub(super) fn send_reports(&mut self, permit: mpsc::Permit<'_, StreamingFetchRequest>) -> bool {
+        let (mut reports, more) = self.shared.reports.take();
+        if !more {
+            self.reports_due = None;
+        }
+        {
+            let book = self.shared.book();
+            let is_acked = |run: Run| book.ledger.has_run(run.shard_id, run.batch_id, run.first, run.last);
+            reports.retain(|(_, run)| !run.is_some_and(is_acked));
+        }
+        let mut entries = Vec::new();
+        for group in reports.chunk_by(|one, next| one.0 == next.0) {
+            entries.extend(group.first().map(|(directive, _)| directive.entry()));
+            group.iter().filter_map(|(_, run)| *run).for_each(|run| id_runs::push(&mut entries, run));
+        }
+        if reports.iter().any(|(directive, _)| matches!(directive, Directive::Receipt(_))) {
+            // The next record may kill the process; the records before it must not be blamed.
+            self.send_acks(permit, entries);
+        } else if !entries.is_empty() {
+            permit.send(StreamingFetchRequest { ack_ids: entries, ..ack_message(&self.shared, &[]) });
+        }
+        more
+    }
+
+    /// Removes the directives from a message and applies them. Returns the one about the message's batch, if there is one.
+    pub(super) fn take_directives(&self, received: &mut ReceivedRecord) -> Option<Directive> {
+        if !self.takes_reports {
+            return None;
+        }
+        let entries = received.record_ids.split_off(directives::start(&received.record_ids));
+        let mut warning = None;
+        for (directive, ids) in directives::parse(&entries) {
+            match directive {
+                Directive::Suspect | Directive::LastAttempt => warning = Some(directive),
+                Directive::Receipt(number) => self.shared.reports.confirm(number),
+                Directive::Revoked => ids.iter().for_each(|id| self.shared.revoke(id.shard_id)),
+                Directive::Started | Directive::StartedAlone | Directive::Returned | Directive::Ready => {}
+            }
+        }
+        warning
+    }
+}

@@ -1,0 +1,279 @@
+//! Only records that the application has got count as attempts.
+
+use super::{GRACE, TestNode, receive, soon};
+use hstream_testkit::eventually;
+use hstreamdb::{
+    Client, Consumer, FailureAction, ReceivedBatch, RecordId, RunOptions, StartFrom, StreamOptions,
+    SubscriptionOptions, bindings::Handout,
+};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The ack timeout of these tests, unless they must not wait for it.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A subscription `sub` whose dead letters go to the stream `dead`.
+struct Queue {
+    node: TestNode,
+    client: Client,
+    shards: Vec<u64>,
+}
+
+type Handled = Arc<Mutex<Vec<RecordId>>>;
+
+impl Queue {
+    async fn new(shards: u32, options: SubscriptionOptions) -> Self {
+        let mut node = TestNode::start().await;
+        let (shards, client) = (node.stream("s", shards).await, node.client().await);
+        client.create_stream("dead", StreamOptions::new()).await.unwrap();
+        let options = options.offset(StartFrom::Earliest);
+        client.create_subscription("sub", "s", options).await.unwrap();
+        Queue { node, client, shards }
+    }
+
+    async fn append(&mut self, batches: u32, records: u32) -> Vec<RecordId> {
+        self.node.append_batches("s", self.shards[0], batches, records).await
+    }
+
+    /// A consumer that has received so many batches ahead.
+    async fn consumer(&self, batches: usize) -> Consumer {
+        let consumer = self.client.consumer("sub").start().await.unwrap();
+        let is_filled = || async { (consumer.stats().buffered_batches >= batches).then_some(()) };
+        eventually("prefetching", GRACE, is_filled).await;
+        consumer
+    }
+
+    /// Waits until the checkpoints cover `ids`, and returns the records that went to the dead-letter stream.
+    async fn dead_letters(&self, ids: &[RecordId]) -> Vec<RecordId> {
+        let is_done = || async {
+            let request = hstreamdb_proto::api::GetSubscriptionRequest { id: "sub".into() };
+            let offsets =
+                self.node.wire.clone().get_subscription(request).await.unwrap().into_inner().offsets;
+            let is_covered = |id: &RecordId| {
+                offsets.iter().any(|at| at.shard_id == id.shard_id && at.batch_id >= id.batch_id)
+            };
+            ids.iter().all(is_covered).then_some(())
+        };
+        eventually("the end of all records", 3 * GRACE, is_done).await;
+        let reader = self.client.stream_reader("dead").set("until", "latest").unwrap().open().await.unwrap();
+        let mut dead = Vec::new();
+        while let Some(batch) = soon(reader.next_batch()).await.unwrap() {
+            let records = batch.decoded().unwrap().iter();
+            dead.extend(records.map(|record| {
+                record.attribute("dead-letter-record-id").unwrap().parse::<RecordId>().unwrap()
+            }));
+        }
+        dead
+    }
+}
+
+fn limit(max_deliveries: u32) -> SubscriptionOptions {
+    SubscriptionOptions::new().ack_timeout_secs(1).dead_letter("dead", max_deliveries)
+}
+
+/// Runs a handler of records that takes `each` and fails on `bad`.
+fn run(consumer: &Consumer, options: RunOptions, each: Duration, bad: Option<RecordId>) -> Handled {
+    let (consumer, handled) = (consumer.clone(), Handled::default());
+    let log = handled.clone();
+    let handler = move |record: hstreamdb::ReceivedRecord, _| {
+        log.lock().unwrap().push(record.id);
+        async move {
+            sleep(each).await;
+            if Some(record.id) == bad { Err("a bad record") } else { Ok(()) }
+        }
+    };
+    tokio::spawn(async move { consumer.run_records_with(options, handler).await });
+    handled
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_consumer_loses_no_record_to_the_dead_letter_stream() {
+    let mut queue = Queue::new(1, limit(1)).await;
+    let ids = queue.append(10, 1).await;
+    let consumer = queue.consumer(10).await;
+    consumer.pause();
+    let handled = run(&consumer, RunOptions::new(), Duration::ZERO, None);
+    sleep(5 * TIMEOUT / 2).await;
+    consumer.resume();
+    assert_eq!(queue.dead_letters(&ids).await, []);
+    assert_eq!(*handled.lock().unwrap(), ids);
+    assert_eq!((consumer.stats().redelivered_records, consumer.stats().overdue_records), (0, 0));
+}
+
+async fn slow_records_are_handled_once(batches: u32, records: u32) {
+    let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
+    let ids = queue.append(batches, records).await;
+    let handled = run(&queue.consumer(0).await, RunOptions::new(), TIMEOUT / 15, None);
+    assert_eq!(queue.dead_letters(&ids).await, []);
+    assert_eq!(*handled.lock().unwrap(), ids);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_behind_other_batches_does_not_count() {
+    slow_records_are_handled_once(60, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_behind_other_records_of_the_batch_does_not_count() {
+    slow_records_are_handled_once(1, 60).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_behind_one_that_is_retried_for_long_are_not_blamed() {
+    let mut queue = Queue::new(1, limit(2)).await;
+    let ids = queue.append(2, 5).await;
+    let pauses = AtomicUsize::new(0);
+    let options = RunOptions::new().on_failure(move |_| match pauses.fetch_add(1, Ordering::Relaxed) {
+        0 | 1 => FailureAction::Retry(3 * TIMEOUT / 2),
+        _ => FailureAction::Skip,
+    });
+    let handled = run(&queue.consumer(0).await, options, Duration::ZERO, Some(ids[1]));
+    assert_eq!(queue.dead_letters(&ids).await, [ids[1]]);
+    let healthy = |ids: &[RecordId], bad| ids.iter().copied().filter(|id| *id != bad).collect::<Vec<_>>();
+    assert_eq!(healthy(&handled.lock().unwrap(), ids[1]), healthy(&ids, ids[1]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_handler_that_fails_on_one_record_loses_only_that_one() {
+    let mut queue = Queue::new(1, limit(3)).await;
+    let ids = queue.append(1, 40).await;
+    let (consumer, bad) = (queue.consumer(0).await, ids[17]);
+    let handler = move |batch: ReceivedBatch, _| async move {
+        if batch.ids().contains(&bad) { Err("a bad record") } else { Ok(()) }
+    };
+    tokio::spawn(async move { consumer.run(handler).await });
+    assert_eq!(queue.dead_letters(&ids).await, [bad]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn short_jobs_get_the_records_at_once_and_in_order() {
+    for on_disconnect in [false, true] {
+        let options =
+            SubscriptionOptions::new().dead_letter("dead", 1).redeliver_on_disconnect(on_disconnect);
+        let mut queue = Queue::new(1, options).await;
+        let mut ids = queue.append(5, 1).await;
+        for job in 0..10 {
+            let consumer = queue.consumer(5).await;
+            assert_eq!(receive(&consumer, 1).await, [ids[job]]);
+            consumer.ack(&[ids[job]]).unwrap();
+            assert!(consumer.stop(GRACE).await.unwrap().clean);
+            ids.extend(queue.append(1, 1).await);
+        }
+        assert_eq!(queue.dead_letters(&ids[..10]).await, []);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_records_of_a_paused_consumer_go_to_another_one_after_the_ack_timeout() {
+    let mut queue = Queue::new(2, limit(1)).await;
+    let mut ids = queue.append(3, 2).await;
+    let paused = queue.consumer(3).await;
+    paused.pause();
+    let late = run(&paused, RunOptions::new(), Duration::ZERO, None);
+    let handled = run(&queue.consumer(0).await, RunOptions::new(), Duration::ZERO, None);
+    assert_eq!(queue.dead_letters(&ids).await, []);
+    assert_eq!(*handled.lock().unwrap(), ids);
+    eventually("dropping them", GRACE, || async { (paused.stats().overdue_records == 6).then_some(()) })
+        .await;
+    // It gets a shard again.
+    paused.resume();
+    let old = std::mem::take(&mut ids);
+    let deadline = std::time::Instant::now() + GRACE;
+    while late.lock().unwrap().is_empty() {
+        assert!(std::time::Instant::now() < deadline, "the consumer got no shard back");
+        for shard in queue.shards.clone() {
+            ids.extend(queue.node.append_batches("s", shard, 1, 1).await);
+        }
+        assert_eq!(queue.dead_letters(&ids).await, []);
+    }
+    assert!(late.lock().unwrap().iter().all(|id| !old.contains(id)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_consumer_loses_nothing_when_the_server_restarts() {
+    let mut queue = Queue::new(1, limit(1)).await;
+    let ids = queue.append(5, 2).await;
+    let consumer = queue.consumer(5).await;
+    queue.node.stop().await;
+    queue.node.start_again().await;
+    let came_again = || async { (consumer.stats().redelivered_records == 10).then_some(()) };
+    eventually("the next session", GRACE, came_again).await;
+    sleep(3 * TIMEOUT / 2).await;
+    let handled = run(&consumer, RunOptions::new(), Duration::ZERO, Some(ids[3]));
+    assert_eq!(queue.dead_letters(&ids).await, [ids[3]]);
+    assert_eq!(*handled.lock().unwrap(), ids);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_is_dropped_returns_the_rest_of_its_batch() {
+    let mut queue = Queue::new(1, SubscriptionOptions::new().dead_letter("dead", 1)).await;
+    let ids = queue.append(1, 5).await;
+    let consumer = queue.consumer(0).await;
+    let (began, mut begins) = tokio::sync::mpsc::unbounded_channel();
+    let run = consumer.run_records(move |_, _| {
+        began.send(()).unwrap();
+        std::future::pending::<hstreamdb::Result<()>>()
+    });
+    tokio::select! {
+        result = run => panic!("it ended: {result:?}"),
+        _ = begins.recv() => {}
+    }
+    assert_eq!(receive(&consumer, 4).await, ids[1..]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_that_never_reached_its_caller_in_another_language_does_not_count() {
+    let mut queue = Queue::new(1, limit(1)).await;
+    let ids = queue.append(2, 1).await;
+    let handout = Handout::new(queue.consumer(0).await);
+    soon(handout.next()).await.arrived();
+    drop(soon(handout.next()).await);
+    assert_eq!(queue.dead_letters(&ids[..1]).await, ids[..1]);
+    sleep(TIMEOUT / 2).await;
+    let second = soon(handout.next()).await.take().unwrap();
+    handout.source().ack_batch(&second[0]).unwrap();
+    assert_eq!(queue.dead_letters(&ids).await, ids[..1]);
+}
+
+/// Records that were in the application's hands together when it stopped are suspects.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_attempts_of_suspects_run_one_at_a_time() {
+    let mut queue = Queue::new(4, SubscriptionOptions::new().dead_letter("dead", 1)).await;
+    let mut ids = Vec::new();
+    for shard in queue.shards.clone() {
+        ids.extend(queue.node.append_batches("s", shard, 1, 3).await);
+    }
+    let first = queue.consumer(0).await;
+    receive(&first, ids.len()).await;
+    first.stop(GRACE).await.unwrap();
+
+    let consumer = queue.consumer(0).await;
+    let (itself, calls) = (consumer.clone(), Arc::new(Mutex::new(Vec::new())));
+    let log = calls.clone();
+    let handler = move |batch: ReceivedBatch, _| {
+        let (consumer, log) = (itself.clone(), log.clone());
+        async move {
+            sleep(Duration::from_millis(10)).await;
+            log.lock().unwrap().push((batch.len(), consumer.stats().running_handlers));
+            hstreamdb::Result::<()>::Ok(())
+        }
+    };
+    tokio::spawn(async move { consumer.run_with(RunOptions::new().concurrency(4), handler).await });
+    assert_eq!(queue.dead_letters(&ids).await, []);
+    assert_eq!(*calls.lock().unwrap(), [(1, 1); 12]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_application_that_collects_records_waits_for_one_last_attempt_only() {
+    let mut queue = Queue::new(1, limit(1).ack_timeout_secs(6)).await;
+    let ids = queue.append(1, 20).await;
+    let first = queue.consumer(0).await;
+    receive(&first, ids.len()).await;
+    first.stop(GRACE).await.unwrap();
+    let consumer = queue.consumer(0).await;
+    assert_eq!(receive(&consumer, ids.len()).await, ids);
+    consumer.ack(&ids).unwrap();
+    assert_eq!(queue.dead_letters(&ids).await, []);
+}
