@@ -2,7 +2,7 @@
 
 use crate::show::Show;
 use crate::table::table;
-use crate::text::plain;
+use crate::text::{plain, plain_json};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hstreamdb::{AdminAnswer, Client, Error, ErrorKind};
@@ -47,7 +47,7 @@ impl Admin {
                 let json: Vec<Json> = rows.iter().map(object).collect();
                 show.either(json, || of_records(&headers, &rows))
             }
-            AdminAnswer::Plain(text) => show.either(text.trim_end(), || text.trim_end().to_owned()),
+            AdminAnswer::Plain(text) => show.either(text.trim_end(), || plain(text.trim_end())),
             AdminAnswer::Error(text) => bail!(text),
             other => bail!("the server gave an answer this version does not know: {other:?}"),
         }
@@ -63,7 +63,7 @@ fn is_usage(error: &Error) -> bool {
 fn misused(error: Error, show: Show) -> ExitCode {
     let usage = error.message().replace("Usage: server", "Usage: hstream admin");
     if show.json {
-        eprintln!("{}", crate::as_json(&error.with_message(usage).into()));
+        eprintln!("{}", plain_json(&crate::as_json(&error.with_message(usage).into()).to_string()));
     } else {
         eprintln!("{}", plain(usage.trim_end()));
     }

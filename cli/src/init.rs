@@ -1,6 +1,7 @@
 //! `hstream init`.
 
 use crate::show::Show;
+use crate::text::plain;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hstreamdb::{AdminAnswer, Client};
@@ -25,7 +26,7 @@ impl Init {
                 )
             })??;
         match answer.parse()? {
-            AdminAnswer::Plain(text) => show.either(text.as_str(), || text.clone()),
+            AdminAnswer::Plain(text) => show.either(text.as_str(), || plain(&text)),
             AdminAnswer::Error(text) => bail!(text),
             other => bail!("the server gave an answer this version does not know: {other:?}"),
         }

@@ -133,7 +133,7 @@ async fn main() -> ExitCode {
         Err(error) if error.is::<ReaderGone>() => ExitCode::SUCCESS,
         Err(error) => {
             if arguments.json {
-                eprintln!("{}", as_json(&error));
+                eprintln!("{}", text::plain_json(&as_json(&error).to_string()));
             } else {
                 eprintln!("hstream: {}", plain(&sentence(&error)));
             }

@@ -3,6 +3,7 @@
 use crate::admin::Admin;
 use crate::show::Show;
 use crate::table::table;
+use crate::text::plain;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use hstreamdb::{AdminAnswer, Client, Node as Member, NodeState, bindings::Value};
@@ -59,11 +60,11 @@ impl Node {
                 let mut text = status(&nodes, id)?;
                 nodes.retain(|node| id.is_none_or(|id| node.id == id));
                 let missing = missing_copies(client).await;
-                missing.iter().for_each(|notice| text = format!("{text}\n\n{notice}"));
+                missing.iter().for_each(|notice| text = format!("{text}\n\n{}", plain(notice)));
                 show.either(with_notices(Value::from(nodes).into(), &missing), || text)
             }
             Node::CheckRunning { minimum_running } => match check_running(&nodes, *minimum_running) {
-                Ok(text) => show.either(Value::from(nodes), || text),
+                Ok(text) => show.either(Value::from(nodes), || plain(&text)),
                 Err(text) => bail!(text),
             },
             // It has run above.

@@ -1,5 +1,6 @@
 //! What a person sees while many records are on their way.
 
+use crate::text::plain;
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal as _;
 
@@ -33,7 +34,7 @@ impl Progress {
 
     /// Writes a line to stderr without harm to the bar.
     pub(crate) fn tell(&self, text: &str) {
-        self.0.suspend(|| eprintln!("hstream: {text}"));
+        self.0.suspend(|| eprintln!("hstream: {}", plain(text)));
     }
 
     pub(crate) fn clear(&self) {

@@ -2,7 +2,7 @@
 
 use crate::stdout::say;
 use crate::table::table;
-use crate::text::plain;
+use crate::text::{plain, plain_json};
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat, Utc};
 use hstreamdb::{
@@ -37,7 +37,7 @@ impl Show {
     /// If stdout takes no more.
     pub(crate) fn either(self, json: impl Into<Json>, text: impl FnOnce() -> String) -> Result<ExitCode> {
         if self.json {
-            say(json.into())?
+            say(plain_json(&json.into().to_string()))?
         } else {
             say(text())?
         }

@@ -1,5 +1,6 @@
 //! Tables as published tools draw them.
 
+use crate::text::plain;
 use comfy_table::{Cell, Color, ContentArrangement, Row, Table, TableComponent, presets};
 
 /// States that need a look, and those that mean trouble.
@@ -28,7 +29,7 @@ pub(crate) fn shortened(text: String) -> String {
 /// A row whose states have colours; only a terminal gets them.
 fn coloured(row: &Row) -> Row {
     Row::from(row.cell_iter().map(|cell| {
-        let text = shortened(cell.content());
+        let text = shortened(plain(&cell.content()));
         match STATES.iter().find(|(state, _)| text.eq_ignore_ascii_case(state)) {
             Some((_, color)) => Cell::new(text).fg(*color),
             None => Cell::new(text),
@@ -54,11 +55,13 @@ pub(crate) fn framed() -> Table {
     table
 }
 
-/// Draws rows below headers.
+/// Draws rows below headers, with control characters spelt out.
 pub(crate) fn table<R: Into<Row>>(headers: impl Into<Row>, rows: impl IntoIterator<Item = R>) -> String {
     let mut table = framed();
     table.set_content_arrangement(arrangement(table.width()));
-    table.set_header(headers).add_rows(rows.into_iter().map(|row| coloured(&row.into())));
+    let headers: Row = headers.into();
+    table.set_header(headers.cell_iter().map(|cell| plain(&cell.content())));
+    table.add_rows(rows.into_iter().map(|row| coloured(&row.into())));
     table.to_string()
 }
 
@@ -70,6 +73,12 @@ mod tests {
     fn a_terminal_without_a_width_gets_whole_lines() {
         assert!(matches!(arrangement(Some(0)), ContentArrangement::Disabled));
         assert!(matches!(arrangement(Some(80)), ContentArrangement::Dynamic));
+    }
+
+    #[test]
+    fn headers_and_cells_have_no_control_characters() {
+        let drawn = table(["\u{1b}[2J"], [["\u{9b}2J"]]);
+        assert!(drawn.contains("\\u{1b}[2J") && drawn.contains("\\u{9b}2J"), "{drawn:?}");
     }
 
     #[test]

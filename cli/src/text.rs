@@ -1,6 +1,7 @@
 //! Text of others, for a terminal.
 
 use std::error::Error as StdError;
+use std::fmt::Write as _;
 
 /// Text without what a terminal would obey: control characters other than line ends and tabs are spelt out.
 pub(crate) fn plain(text: &str) -> String {
@@ -8,6 +9,19 @@ pub(crate) fn plain(text: &str) -> String {
     for character in text.chars() {
         if character.is_control() && !matches!(character, '\n' | '\t') {
             shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
+/// The same JSON value without control characters. JSON writers escape those below U+0020, and leave DEL and the C1 controls.
+pub(crate) fn plain_json(json: &str) -> String {
+    let mut shown = String::with_capacity(json.len());
+    for character in json.chars() {
+        if character.is_control() && character > ' ' {
+            let _ = write!(shown, "\\u{:04x}", u32::from(character));
         } else {
             shown.push(character);
         }
@@ -31,5 +45,13 @@ mod tests {
     fn a_terminal_gets_no_orders() {
         assert_eq!(plain("grün\tis\nfine"), "grün\tis\nfine");
         assert_eq!(plain("\u{1b}[2Jgone\r\u{9b}A"), "\\u{1b}[2Jgone\\r\\u{9b}A");
+    }
+
+    #[test]
+    fn json_keeps_its_value_without_control_characters() {
+        let value = serde_json::json!({"\u{9b}": "\u{1b}\u{7f}ü"});
+        let shown = plain_json(&value.to_string());
+        assert_eq!(shown, r#"{"\u009b":"\u001b\u007fü"}"#);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&shown).unwrap(), value);
     }
 }

@@ -1,7 +1,7 @@
 //! What a program wants to know, for people.
 
 use crate::table::table;
-use crate::text::plain;
+use crate::text::{plain, plain_json};
 use anyhow::{Context as _, Result};
 use serde_json::{Map, Value};
 
@@ -11,7 +11,9 @@ const DEPTH: usize = 4;
 /// The schema with line breaks.
 pub(crate) fn indented(text: &str) -> String {
     let parsed = serde_json::from_str::<Value>(text);
-    parsed.and_then(|schema| serde_json::to_string_pretty(&schema)).unwrap_or_else(|_| text.to_owned())
+    parsed
+        .and_then(|schema| serde_json::to_string_pretty(&schema))
+        .map_or_else(|_| plain(text), |json| plain_json(&json))
 }
 
 /// A row for each member of the configuration.

@@ -3,7 +3,7 @@
 use crate::formula::guarded;
 use crate::show::Show;
 use crate::stdout::written;
-use crate::text::plain;
+use crate::text::{plain, plain_json};
 use anyhow::{Result, anyhow};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -68,6 +68,7 @@ struct Columns {
     are_raw: bool,
     /// They were chosen, not taken from the first record.
     are_chosen: bool,
+    is_terminal: bool,
     has_header: bool,
     /// Fields that have no column.
     left_out: BTreeSet<String>,
@@ -100,7 +101,13 @@ impl<W: Write> Printer<W> {
         let out = match style {
             Style::Csv => {
                 let (names, are_raw) = (output.fields.clone(), output.raw);
-                let columns = Columns { are_chosen: !names.is_empty(), names, are_raw, ..Columns::default() };
+                let columns = Columns {
+                    are_chosen: !names.is_empty(),
+                    names,
+                    are_raw,
+                    is_terminal,
+                    ..Columns::default()
+                };
                 let rows = csv::WriterBuilder::new().buffer_capacity(BLOCK).from_writer(out);
                 Out::Rows(Box::new(rows), columns)
             }
@@ -129,7 +136,8 @@ impl<W: Write> Printer<W> {
                     value,
                     base64,
                 };
-                written(writeln!(out, "{}", serde_json::to_string(&line)?))
+                let json = serde_json::to_string(&line)?;
+                written(writeln!(out, "{}", if self.is_terminal { plain_json(&json) } else { json }))
             }
             Out::Lines(out) => {
                 let text = match record.kind {
@@ -183,7 +191,7 @@ impl Columns {
             let is_own = |name: &str| OWN.contains(&name);
             let names =
                 self.names.iter().map(|name| if is_own(name) { name.clone() } else { self.cell(name) });
-            write_row(out, &names.collect::<Vec<_>>())?;
+            self.write_row(out, names.collect())?;
             self.has_header = true;
         }
         let mut cells = Vec::with_capacity(self.names.len());
@@ -201,7 +209,18 @@ impl Columns {
         if !self.are_chosen && self.left_out.len() < MOST_NAMES {
             self.left_out.extend(fields.into_iter().map(|(name, _)| name));
         }
-        write_row(out, &cells)
+        self.write_row(out, cells)
+    }
+
+    fn write_row<W: Write>(&self, out: &mut csv::Writer<W>, mut cells: Vec<String>) -> Result<()> {
+        if self.is_terminal {
+            cells.iter_mut().for_each(|cell| *cell = plain(cell));
+        }
+        match out.write_record(cells).map_err(csv::Error::into_kind) {
+            Err(csv::ErrorKind::Io(error)) => written(Err(error)),
+            Err(other) => Err(anyhow!("cannot write a row: {other:?}")),
+            Ok(()) => Ok(()),
+        }
     }
 
     /// Text for a cell.
@@ -215,14 +234,6 @@ impl Columns {
             let names = plain(&names.join(","));
             format!("the first record did not have {names}, so that is not in the output; --fields names the columns")
         })
-    }
-}
-
-fn write_row<W: Write>(out: &mut csv::Writer<W>, cells: &[String]) -> Result<()> {
-    match out.write_record(cells).map_err(csv::Error::into_kind) {
-        Err(csv::ErrorKind::Io(error)) => written(Err(error)),
-        Err(other) => Err(anyhow!("cannot write a row: {other:?}")),
-        Ok(()) => Ok(()),
     }
 }
 
@@ -241,4 +252,51 @@ fn content(record: &ReceivedRecord) -> Result<Result<Value, String>> {
             Err(_) => Err(BASE64_STANDARD.encode(&record.payload)),
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hstreamdb::{Record, RecordId};
+
+    fn printed(style: Style, is_terminal: bool, raw: bool) -> String {
+        let payload =
+            Record::hrecord_json(r#"{"\u001b]0;":"\u001b[2J\r","list":["\u009b2J\u007f"]}"#).unwrap().payload;
+        let record = ReceivedRecord {
+            id: RecordId::default(),
+            key: "\u{9b}H".to_owned(),
+            attributes: vec![("\u{9d}".to_owned(), "\u{7}".to_owned())],
+            publish_time_ms: 0,
+            kind: PayloadKind::HRecord,
+            payload,
+        };
+        let fields = ["@key", "\u{1b}]0;", "list"].map(str::to_owned).to_vec();
+        let mut out = Vec::new();
+        let mut printer = Printer::to(&mut out, is_terminal, style, &Output { output: style, fields, raw });
+        printer.print(&record).unwrap();
+        printer.finish().unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn no_style_sends_control_characters_to_a_terminal() {
+        for style in Style::value_variants() {
+            for raw in [false, true] {
+                let shown = printed(*style, true, raw);
+                assert!(
+                    shown.chars().all(|character| character == '\n' || !character.is_control()),
+                    "{shown:?}"
+                );
+                assert!(shown.contains("[2J"), "{shown:?}");
+            }
+        }
+        let json =
+            |is_terminal| serde_json::from_str::<Value>(&printed(Style::Json, is_terminal, false)).unwrap();
+        assert_eq!(json(true), json(false));
+    }
+
+    #[test]
+    fn a_file_gets_the_cells_unchanged() {
+        assert!(printed(Style::Csv, false, false).contains("\u{9b}H,\"\u{1b}[2J\r\""));
+    }
 }
