@@ -1,21 +1,27 @@
 //! `hstream append`.
 
+mod columns;
 mod foreign;
 mod heading;
 mod input;
 mod json;
 mod line_numbers;
 mod lines;
+mod numeral;
 mod object;
 mod outbox;
+mod profile;
 mod quotes;
 mod recipe;
 mod rows;
+mod sample;
 mod tally;
+mod types;
 
 use crate::interrupt::{INTERRUPTED, Interrupt};
 use crate::progress::Progress;
 use crate::show::Show;
+use crate::text::plain;
 use crate::waiting;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
@@ -23,14 +29,17 @@ use encoding_rs::Encoding;
 use hstreamdb::{AppendOutcome, Client, Error, ErrorKind, ManyReceipt, Producer};
 use input::Input;
 use line_numbers::LineNumbers;
+use numeral::DecimalMark;
 use outbox::Piece;
 use recipe::{Format, Key, Recipe};
 use serde_json::json;
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 use tally::Tally;
 use tokio::sync::{mpsc, watch};
+use types::{NamedTypes, Typing};
 
 /// Bytes that wait for the server. Memory stays below about twice that.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
@@ -58,9 +67,15 @@ pub(crate) struct Append {
     /// Store JSON text as it is instead of as an HRecord, whose numbers are doubles
     #[arg(long)]
     raw: bool,
-    /// CSV: numbers, true and false become such instead of text, and empty cells null
+    /// CSV: infer one type per column (number, boolean or text), and store empty cells as null
     #[arg(long)]
     typed: bool,
+    /// CSV: types of columns, as in amount=number,zip=text,paid=boolean [default: text, or inferred with --typed]
+    #[arg(long, value_name = "COLUMN=TYPE,...")]
+    types: Vec<NamedTypes>,
+    /// CSV: decimal mark of numbers, for --typed and --types [default: as the cells of each column show]
+    #[arg(long, value_name = "MARK", value_enum)]
+    decimal: Option<DecimalMark>,
     /// CSV: what stands between columns [default: what the first line has most of]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
@@ -119,6 +134,8 @@ impl Append {
             separator: Some(separator.to_owned()),
             raw: false,
             typed: false,
+            types: Vec::new(),
+            decimal: None,
             delimiter: None,
             header: None,
             encoding: None,
@@ -137,6 +154,15 @@ impl Append {
             bail!("--lines is for a single input");
         }
         let inputs = files.iter().map(|path| Input::find(path, &recipe)).collect::<Result<Vec<_>>>()?;
+        if !inputs.iter().any(|input| input.format(&recipe) == Format::Csv) {
+            if !self.types.is_empty() || self.decimal.is_some() {
+                bail!("--types and --decimal are for CSV; add --format csv if the input is a table");
+            } else if self.typed {
+                eprintln!(
+                    "hstream: --typed has no effect without CSV; add --format csv if the input is a table"
+                );
+            }
+        }
         let mut producer = client
             .producer(&self.stream)
             .flow_control_bytes(IN_FLIGHT_BYTES)
@@ -179,12 +205,22 @@ impl Append {
             }
             _ => {}
         }
+        let has_types = self.typed || !self.types.is_empty();
+        if self.decimal.is_some() && !has_types {
+            bail!("--decimal: all cells are text without --typed or --types");
+        }
         Ok(Recipe {
             format: self.format,
             key,
             raw: self.raw,
             objects: self.objects,
-            typed: self.typed,
+            // Scripts get no advice on stderr for a command that does what it says.
+            suggests_types: !has_types && std::io::stderr().is_terminal(),
+            typing: Typing {
+                infers: self.typed,
+                named: self.types.iter().flat_map(|types| types.0.clone()).collect(),
+                mark: self.decimal,
+            },
             delimiter: self.delimiter,
             header: self.header,
             encoding: self.encoding,
@@ -257,7 +293,7 @@ impl Append {
         // The reason is on the line before.
         let is_reason_enough = tally.failure.is_some() && tally.missing == 0 && tally.unclear == 0;
         if !is_reason_enough || has_advice || next.is_some() {
-            eprintln!("hstream: {text}");
+            eprintln!("hstream: {}", plain(&text));
         }
         Ok(if interrupted { ExitCode::from(INTERRUPTED) } else { ExitCode::FAILURE })
     }

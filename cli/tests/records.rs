@@ -57,7 +57,7 @@ fn keys_come_from_fields_columns_and_separators() {
     assert_eq!(by_key("b"), "{\"id\":\"b\",\"n\":{\"a\":[1,null]}}\n");
     assert_eq!(by_key("007"), "{\"id\":\"007\",\"name\":\"a;\\\"b\\\"\\nc\",\"price\":1.5}\n");
     assert_eq!(by_key("u"), "{\"id\":\"u\",\"name\":\"Grün\"}\n");
-    assert_eq!(by_key("8"), "{\"id\":8,\"name\":null,\"price\":null}\n");
+    assert_eq!(by_key("8"), "{\"id\":\"8\",\"name\":null,\"price\":null}\n");
     assert_eq!((by_key("k"), by_key("")), ("v@w\n".to_owned(), "no key\n".to_owned()));
 }
 

@@ -1,7 +1,9 @@
 //! Files and stdin as people have them, read in a thread of its own.
 
+use super::columns::Columns;
 use super::outbox::{Outbox, Piece};
 use super::recipe::{Format, Key, LONGEST, Recipe, Useless};
+use super::sample::Sampled;
 use super::{foreign, json, lines, rows};
 use anyhow::{Context as _, Error, Result, bail};
 use encoding_rs::{Encoding, UTF_8};
@@ -10,7 +12,7 @@ use hstreamdb_proto::written::encoding::{DETECTABLE, detect};
 use hstreamdb_proto::written::lines::LineEnd;
 use std::cell::RefCell;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tokio::sync::mpsc;
@@ -65,18 +67,69 @@ impl Input {
         self.path.is_none() && io::stdin().is_terminal()
     }
 
-    fn open(&self) -> io::Result<Box<dyn Read>> {
+    pub fn format(&self, recipe: &Recipe) -> Format {
+        recipe.format_of(self.path.as_deref())
+    }
+
+    fn open(&self) -> io::Result<Box<dyn Read + Send>> {
         Ok(match &self.path {
             Some(path) => Box::new(File::open(path)?),
-            None => Box::new(io::stdin().lock()),
+            None => Box::new(io::stdin()),
         })
     }
 
     fn parse(&self, recipe: &Recipe, outbox: &Rc<RefCell<Outbox>>) -> Result<()> {
-        let format = recipe.format_of(self.path.as_deref());
-        let source = Source { input: self.open()?, outbox: Rc::clone(outbox) };
-        let mut bytes = BufReader::with_capacity(BLOCK, source);
-        let start = beginning(&mut bytes)?;
+        let format = self.format(recipe);
+        let (input, profiled) = match format {
+            Format::Csv if recipe.typing.needs_profiles() => self.open_profiled(recipe)?,
+            _ => (self.open()?, None),
+        };
+        let (text, decoded) = self.decode(Source { input, outbox: Rc::clone(outbox) }, recipe)?;
+        match format {
+            Format::Csv => rows::parse(text, decoded, recipe, profiled, outbox),
+            format => parse(text, format, decoded, recipe, outbox),
+        }
+    }
+
+    /// Profiles the columns of a whole file or of the beginning of a pipe, and gives the input from its beginning. Errors in the table are
+    /// left to the second pass, which stores the rows before them.
+    fn open_profiled(&self, recipe: &Recipe) -> Result<(Box<dyn Read + Send>, Option<Columns>)> {
+        let profile = |input: &mut dyn Read| {
+            let mut columns = None;
+            let decoded = self.decode(input, recipe);
+            let end = decoded.and_then(|(text, decoded)| rows::profile(text, decoded, recipe, &mut columns));
+            (columns, end.is_err_and(|error| error.is::<Useless>()))
+        };
+        let file = match &self.path {
+            _ if self.size.is_none() => None,
+            Some(path) => Some(File::open(path)?),
+            None => stdin_as_file(),
+        };
+        if let Some(mut file) = file {
+            let start = file.stream_position()?;
+            let (columns, _) = profile(&mut file);
+            file.seek(SeekFrom::Start(start))?;
+            return Ok((Box::new(file), columns));
+        }
+        let mut pipe = Sampled::start(self.open()?)?;
+        loop {
+            let can_grow = pipe.grow();
+            let (columns, is_useless) = profile(&mut pipe.sample());
+            if !can_grow || is_useless || columns.as_ref().is_some_and(|columns| columns.observed_rows() > 0)
+            {
+                return Ok((Box::new(pipe), columns));
+            }
+        }
+    }
+
+    /// The input as UTF-8 without a byte-order mark, and the encoding that it was decoded from.
+    fn decode<'a>(
+        &self,
+        input: impl Read + 'a,
+        recipe: &Recipe,
+    ) -> Result<(Box<dyn BufRead + 'a>, Option<&'static Encoding>)> {
+        let mut bytes = BufReader::with_capacity(BLOCK, input);
+        let mut start = beginning(&mut bytes)?;
         self.check(&start, recipe)?;
         let found = detect(&start);
         let (mark, encoding) = match found {
@@ -85,22 +138,25 @@ impl Input {
             Some((encoding, mark)) => (mark, Some(encoding)),
             None => (0, recipe.encoding),
         };
-        let bytes = start.get(mark..).unwrap_or_default().chain(bytes);
-        match encoding {
-            // What is UTF-8 is looked at where text is needed: a line may hold any bytes.
-            None => parse(bytes, format, None, recipe, outbox),
-            Some(encoding) if encoding == UTF_8 => parse(bytes, format, None, recipe, outbox),
-            Some(encoding) => {
+        start.drain(..mark.min(start.len()));
+        let bytes = io::Cursor::new(start).chain(bytes);
+        // What is UTF-8 is looked at where text is needed: a line may hold any bytes.
+        let decoded = encoding.filter(|encoding| *encoding != UTF_8);
+        let text: Box<dyn BufRead> = match decoded {
+            None => Box::new(bytes),
+            Some(_) => {
                 let decoder = DecodeReaderBytesBuilder::new()
-                    .encoding(Some(encoding))
+                    .encoding(decoded)
                     .bom_sniffing(false)
                     .build_with_buffer(bytes, vec![0; BLOCK])?;
-                parse(BufReader::with_capacity(BLOCK, decoder), format, Some(encoding), recipe, outbox)
+                Box::new(BufReader::with_capacity(BLOCK, decoder))
             }
-        }
+        };
+        Ok((text, decoded))
     }
 }
 
+/// Parses lines or JSON.
 fn parse(
     mut text: impl BufRead,
     format: Format,
@@ -108,9 +164,6 @@ fn parse(
     recipe: &Recipe,
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
-    if format == Format::Csv {
-        return rows::parse(text, decoded, recipe, outbox);
-    }
     // The first line shows how lines end. A pipe may bring it in pieces.
     let mut first = Vec::new();
     text.by_ref().take(LONGEST).read_until(b'\n', &mut first)?;
@@ -175,15 +228,19 @@ pub(super) fn read(inputs: Vec<Input>, recipe: Recipe) -> Result<mpsc::Receiver<
     Ok(receiver)
 }
 
-#[cfg(unix)]
 fn size_of_stdin() -> Option<u64> {
-    use std::os::fd::AsFd as _;
-    let about = File::from(io::stdin().as_fd().try_clone_to_owned().ok()?).metadata().ok()?;
+    let about = stdin_as_file()?.metadata().ok()?;
     about.is_file().then_some(about.len())
 }
 
+#[cfg(unix)]
+fn stdin_as_file() -> Option<File> {
+    use std::os::fd::AsFd as _;
+    io::stdin().as_fd().try_clone_to_owned().ok().map(File::from)
+}
+
 #[cfg(not(unix))]
-fn size_of_stdin() -> Option<u64> {
+fn stdin_as_file() -> Option<File> {
     None
 }
 

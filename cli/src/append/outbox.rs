@@ -16,6 +16,8 @@ pub(super) struct Piece {
     pub lines: Vec<u64>,
     /// Lines that make no record, and why.
     pub refused: Vec<(u64, String)>,
+    /// Remarks about the types of columns.
+    pub notes: Vec<String>,
     /// Bytes of the input behind all that.
     pub bytes: u64,
     /// Records whose keys stood in front of them.
@@ -65,6 +67,11 @@ impl Outbox {
         self.piece.lines.push(line);
     }
 
+    /// Remarks that go to stderr.
+    pub fn notes(&mut self) -> &mut Vec<String> {
+        &mut self.piece.notes
+    }
+
     /// The last record had its key in front of it.
     pub fn count_key(&mut self) {
         self.piece.keyed += 1;
@@ -79,7 +86,8 @@ impl Outbox {
     /// # Errors
     /// If the producer takes no more.
     pub fn send(&mut self) -> io::Result<()> {
-        if self.piece.lines.is_empty() && self.piece.refused.is_empty() && self.piece.end.is_none() {
+        let Piece { lines, refused, notes, end, .. } = &self.piece;
+        if lines.is_empty() && refused.is_empty() && notes.is_empty() && end.is_none() {
             return Ok(());
         }
         let next = Piece {

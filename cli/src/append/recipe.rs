@@ -1,6 +1,7 @@
 //! How inputs become records.
 
 use super::line_numbers::LineNumbers;
+use super::types::Typing;
 use clap::ValueEnum;
 use encoding_rs::Encoding;
 use std::fmt;
@@ -73,8 +74,9 @@ pub(super) struct Recipe {
     pub raw: bool,
     /// Lines that are JSON objects become such.
     pub objects: bool,
-    /// Numbers in cells become numbers.
-    pub typed: bool,
+    pub typing: Typing,
+    /// A note names the columns of a table that hold numbers and are stored as text.
+    pub suggests_types: bool,
     pub delimiter: Option<u8>,
     /// Line with the names of the columns.
     pub header: Option<u64>,

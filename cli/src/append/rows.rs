@@ -1,32 +1,82 @@
 //! Inputs with a table: CSV, or what spreadsheets call so.
 
+use super::columns::Columns;
+use super::heading;
 use super::outbox::Outbox;
 use super::quotes::Rows;
-use super::recipe::{Key, LONGEST, Recipe, Useless, undecodable};
-use super::{heading, object};
-use crate::formula::unguarded;
+use super::recipe::{LONGEST, Recipe, Useless};
 use anyhow::Result;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use encoding_rs::Encoding;
-use hstreamdb::Record;
 use hstreamdb_proto::written::lines::LineEnd;
-use hstreamdb_proto::written::number;
-use serde_json::{Map, Value};
 use std::cell::RefCell;
-use std::collections::HashSet;
 use std::io::{BufRead, Cursor, Read as _};
 
 /// Bytes behind the first line that may show where the names of the columns are.
 const LOOKED_AT: usize = 64 << 10;
 
+/// Rows that show whether an input without types has numbers.
+const MAX_HINT_ROWS: u64 = 1000;
+
+/// The first pass over a table: profiles its columns in `columns`.
+///
 /// # Errors
-/// If the input cannot be read on, a quote is not closed, or the first line names no columns. A row that makes no record goes to the
-/// outbox with the reason.
-pub(super) fn parse(
-    mut input: impl BufRead,
+/// As [`parse`]. The rows before the error are in the profiles.
+pub(super) fn profile(
+    input: impl BufRead,
     decoded: Option<&'static Encoding>,
     recipe: &Recipe,
+    columns: &mut Option<Columns>,
+) -> Result<()> {
+    each_row(input, recipe, |line, row, delimiter| {
+        match columns {
+            Some(columns) => columns.observe(line, row),
+            None => *columns = Some(Columns::new(line, row, delimiter, decoded, recipe).map_err(Useless)?),
+        }
+        Ok(())
+    })
+}
+
+/// Makes a record of each row. `profiled` is the result of [`profile`] for the same input.
+///
+/// # Errors
+/// If the input cannot be read on, a quote is not closed, the first line names no columns, or the numbers of a column are ambiguous. A
+/// row that makes no record goes to the outbox with the reason.
+pub(super) fn parse(
+    input: impl BufRead,
+    decoded: Option<&'static Encoding>,
+    recipe: &Recipe,
+    mut profiled: Option<Columns>,
     outbox: &RefCell<Outbox>,
+) -> Result<()> {
+    let mut columns: Option<Columns> = None;
+    each_row(input, recipe, |line, row, delimiter| {
+        let mut outbox = outbox.borrow_mut();
+        let Some(columns) = &mut columns else {
+            let named = || Columns::new(line, row, delimiter, decoded, recipe);
+            let found = columns.insert(profiled.take().map_or_else(named, Ok).map_err(Useless)?);
+            outbox.notes().extend(found.decide_types().map_err(Useless)?);
+            return Ok(());
+        };
+        if recipe.suggests_types && columns.observed_rows() < MAX_HINT_ROWS {
+            columns.observe(line, row);
+        }
+        if outbox.wants(line) {
+            let record = columns.record(line, row, recipe, outbox.notes());
+            outbox.push(line, record);
+        }
+        Ok(())
+    })?;
+    let hint = columns.filter(|_| recipe.suggests_types).and_then(|columns| columns.hint());
+    outbox.borrow_mut().notes().extend(hint);
+    Ok(())
+}
+
+/// Calls `visit` with the line, the cells and the delimiter of each row that has a value, beginning with the names.
+fn each_row(
+    mut input: impl BufRead,
+    recipe: &Recipe,
+    mut visit: impl FnMut(u64, &ByteRecord, u8) -> Result<()>,
 ) -> Result<()> {
     // Of a pipe or a decoder one read may bring less than a line.
     let mut first = Vec::new();
@@ -70,20 +120,10 @@ pub(super) fn parse(
         .from_reader(Rows::new(input, delimiter, end, line).spaced(heading::is_spaced(&start, delimiter)));
     let before = line - 1;
     let mut row = ByteRecord::new();
-    let mut columns: Option<Columns> = None;
     while reader.read_byte_record(&mut row)? {
-        let line = heading::line_of(&row, reader.position()) + before;
         // Spreadsheets write rows without a value, too.
-        if heading::is_empty(&row) {
-            continue;
-        }
-        let Some(columns) = &columns else {
-            columns = Some(Columns::new(line, &row, decoded, &recipe.key).map_err(Useless)?);
-            continue;
-        };
-        let mut outbox = outbox.borrow_mut();
-        if outbox.wants(line) {
-            outbox.push(line, columns.record(&row, decoded, recipe));
+        if !heading::is_empty(&row) {
+            visit(heading::line_of(&row, reader.position()) + before, &row, delimiter)?;
         }
     }
     Ok(())
@@ -104,112 +144,18 @@ fn line_end(start: &[u8]) -> LineEnd {
     end
 }
 
-struct Columns {
-    /// That names them.
-    line: u64,
-    names: Vec<String>,
-    /// Place of the column that holds the key.
-    key: Option<usize>,
-}
-
-impl Columns {
-    /// # Errors
-    /// Why no row makes a record.
-    fn new(
-        line: u64,
-        row: &ByteRecord,
-        decoded: Option<&'static Encoding>,
-        key: &Key,
-    ) -> Result<Self, String> {
-        let mut names = Vec::with_capacity(row.len());
-        for (at, cell) in row.iter().enumerate() {
-            let name = text(cell, decoded).map_err(|reason| format!("line {line} {reason}"))?;
-            let name = unguarded(name).unwrap_or(name);
-            names.push(match name.trim() {
-                "" => format!("column{}", at + 1),
-                name => name.to_owned(),
-            });
-        }
-        let mut seen = HashSet::new();
-        if let Some(twice) = names.iter().find(|name| !seen.insert(name.as_str())) {
-            return Err(format!("line {line} names two columns {twice:?}; rename one of them"));
-        }
-        let key = match key {
-            Key::Field(wanted) => {
-                let place = names.iter().position(|name| name == wanted);
-                Some(place.ok_or_else(|| {
-                    format!("there is no column {wanted:?}; line {line} names {}", names.join(", "))
-                })?)
-            }
-            _ => None,
-        };
-        Ok(Columns { line, names, key })
-    }
-
-    fn record(
-        &self,
-        row: &ByteRecord,
-        decoded: Option<&'static Encoding>,
-        recipe: &Recipe,
-    ) -> Result<Record, String> {
-        if row.len() != self.names.len() {
-            let (columns, names) = (row.len(), self.names.len());
-            return Err(format!("has {columns} columns, but line {} names {names}", self.line));
-        }
-        let mut object = Map::new();
-        let mut key = match &recipe.key {
-            Key::Same(key) => key.clone(),
-            _ => String::new(),
-        };
-        for (at, (name, cell)) in self.names.iter().zip(row).enumerate() {
-            let last = at + 1 == self.names.len();
-            let cell = if last { cell.strip_suffix(b"\r").unwrap_or(cell) } else { cell };
-            let text = text(cell, decoded)?;
-            let (text, value) = match unguarded(text) {
-                Some(text) => (text, text.into()),
-                None => (text, if recipe.typed { typed(text) } else { text.into() }),
-            };
-            if self.key == Some(at) {
-                key = match &value {
-                    Value::Number(number) => number::key(&number.to_string()).into_owned(),
-                    _ => number::key_of_cell(text).to_owned(),
-                };
-            }
-            object.insert(name.clone(), value);
-        }
-        let object = Value::Object(object);
-        let record = match recipe.raw {
-            true => Record::raw(object.to_string()),
-            // Its numbers are exact.
-            false => Record::hrecord(&object::hrecord(&object, "")?),
-        };
-        Ok(record.with_key(key))
-    }
-}
-
-fn text<'a>(cell: &'a [u8], decoded: Option<&'static Encoding>) -> Result<&'a str, String> {
-    let text = std::str::from_utf8(cell)
-        .map_err(|_| "is not UTF-8 text; --encoding names another encoding, such as windows-1252")?;
-    undecodable(text, decoded).map_or(Ok(text), Err)
-}
-
-/// A cell as JSON has it. What is no number there, such as 007, stays text, and so does one with too many digits.
-fn typed(text: &str) -> Value {
-    match serde_json::from_str::<Value>(text) {
-        _ if text.is_empty() => Value::Null,
-        Ok(value @ (Value::Bool(_) | Value::Number(_))) if number::rounded(text).is_none() => value,
-        _ => text.into(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::append::outbox::Piece;
+    use crate::append::recipe::Key;
+    use crate::append::types::Typing;
     use crate::formula::guarded;
     use csv::{QuoteStyle, WriterBuilder};
-    use hstreamdb::RecordBatch;
+    use hstreamdb::{Record, RecordBatch};
+    use hstreamdb_proto::written::number;
     use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+    use serde_json::{Map, Value};
     use tokio::sync::mpsc;
 
     /// What the rows of a table become.
@@ -219,7 +165,8 @@ mod tests {
             key: Key::Field("c0".to_owned()),
             raw: true,
             objects: false,
-            typed: false,
+            typing: Typing::default(),
+            suggests_types: false,
             delimiter: Some(delimiter),
             header: Some(1),
             encoding: None,
@@ -227,7 +174,7 @@ mod tests {
         };
         let (pieces, mut received) = mpsc::channel(1);
         let outbox = RefCell::new(Outbox::new("table", pieces, None));
-        parse(table, None, &recipe, &outbox).unwrap();
+        parse(table, None, &recipe, None, &outbox).unwrap();
         outbox.borrow_mut().finish(None, false);
         received.try_recv().unwrap_or_default()
     }
@@ -290,7 +237,8 @@ mod tests {
                 key: Key::Same(String::new()),
                 raw: false,
                 objects: false,
-                typed: true,
+                typing: Typing { infers: true, ..Typing::default() },
+                suggests_types: false,
                 delimiter: None,
                 header: None,
                 encoding: None,
@@ -298,7 +246,9 @@ mod tests {
             };
             let (pieces, _received) = mpsc::channel(1);
             let outbox = RefCell::new(Outbox::new("table", pieces, None));
-            let _ = parse(&table[..], None, &recipe, &outbox);
+            let mut profiled = None;
+            let _ = profile(&table[..], None, &recipe, &mut profiled);
+            let _ = parse(&table[..], None, &recipe, profiled, &outbox);
         }
     }
 }

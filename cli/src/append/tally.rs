@@ -3,7 +3,6 @@
 use super::line_numbers::LineNumbers;
 use super::outbox::Piece;
 use crate::progress::Progress;
-use crate::text::plain;
 use hstreamdb::{AppendOutcome, Error, ErrorKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +41,9 @@ impl Tally {
             self.missing_lines.cut();
             self.unclear_lines.cut();
         }
+        for note in &piece.notes {
+            progress.tell(&format!("{}: {note}", piece.input));
+        }
         let mut reasons: BTreeMap<(bool, String), LineNumbers> = BTreeMap::new();
         let mut hopeful = true;
         for (positions, error) in &outcome.errors {
@@ -63,7 +65,7 @@ impl Tally {
                 // It ends the run, and everything on its way fails with it: the reason is told once, the lines at the end.
                 hopeful = false;
                 if self.failure.is_none() {
-                    progress.tell(&plain(&error.to_string()));
+                    progress.tell(&error.to_string());
                     self.failure = Some(error.to_string());
                 }
             }
@@ -71,15 +73,15 @@ impl Tally {
         for ((unclear, reason), mut lines) in reasons {
             lines.sort();
             let became = if unclear { "may be stored or not" } else { "not stored" };
-            progress.tell(&format!("{}: line {lines}: {became}: {}", piece.input, plain(&reason)));
+            progress.tell(&format!("{}: line {lines}: {became}: {reason}", piece.input));
         }
         for (line, reason) in &piece.refused {
             self.miss(*line);
-            progress.tell(&format!("{}: line {line}: not stored: it {}", piece.input, plain(reason)));
+            progress.tell(&format!("{}: line {line}: not stored: it {reason}", piece.input));
         }
         self.last_line = piece.lines.last().copied().unwrap_or(0).max(self.last_line);
         if let Some(reason) = &piece.end {
-            progress.tell(&format!("{}: not read to its end: {}", piece.input, plain(reason)));
+            progress.tell(&format!("{}: not read to its end: {reason}", piece.input));
             self.failure.get_or_insert_with(|| reason.clone());
             self.failed_input.get_or_insert_with(|| piece.input.clone());
         }

@@ -1,0 +1,147 @@
+//! The columns of a table, and the record of a row.
+
+use super::object;
+use super::recipe::{Key, Recipe, undecodable};
+use super::types::{self, Column};
+use crate::formula::unguarded;
+use csv::ByteRecord;
+use encoding_rs::Encoding;
+use hstreamdb::Record;
+use hstreamdb_proto::written::number;
+use serde_json::{Map, Value};
+use std::collections::HashSet;
+
+/// Names of numeric columns that a hint lists.
+const MAX_HINT_NAMES: usize = 5;
+
+pub(super) struct Columns {
+    /// That names them.
+    line: u64,
+    columns: Vec<Column>,
+    /// Place of the column that holds the key.
+    key: Option<usize>,
+    delimiter: u8,
+    decoded: Option<&'static Encoding>,
+    observed_rows: u64,
+}
+
+impl Columns {
+    /// # Errors
+    /// Why no row makes a record.
+    pub fn new(
+        line: u64,
+        row: &ByteRecord,
+        delimiter: u8,
+        decoded: Option<&'static Encoding>,
+        recipe: &Recipe,
+    ) -> Result<Self, String> {
+        let mut names = Vec::with_capacity(row.len());
+        for (at, name) in cells(row, decoded).enumerate() {
+            let name = name.map_err(|reason| format!("line {line} {reason}"))?;
+            names.push(match name.trim() {
+                "" => format!("column{}", at + 1),
+                name => name.to_owned(),
+            });
+        }
+        let mut seen = HashSet::new();
+        if let Some(twice) = names.iter().find(|name| !seen.insert(name.as_str())) {
+            return Err(format!("line {line} names two columns {twice:?}; rename one of them"));
+        }
+        let place = |wanted: &String| {
+            let place = names.iter().position(|name| name == wanted);
+            place.ok_or_else(|| {
+                format!("there is no column {wanted:?}; line {line} names {}", names.join(", "))
+            })
+        };
+        let key = match &recipe.key {
+            Key::Field(wanted) => Some(place(wanted)?),
+            _ => None,
+        };
+        for (name, _) in &recipe.typing.named {
+            place(name).map_err(|reason| format!("--types: {reason}"))?;
+        }
+        let columns = names.into_iter().map(|name| Column::new(name, &recipe.typing)).collect();
+        Ok(Columns { line, columns, key, delimiter, decoded, observed_rows: 0 })
+    }
+
+    /// Adds a row to the profiles of the columns. Rows that make no record say nothing about types.
+    pub fn observe(&mut self, line: u64, row: &ByteRecord) {
+        self.observed_rows += 1;
+        if row.len() != self.columns.len() {
+            return;
+        }
+        for (column, cell) in self.columns.iter_mut().zip(cells(row, self.decoded)) {
+            column.observe(line, cell.unwrap_or_default());
+        }
+    }
+
+    pub fn observed_rows(&self) -> u64 {
+        self.observed_rows
+    }
+
+    /// # Errors
+    /// As [`types::decide`].
+    pub fn decide_types(&mut self) -> Result<Vec<String>, String> {
+        types::decide(&mut self.columns, self.delimiter)
+    }
+
+    /// A note about the observed columns that are stored as text although they hold numbers.
+    pub fn hint(&self) -> Option<String> {
+        let numeric = self.columns.iter().filter(|column| column.looks_numeric());
+        let names: Vec<_> = numeric.take(MAX_HINT_NAMES).map(|column| column.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!("all cells are stored as text; --typed stores numbers, as in {}", names.join(", "))
+        })
+    }
+
+    /// # Errors
+    /// Why the row makes no record, as the end of a sentence about its line.
+    pub fn record(
+        &mut self,
+        line: u64,
+        row: &ByteRecord,
+        recipe: &Recipe,
+        notes: &mut Vec<String>,
+    ) -> Result<Record, String> {
+        if row.len() != self.columns.len() {
+            let (columns, names) = (row.len(), self.columns.len());
+            return Err(format!("has {columns} columns, but line {} names {names}", self.line));
+        }
+        let mut object = Map::new();
+        let mut key = match &recipe.key {
+            Key::Same(key) => key.clone(),
+            _ => String::new(),
+        };
+        for (at, (column, text)) in self.columns.iter_mut().zip(cells(row, self.decoded)).enumerate() {
+            let text = text?;
+            let value = column.value(line, text, notes)?;
+            if self.key == Some(at) {
+                key = match &value {
+                    Value::Number(number) => number::key(&number.to_string()).into_owned(),
+                    _ => number::key_of_cell(text).to_owned(),
+                };
+            }
+            object.insert(column.name.clone(), value);
+        }
+        let object = Value::Object(object);
+        let record = match recipe.raw {
+            true => Record::raw(object.to_string()),
+            // Its numbers are exact.
+            false => Record::hrecord(&object::hrecord(&object, "")?),
+        };
+        Ok(record.with_key(key))
+    }
+}
+
+/// The texts of a row, without the CR of its line end and without the marks that guard formulas.
+fn cells<'a>(
+    row: &'a ByteRecord,
+    decoded: Option<&'static Encoding>,
+) -> impl Iterator<Item = Result<&'a str, String>> {
+    row.iter().enumerate().map(move |(at, cell)| {
+        let cell = if at + 1 == row.len() { cell.strip_suffix(b"\r").unwrap_or(cell) } else { cell };
+        let text = std::str::from_utf8(cell)
+            .map_err(|_| "is not UTF-8 text; --encoding names another encoding, such as windows-1252")?;
+        undecodable(text, decoded).map_or(Ok(unguarded(text).unwrap_or(text)), Err)
+    })
+}

@@ -1,0 +1,102 @@
+//! Types of CSV columns in `append`, against real servers.
+
+mod cluster;
+
+use cluster::{Cluster, parts};
+use serde_json::{Value, json};
+use std::io::Write as _;
+use std::time::{Duration, Instant};
+
+const AMOUNTS: &str = "city;amount\nBern;12,50\nBern;7\nBern;1.234\n";
+const PIPED: [&str; 5] = ["append", "s", "--format", "csv", "--typed"];
+
+fn column(cluster: &Cluster, name: &str) -> Vec<Value> {
+    let records = cluster.printed(&["read", "s"]);
+    records.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()[name].clone()).collect()
+}
+
+#[test]
+fn decimal_commas_give_the_same_sum_from_files_and_pipes() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.file("f.csv", AMOUNTS);
+    cluster.printed(&["append", "s", "f.csv", "--typed"]);
+    cluster.printed(&["append", "s", "f.csv", "--types", "amount=number"]);
+    let stored = (Some(0), "3 records stored\n".to_owned(), String::new());
+    let redirected = std::fs::File::open(cluster.dir.path().join("f.csv")).unwrap();
+    assert_eq!(parts(cluster.command(&PIPED).stdin(redirected).output().unwrap()), stored);
+    assert_eq!(cluster.with_input(&PIPED, AMOUNTS.trim_end().as_bytes()), stored);
+    let utf16: Vec<u8> = AMOUNTS.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(cluster.with_input(&PIPED, &utf16), stored);
+    let amounts: Vec<f64> =
+        column(&cluster, "amount").iter().map(|amount| amount.as_f64().unwrap()).collect();
+    assert_eq!(amounts, [12.5, 7.0, 1234.0].repeat(5));
+}
+
+#[test]
+fn the_last_row_of_a_file_counts_also_for_selected_lines() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.file("f.csv", format!("zip;amount\n{}01067;0,5\n", "10115;1.234\n".repeat(20_000)));
+    cluster.printed(&["append", "s", "f.csv", "--typed", "--lines", "2"]);
+    assert_eq!(cluster.printed(&["read", "s"]), "{\"amount\":1234,\"zip\":\"10115\"}\n");
+}
+
+#[test]
+fn an_ambiguous_column_stores_nothing_until_an_option_decides() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.file("f.csv", "city;amount\nBern;7\nBern;1.234\n");
+    let (code, stdout, stderr) = cluster.run(&["append", "s", "f.csv", "--typed"]);
+    assert_eq!((code, stdout.as_str()), (Some(1), "0 records stored\n"));
+    assert!(
+        stderr.contains(r#"column "amount": "1.234" in line 3"#) && stderr.contains("--decimal"),
+        "{stderr}"
+    );
+    for option in [["--decimal", "comma"], ["--decimal", "point"], ["--types", "amount=text"]] {
+        cluster.printed(&[&["append", "s", "f.csv", "--typed"][..], &option].concat());
+    }
+    assert_eq!(json!(column(&cluster, "amount")), json!([7, 1234, 7, 1.234, "7", "1.234"]));
+}
+
+#[test]
+fn cells_that_do_not_fit_are_reported_with_their_line() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.file("f.csv", "zip,amount\n10115,1\n10117,ten\n10119,3\n");
+    let (code, _, stderr) = cluster.run(&["append", "s", "f.csv", "--typed"]);
+    assert_eq!(code, Some(0));
+    assert!(stderr.contains(r#"2 numbers and 1 text, first "ten" in line 3"#), "{stderr}");
+    let (code, stdout, stderr) =
+        cluster.run(&["append", "s", "f.csv", "--json", "--types", "amount=number,zip=text"]);
+    assert_eq!(code, Some(1));
+    assert!(stderr.contains(r#"line 3: not stored: it has "ten" in column "amount""#), "{stderr}");
+    let answer: Value = serde_json::from_str(&stdout).unwrap();
+    assert_eq!((&answer["stored"], &answer["missing_lines"]), (&json!(2), &json!("3")));
+    assert_eq!(json!(column(&cluster, "amount")), json!(["1", "ten", "3", 1, 3]));
+    for (words, says) in [
+        (&["f.csv", "--types", "sum=number"][..], r#"--types: there is no column "sum""#),
+        (&["f.csv", "--decimal", "comma"], "without --typed or --types"),
+        (&["--types", "amount=number"], "add --format csv"),
+    ] {
+        let (code, _, stderr) = cluster.run(&[&["append", "s"], words].concat());
+        assert!(code == Some(1) && stderr.contains(says), "{stderr}");
+    }
+}
+
+#[test]
+fn rows_of_an_open_pipe_are_stored_and_later_cells_must_fit() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    let mut child = cluster.spawn(&PIPED);
+    let mut stdin = child.stdin.take().unwrap();
+    // The part of the second row must not make its column text.
+    stdin.write_all(b"zip;late;amount\n10115;;7\n10117;1;12,").unwrap();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while column(&cluster, "zip").is_empty() {
+        assert!(Instant::now() < deadline, "the first row is held back");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    stdin.write_all(b"50\n01067;2;1\n10119;3;1.234\n").unwrap();
+    drop(stdin);
+    let (code, stdout, stderr) = parts(child.wait_with_output().unwrap());
+    assert_eq!((code, stdout.as_str()), (Some(1), "3 records stored\n"));
+    assert!(stderr.contains(r#"line 4: not stored: it has "01067" in column "zip""#), "{stderr}");
+    assert_eq!(json!(column(&cluster, "amount")), json!([7, 12.5, 1234]));
+    assert_eq!(json!(column(&cluster, "late")), json!([null, 1, 3]));
+}
