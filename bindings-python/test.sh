@@ -7,7 +7,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 # Loops, threads, signals, forks, exits, and what becomes of values on their way.
-of_the_interpreter="test_edges test_process test_records test_sync"
+of_the_interpreter="test_edges test_process test_records test_sync test_values"
 
 broken() {
     echo "bindings-python/test.sh: $1" >&2

@@ -4,6 +4,7 @@ use crate::{
     errors, gate,
     hrecord::{HRecord, structured},
     position::StreamPosition,
+    record::ReceivedRecord,
     record_id,
 };
 use hstreamdb::{Error, ErrorKind, OptionValue, Record, RecordBatch, bindings::Value};
@@ -148,21 +149,44 @@ pub fn time_limit(timeout: Option<f64>) -> PyResult<Duration> {
     timeout.map_or(Ok(NONE), |timeout| Ok(seconds("timeout", timeout)?.min(NONE)))
 }
 
-/// Text pairs out of a mapping; none without one.
-pub fn attributes(value: Option<&Bound<'_, PyAny>>) -> PyResult<Vec<(String, String)>> {
-    let Some(value) = value.filter(|value| !value.is_none()) else { return Ok(Vec::new()) };
-    let wrong = || PyTypeError::new_err("attributes: expected a mapping of str to str");
-    let map = value.cast::<PyMapping>().map_err(|_| wrong())?;
-    map.items()?.iter().map(|pair| pair.extract().map_err(|_| wrong())).collect()
+/// The attributes of a record.
+type Pairs = Vec<(String, String)>;
+
+/// Text pairs out of a mapping or an iterable of pairs; `None` without one.
+fn attributes(value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Pairs>> {
+    let Some(value) = value.filter(|value| !value.is_none()) else { return Ok(None) };
+    let wrong = || PyTypeError::new_err("attributes: expected a mapping of str to str, or pairs of str");
+    let pairs = match value.cast::<PyMapping>() {
+        Ok(map) => map.items()?.try_iter()?,
+        Err(_) => value.try_iter().map_err(|_| wrong())?,
+    };
+    pairs.map(|pair| text_pair(&pair?).ok_or_else(wrong)).collect::<PyResult<_>>().map(Some)
 }
 
-/// Adds one record to a batch: bytes-like and text are raw payloads, a dict is a structured record.
-pub fn push(
+/// A tuple or list of two texts.
+fn text_pair(value: &Bound<'_, PyAny>) -> Option<(String, String)> {
+    match value.cast::<PyList>() {
+        Ok(list) => list.to_tuple().extract().ok(),
+        Err(_) => value.cast::<PyTuple>().ok()?.extract().ok(),
+    }
+}
+
+/// Adds one record to a batch: bytes-like and text are raw payloads, a dict is a structured record. A received record keeps its kind, and
+/// its key and attributes unless others are given.
+fn push(
     batch: &mut RecordBatch,
-    key: &str,
+    key: Option<&str>,
     payload: &Bound<'_, PyAny>,
-    attributes: &[(String, String)],
+    attributes: Option<&[(String, String)]>,
 ) -> PyResult<()> {
+    if let Ok(received) = payload.cast_exact::<ReceivedRecord>() {
+        let mut record = received.get().to_record();
+        record.key = key.map_or(record.key, str::to_owned);
+        record.attributes = attributes.map_or(record.attributes, <[_]>::to_vec);
+        batch.push_record(&record);
+        return Ok(());
+    }
+    let (key, attributes) = (key.unwrap_or_default(), attributes.unwrap_or_default());
     let mut raw = |bytes: &[u8]| {
         if attributes.is_empty() {
             batch.push(key, bytes);
@@ -184,6 +208,10 @@ pub fn push(
     } else {
         // Whatever else shows its memory, such as an array.
         let view = PyMemoryView::from(payload).map_err(|_| wrong_payload(payload))?;
+        // An array of objects holds their addresses.
+        if view.getattr("format")?.eq("O")? {
+            return Err(wrong_payload(payload));
+        }
         let bytes = view.call_method0("tobytes")?;
         raw(bytes.cast::<PyBytes>()?.as_bytes());
     }
@@ -197,7 +225,7 @@ fn with_attributes(record: Record, attributes: &[(String, String)]) -> Record {
 fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
     let given = payload.get_type().name().map_or_else(|_| "something else".into(), |name| name.to_string());
     PyTypeError::new_err(format!(
-        "payload: expected bytes, bytearray, memoryview, str, dict or HRecord, got {given}"
+        "payload: expected bytes, bytearray, memoryview, str, dict, HRecord or ReceivedRecord, got {given}"
     ))
 }
 
@@ -210,17 +238,15 @@ pub fn single(
     let _staying = gate::stay(payload.py());
     let attributes = attributes(attributes_of)?;
     let mut batch = RecordBatch::with_capacity(1, 0);
-    match key {
-        Some(key) => push(&mut batch, &key.to_cow()?, payload, &attributes)?,
-        None => push(&mut batch, "", payload, &attributes)?,
-    }
+    let key = key.map(|key| key.to_cow()).transpose()?;
+    push(&mut batch, key.as_deref(), payload, attributes.as_deref())?;
     Ok(batch)
 }
 
 /// The keys of `append_many`: none, one for all, or one per record.
 enum Keys<'py> {
-    /// All records have the same key, perhaps the empty one.
-    One(String),
+    /// All records have the same key, or none is given.
+    One(Option<String>),
     /// A list with `None` or a key for each record.
     Each(Vec<Option<Bound<'py, PyString>>>),
 }
@@ -228,12 +254,12 @@ enum Keys<'py> {
 impl<'py> Keys<'py> {
     /// Reads the argument.
     fn from_argument(keys: Option<&Bound<'py, PyAny>>) -> PyResult<Keys<'py>> {
-        let Some(keys) = keys else { return Ok(Keys::One(String::new())) };
+        let Some(keys) = keys else { return Ok(Keys::One(None)) };
         if keys.is_none() {
-            return Ok(Keys::One(String::new()));
+            return Ok(Keys::One(None));
         }
         if let Ok(one) = keys.cast::<PyString>() {
-            return Ok(Keys::One(one.to_cow()?.into_owned()));
+            return Ok(Keys::One(Some(one.to_cow()?.into_owned())));
         }
         let mut each = Vec::new();
         for key in keys.try_iter()? {
@@ -246,19 +272,25 @@ impl<'py> Keys<'py> {
 
 /// The attributes of `append_many`: the same for all records, or those of each.
 enum Attributes {
-    One(Vec<(String, String)>),
-    Each(Vec<Vec<(String, String)>>),
+    One(Option<Pairs>),
+    Each(Vec<Option<Pairs>>),
 }
 
 impl Attributes {
     fn from_argument(value: Option<&Bound<'_, PyAny>>) -> PyResult<Self> {
         let Some(value) = value.filter(|value| !value.is_none()) else {
-            return Ok(Attributes::One(Vec::new()));
+            return Ok(Attributes::One(None));
         };
         if value.cast::<PyMapping>().is_ok() {
             return attributes(Some(value)).map(Attributes::One);
         }
-        value.try_iter()?.map(|each| attributes(Some(&each?))).collect::<PyResult<_>>().map(Attributes::Each)
+        let items: Vec<_> = value.try_iter()?.collect::<PyResult<_>>()?;
+        match items.iter().map(text_pair).collect::<Option<Pairs>>() {
+            Some(pairs) if !pairs.is_empty() => Ok(Attributes::One(Some(pairs))),
+            _ => {
+                items.iter().map(|each| attributes(Some(each))).collect::<PyResult<_>>().map(Attributes::Each)
+            }
+        }
     }
 }
 
@@ -279,22 +311,28 @@ pub fn batch(
     {
         return Err(PyTypeError::new_err("payloads: expected a list of payloads, got a single one"));
     }
+    // Iterating over a table gives its columns or their names.
+    if !payloads.is_instance_of::<PyList>() && payloads.get_type().hasattr("columns")? {
+        return Err(PyTypeError::new_err(
+            "payloads: expected a list of payloads, got a table; hstreamdb.frames.append and hstreamdb.arrow.append take tables",
+        ));
+    }
     let mut batch = RecordBatch::with_capacity(payloads.len().unwrap_or(0), 0);
     for (index, payload) in payloads.try_iter()?.enumerate() {
         let payload = payload?;
         gate::let_leave(py);
-        let attributes: &[_] = match &attributes {
-            Attributes::One(one) => one,
+        let attributes = match &attributes {
+            Attributes::One(one) => one.as_deref(),
             Attributes::Each(each) => match each.get(index) {
-                Some(attributes) => attributes,
+                Some(attributes) => attributes.as_deref(),
                 None => return Err(count_mismatch(py, "attributes", each.len(), "fewer")),
             },
         };
         match &keys {
-            Keys::One(key) => push(&mut batch, key, &payload, attributes)?,
+            Keys::One(key) => push(&mut batch, key.as_deref(), &payload, attributes)?,
             Keys::Each(keys) => match keys.get(index) {
-                Some(Some(key)) => push(&mut batch, &key.to_cow()?, &payload, attributes)?,
-                Some(None) => push(&mut batch, "", &payload, attributes)?,
+                Some(Some(key)) => push(&mut batch, Some(&key.to_cow()?), &payload, attributes)?,
+                Some(None) => push(&mut batch, None, &payload, attributes)?,
                 None => return Err(count_mismatch(py, "keys", keys.len(), "fewer")),
             },
         }

@@ -1,11 +1,15 @@
 //! Structured records that are encoded before they are appended.
 
-use crate::{errors, gate};
+use crate::{
+    errors,
+    fields::{self, Texts},
+    gate,
+};
 use hstreamdb::{PayloadKind, Record};
 use pyo3::{
     prelude::*,
     sync::PyOnceLock,
-    types::{IntoPyDict as _, PyBytes, PyDict},
+    types::{PyBytes, PyDict},
 };
 use std::borrow::Cow;
 
@@ -93,17 +97,10 @@ pub fn structured(payload: &Bound<'_, PyAny>) -> PyResult<Record> {
     let py = payload.py();
     let _staying = gate::stay(py);
     let dumps = DUMPS.import(py, "json", "dumps")?;
+    fields::check(payload, Texts::Skip)?;
     let json: String = dumps.call1((payload,))?.extract()?;
-    Record::hrecord_json(&json).map_err(|error| {
-        // The only thing that `json` writes and JSON does not know.
-        let strict =
-            [("allow_nan", false)].into_py_dict(py).and_then(|strict| dumps.call((payload,), Some(&strict)));
-        let error = match strict {
-            Err(_) => {
-                error.with_message("a structured record has no NaN and no infinity; write None or text")
-            }
-            Ok(_) => error,
-        };
-        errors::raise(py, &error)
+    Record::hrecord_json(&json).or_else(|error| {
+        fields::check(payload, Texts::Check)?;
+        Err(errors::raise(py, &error))
     })
 }

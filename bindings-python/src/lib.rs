@@ -12,6 +12,7 @@ mod consumer;
 mod errors;
 mod events;
 mod exit;
+mod fields;
 mod gate;
 mod handle;
 mod hrecord;

@@ -217,7 +217,8 @@ impl ProducerBase {
     }
 
     /// Appends one record and gives its id once it is stored. `payload`: bytes-like and text are raw, a dict is a structured
-    /// record. `attributes`: texts stored beside it.
+    /// record. `attributes`: texts stored beside it, as a mapping or pairs. A `ReceivedRecord` keeps its kind, and its key and
+    /// attributes unless others are given.
     ///
     /// To be fast, call it many times before awaiting: records that come while others are on the way share a batch.
     ///

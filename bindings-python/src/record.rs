@@ -3,6 +3,7 @@
 use crate::{errors, gate, record_id};
 use hstreamdb::{Acker, PayloadKind};
 use pyo3::{
+    exceptions::PyValueError,
     prelude::*,
     sync::PyOnceLock,
     types::{PyBytes, PyDict, PyString},
@@ -22,6 +23,11 @@ impl ReceivedRecord {
     /// A record of a batch; `acker` is where its acknowledgement goes.
     pub fn new(inner: hstreamdb::ReceivedRecord, acker: Option<Acker>) -> Self {
         ReceivedRecord { inner, acker, id: PyOnceLock::new(), payload: PyOnceLock::new() }
+    }
+
+    /// The same payload, kind, key and attributes, for another append.
+    pub fn to_record(&self) -> hstreamdb::Record {
+        self.inner.clone().into()
     }
 }
 
@@ -74,11 +80,23 @@ impl ReceivedRecord {
         attributes_of(py, &self.inner)
     }
 
-    /// The dict of a structured record.
+    /// The dict of a structured record, or the value of a raw record that is JSON text.
     ///
-    /// Raises `InvalidArgumentError` for a raw record, `CodecError` for bytes that are none.
+    /// Raises `InvalidArgumentError` for a raw record that is not JSON, `CodecError` for a damaged structured record.
     fn json<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        json_of(py, &self.inner)
+        if self.inner.kind == PayloadKind::HRecord {
+            return json_of(py, &self.inner);
+        }
+        let _staying = gate::stay(py);
+        py.import("json")?.call_method1("loads", (self.payload(py),)).map_err(|cause| {
+            if !cause.is_instance_of::<PyValueError>(py) {
+                return cause;
+            }
+            let error = hstreamdb::Error::new(hstreamdb::ErrorKind::InvalidArgument, "decode json")
+                .with_resource(format!("record {}", self.inner.id))
+                .with_message(format!("the raw payload is not JSON text: {}", cause.value(py)));
+            errors::raise(py, &error)
+        })
     }
 
     /// Acknowledges this record. Never waits.

@@ -34,10 +34,10 @@ from .resources import ClientEvent, Node, ReadGap
 __version__: str
 ERROR_CLASSES: List[Type["HStreamError"]]
 
-Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord"]
+Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord", "ReceivedRecord"]
 Keys = Union[None, str, Iterable[Optional[str]]]
-Attributes = Optional[Mapping[str, str]]
-ManyAttributes = Union[None, Mapping[str, str], Iterable[Optional[Mapping[str, str]]]]
+Attributes = Union[None, Mapping[str, str], Iterable[Tuple[str, str]]]
+ManyAttributes = Union[Attributes, Iterable[Attributes]]
 #: A record id is a `RecordId` or any tuple of its three numbers.
 Id = Union[RecordId, Tuple[int, int, int]]
 #: A time is a `datetime` (or a `date`: its beginning), ISO 8601 text or milliseconds since 1970.
@@ -110,7 +110,7 @@ class ReceivedRecord:
     @property
     def publish_time_ms(self) -> int: ...
     def value(self) -> Union[bytes, Dict[str, Any]]: ...
-    def json(self) -> Dict[str, Any]: ...
+    def json(self) -> Any: ...
     def ack(self) -> None: ...
 
 @final

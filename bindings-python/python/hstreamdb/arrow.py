@@ -8,6 +8,7 @@ from typing import Any, Dict, Iterable, List, Optional, Union
 import pyarrow as pa
 
 from ._native import Producer, ReceivedBatch, SyncProducer
+from .cells import values_of
 from .columns import names_of
 from .keys import key_of
 
@@ -74,13 +75,18 @@ def append(producer: Union[Producer, SyncProducer], table: Any, *, key: Optional
     `key` names the column that is the partition key; it stays in the record. A whole number is the same key in a
     column of floats. Numbers become floats, times and decimals text.
 
-    Raises as `append_many`, `KeyError` for an unknown column, `ValueError` for columns of the same name.
+    Raises as `append_many`, `KeyError` for an unknown column, `ValueError` for columns of the same name, `TypeError`
+    with field and row for a value that a record cannot hold. Nothing is appended then.
     """
     names = names_of(table.schema.names)
     if key is not None and key not in names:
         raise KeyError(key)
-    rows = [{name: _plain(value) for name, value in row.items()} for row in table.to_pylist()]
-    keys = None if key is None else [None if row[key] is None else key_of(row[key]) for row in rows]
+    for name, column in zip(names, table.columns):
+        for chunk in getattr(column, "chunks", [column]):
+            _check_times(name, chunk)
+    columns = [values_of(name, column.to_pylist(), nan_is_missing=False) for name, column in zip(names, table.columns)]
+    rows = [dict(zip(names, row)) for row in zip(*columns)]
+    keys = None if key is None else [None if row[key] is None else key_of(key, row[key]) for row in rows]
     return producer.append_many(rows, keys)
 
 
@@ -88,16 +94,15 @@ def _each(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> Iterable[Re
     return [batches] if isinstance(batches, ReceivedBatch) else batches
 
 
-def _plain(value: Any) -> Any:
-    """What JSON can say."""
-    if value is None or isinstance(value, (bool, int, float, str)):
-        return value
-    if isinstance(value, dict):
-        return {name: _plain(member) for name, member in value.items()}
-    if isinstance(value, (list, tuple)):
-        return [_plain(member) for member in value]
-    if isinstance(value, bytes):
-        raise TypeError(
-            "bytes have no place in a structured record; encode them as text, or append them as raw records"
-        )
-    return value.isoformat() if hasattr(value, "isoformat") else str(value)
+def _check_times(field: str, array: Any) -> None:
+    """Raises `TypeError` for a time of day with nanoseconds, which `to_pylist` would cut off."""
+    if "time64[ns]" not in str(array.type):
+        return
+    if pa.types.is_time64(array.type):
+        if not array.cast(pa.time64("us"), safe=False).cast(array.type).equals(array):
+            raise TypeError('field "%s": a time of day would lose its nanoseconds; cast it to a string' % field)
+    elif pa.types.is_struct(array.type):
+        for member, values in zip(array.type, array.flatten()):
+            _check_times("%s.%s" % (field, member.name), values)
+    elif hasattr(array, "values"):
+        _check_times(field + "[]", array.values)

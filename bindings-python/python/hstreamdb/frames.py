@@ -5,6 +5,7 @@ from typing import Any, Dict, Iterable, List, Optional, Union
 import pandas as pd
 
 from ._native import Producer, ReceivedBatch, SyncProducer
+from .cells import values_of
 from .columns import names_of
 from .keys import key_of
 from .record_id import RecordId
@@ -53,35 +54,24 @@ def append(producer: Union[Producer, SyncProducer], frame: "pd.DataFrame", *, ke
     """Appends every row of a frame as a structured record, with `producer.append_many`, whose result this gives.
 
     `key` names the column that is the partition key; it stays in the record. A whole number is the same key in a
-    column of floats, which pandas makes of integers with gaps. What is missing is null, numbers become floats, times
-    text. The index is left out.
+    column of floats, which pandas makes of integers with gaps. Missing values and NaN are null, numbers become floats,
+    arrays lists, and times, decimals and UUIDs text. The index is left out.
 
-    Raises as `append_many`, `KeyError` for an unknown column, `ValueError` for columns of the same name.
+    Raises as `append_many`, `KeyError` for an unknown column, `ValueError` for columns of the same name, `TypeError`
+    with field and row for a value that a record cannot hold. Nothing is appended then.
     """
     names = names_of(frame.columns)
-    keys = None if key is None else [None if missing else key_of(value) for value, missing in _with_missing(frame[key])]
     columns = {
-        name: [None if missing else _plain(value) for value, missing in _with_missing(frame[column])]
-        for name, column in zip(names, frame.columns)
+        name: values_of(name, _cells(frame[column]), nan_is_missing=True) for name, column in zip(names, frame.columns)
     }
+    keys = None if key is None else [None if cell is None else key_of(key, cell) for cell in _cells(frame[key])]
     rows = [dict(zip(columns, row)) for row in zip(*columns.values())]
     return producer.append_many(rows, keys)
 
 
-def _with_missing(series: Any) -> Iterable[Any]:
-    return zip(series.tolist(), series.isna().tolist())
+def _cells(series: Any) -> List[Any]:
+    return [None if missing else cell for cell, missing in zip(series.tolist(), series.isna().tolist())]
 
 
 def _each(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> Iterable[ReceivedBatch]:
     return [batches] if isinstance(batches, ReceivedBatch) else batches
-
-
-def _plain(value: Any) -> Any:
-    """What JSON can say."""
-    if isinstance(value, (bool, int, float, str, dict, list)):
-        return value
-    if isinstance(value, bytes):
-        raise TypeError(
-            "bytes have no place in a structured record; encode them as text, or append them as raw records"
-        )
-    return value.isoformat() if hasattr(value, "isoformat") else str(value)

@@ -1,0 +1,96 @@
+"""Converts the cells of pandas and Arrow tables to values of structured records."""
+
+import datetime
+import decimal
+import enum
+import fractions
+import ipaddress
+import pathlib
+import sys
+import uuid
+from typing import Any, Iterable, List, Tuple
+
+#: Types whose `str()` is their complete value.
+_TEXT_TYPES: Tuple[type, ...] = (
+    decimal.Decimal,
+    uuid.UUID,
+    datetime.timedelta,
+    fractions.Fraction,
+    complex,
+    enum.Enum,
+    pathlib.PurePath,
+    ipaddress.IPv4Address,
+    ipaddress.IPv6Address,
+    ipaddress.IPv4Network,
+    ipaddress.IPv6Network,
+)
+
+
+class _Unsupported(Exception):
+    """A value without a JSON form. `path` grows while the exception leaves the containers around the value."""
+
+    path = ""
+
+
+def values_of(name: str, cells: Iterable[Any], *, nan_is_missing: bool) -> List[Any]:
+    """The cells of the column `name` as values that JSON has.
+
+    Raises `TypeError`, with the field and the row, for a cell that has no such form.
+    """
+    values: List[Any] = []
+    try:
+        for cell in cells:
+            values.append(_convert(cell, nan_is_missing))
+    except _Unsupported as error:
+        raise TypeError('field "%s%s" in row %d: %s' % (name, error.path, len(values), error)) from None
+    return values
+
+
+def _convert(value: Any, nan_is_missing: bool) -> Any:
+    if value is None or isinstance(value, (int, str)):
+        return value
+    if isinstance(value, float):
+        return None if nan_is_missing and value != value else value
+    if isinstance(value, dict):
+        return {name: _nested(".%s", name, member, nan_is_missing) for name, member in value.items()}
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return [_nested("[%d]", index, item, nan_is_missing) for index, item in enumerate(value)]
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        raise _Unsupported(
+            "bytes have no place in a structured record; encode them as text, or append them as raw records"
+        )
+    # Their values exist only if they are imported.
+    numpy, pandas = sys.modules.get("numpy"), sys.modules.get("pandas")
+    if pandas is not None:
+        if value is pandas.NA or value is pandas.NaT:
+            return None
+        if isinstance(value, (pandas.Period, pandas.Interval)):
+            return str(value)
+    if numpy is not None and isinstance(value, (numpy.ndarray, numpy.generic)):
+        return _convert(_from_numpy(numpy, value), nan_is_missing)
+    if hasattr(value, "isoformat"):
+        return value.isoformat()
+    if isinstance(value, _TEXT_TYPES):
+        return str(value)
+    raise _Unsupported("a structured record cannot hold a %s; convert it first" % type(value).__name__)
+
+
+def _nested(step: str, key: Any, value: Any, nan_is_missing: bool) -> Any:
+    try:
+        return _convert(value, nan_is_missing)
+    except _Unsupported as error:
+        error.path = step % (key,) + error.path
+        raise
+
+
+def _from_numpy(numpy: Any, value: Any) -> Any:
+    """A list for an array, and a value of Python for a scalar."""
+    kind = value.dtype.kind
+    if kind in "mM":
+        # tolist() makes integers of times with nanoseconds.
+        if value.ndim > 0:
+            return list(value)
+        return None if value is numpy.ma.masked or numpy.isnat(value) else str(value)
+    if kind == "V" or value.dtype.type in (numpy.longdouble, numpy.clongdouble):
+        raise _Unsupported("a structured record cannot hold the dtype %s; convert it first" % value.dtype)
+    return value.tolist()
