@@ -1,6 +1,6 @@
 //! Records that are appended: how they lie in the memory of JavaScript, and how each of them ended.
 
-use hstreamdb::{AppendOutcome, Record, bindings::RecordView};
+use hstreamdb::{AppendOutcome, PayloadKind, Record, bindings::RecordView};
 use napi::bindgen_prelude::{Buffer, Result, Uint32Array};
 use napi_derive::napi;
 
@@ -38,9 +38,12 @@ pub struct Records {
 #[napi(object, object_to_js = false)]
 pub struct RecordExtra {
     pub index: u32,
-    /// The payload is JSON text of an object.
+    /// The payload is an HRecord: JSON text of an object, unless it is encoded already.
     pub hrecord: bool,
+    pub is_encoded: bool,
     pub attributes: Vec<Vec<String>>,
+    /// Why JavaScript could not convert the record.
+    pub refusal: Option<String>,
 }
 
 /// A record that the core cannot take.
@@ -93,17 +96,15 @@ impl Records {
 }
 
 fn record(key: &str, payload: &[u8], extra: RecordExtra) -> Result<Record> {
-    let record = if extra.hrecord {
+    if let Some(refusal) = extra.refusal {
+        return Err(invalid_argument(refusal));
+    }
+    let record = if extra.hrecord && !extra.is_encoded {
         let text = std::str::from_utf8(payload).map_err(|_| invalid_argument("an HRecord is JSON text"))?;
-        Record::hrecord_json_of_doubles(text).map_err(|error| {
-            // JavaScript lets a text have it, and its JSON then says it by an escape.
-            if text.split(r"\\").any(|part| part.contains(r"\ud")) {
-                return invalid_argument("a text in the payload is no Unicode: it has half a surrogate pair");
-            }
-            to_napi(&error)
-        })?
+        Record::hrecord_json_of_doubles(text).map_err(|error| to_napi(&error))?
     } else {
-        Record::raw(bytes::Bytes::copy_from_slice(payload))
+        let kind = if extra.hrecord { PayloadKind::HRecord } else { PayloadKind::Raw };
+        Record { kind, ..Record::raw(bytes::Bytes::copy_from_slice(payload)) }
     };
     extra.attributes.into_iter().try_fold(record.with_key(key), |record, attribute| {
         let [name, value] = <[String; 2]>::try_from(attribute)

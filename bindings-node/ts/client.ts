@@ -154,7 +154,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async appendMany(
     stream: string,
     payloads: Iterable<Payload | Fields>,
-    keys: string | null | readonly (string | null)[] = '',
+    keys?: string | null | readonly (string | null)[],
     options: Omit<DirectOptions, 'key' | 'attributes'> = {},
   ): Promise<RecordId[]> {
     return storedIds(await this.#write(stream, readyMany(payloads, keys), options))

@@ -25,7 +25,7 @@ export {
 export type { BatchReport, ClientEvents, ConsumerEvents, ConsumerState, ProducerEvents } from './events.js'
 export type { FailureAction, HandlerContext, HandlerFailure, RunOptions } from './handlers.js'
 export type * from './options.js'
-export type { AppendOptions, Fields, Payload } from './outbox.js'
+export type { AppendOptions, Attributes, Fields, Payload } from './outbox.js'
 export { StreamPosition } from './position.js'
 export { Producer, type CloseReport } from './producer.js'
 export { KeyReader, PolledReader, Reader, ShardReader, StreamReader, type ReadGap } from './reader.js'

@@ -27,7 +27,7 @@ export interface NativeBatch {
 export interface NativeRecords {
   payloads: NativeColumn
   keys: NativeColumn
-  extras: { index: number; hrecord: boolean; attributes: string[][] }[]
+  extras: { index: number; hrecord: boolean; isEncoded: boolean; attributes: string[][]; refusal: string | undefined }[]
 }
 
 export interface InvalidRecord {

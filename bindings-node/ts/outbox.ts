@@ -1,11 +1,17 @@
 /** Records on their way into the core: copied when they are appended, handed over many at a time. */
+import { InvalidArgumentError } from './errors.js'
+import { hrecordJson } from './fields.js'
 import type { NativeColumn, NativeRecords } from './native.js'
-import { describe, isBytes, isPlain, refuse, textPairs } from './values.js'
+import { isReceived } from './record.js'
+import { checkUnicode, describe, isBytes, isPlain, refuse, textPairs } from './values.js'
 
 /** Bytes as they are, text as UTF-8, and a plain object as an HRecord. */
 export type Payload = Uint8Array | string | { readonly [key: string]: unknown }
 
-/** Names and values of which an interface may say the types: `append` takes them as an HRecord, too. */
+/**
+ * Names and values of which an interface may say the types: `append` takes them as an HRecord, too. A `ReceivedRecord` is
+ * appended as it is, with its type, key and attributes.
+ */
 export type Fields = object & {
   /** A list is no record. */
   readonly [Symbol.iterator]?: never
@@ -13,12 +19,15 @@ export type Fields = object & {
   readonly then?: never
 }
 
+/** Attributes as an object, or as pairs: a `Map`, or those of a received record. */
+export type Attributes = Readonly<Record<string, string>> | Iterable<readonly [string, string]>
+
 /** What a record has beside its payload. */
 export interface AppendOptions {
-  /** Decides the shard; records of one key keep their order. Default, also for null: no key, which is the empty one. */
+  /** Decides the shard; records of one key keep their order. Default: that of a received record, otherwise none, as for null. */
   key?: string | null | undefined
-  /** Attributes, in their order. */
-  attributes?: Readonly<Record<string, string>> | undefined
+  /** Attributes, in their order. They replace those of a received record. */
+  attributes?: Attributes | undefined
   /**
    * Aborting it takes the record back if it still waits for room. The promise rejects with `CancelledError` in any case;
    * `mayHaveBeenApplied` tells whether the record may be stored.
@@ -96,8 +105,10 @@ export class Outbox {
   }
 
   push(record: Ready): void {
-    if (record.hrecord || record.attributes.length > 0) {
-      this.#extras.push({ index: this.#length, hrecord: record.hrecord, attributes: record.attributes })
+    const { hrecord, attributes, refusal } = record
+    if (hrecord || attributes.length > 0 || refusal !== undefined) {
+      const isEncoded = typeof record.payload !== 'string'
+      this.#extras.push({ index: this.#length, hrecord, isEncoded, attributes, refusal })
     }
     this.#payloads.push(record.payload)
     this.#keys.push(record.key)
@@ -115,26 +126,38 @@ export class Outbox {
 
 /** A record whose form was checked. */
 export interface Ready {
+  /** An HRecord is JSON text, or the bytes that it was received as. */
   payload: Uint8Array | string
   key: string
   hrecord: boolean
   attributes: string[][]
+  /** Why its content cannot be stored. It fails alone, like a record that the core refuses, with the event `error`. */
+  refusal?: string
 }
 
 const NO_ATTRIBUTES: string[][] = []
 
 /** Checks what the application gave; the core checks the rest. */
 export function ready(payload: Payload | Fields, options: AppendOptions = {}): Ready {
-  const key = options.key ?? ''
+  const received = isReceived(payload) ? payload : undefined
+  const key = (options.key === undefined ? received?.key : options.key) ?? ''
   if (typeof key !== 'string') throw refuse(`a key is a string, not ${describe(key)}`)
-  const attributes = options.attributes === undefined ? NO_ATTRIBUTES : textPairs(options.attributes ?? {})
-  if (typeof payload === 'string' || isBytes(payload)) {
-    return { payload, key, hrecord: false, attributes }
+  if (typeof payload !== 'string' && !isBytes(payload) && !received && !isPlain(payload)) {
+    throw refuse(`a payload is a string, a Uint8Array, a plain object or a received record, not ${describe(payload)}`)
   }
-  if (isPlain(payload)) {
-    return { payload: json(payload), key, hrecord: true, attributes }
+  const given = options.attributes === undefined ? received?.attributes : options.attributes
+  try {
+    checkUnicode(key, 'the key')
+    const attributes = given === undefined || given === null ? NO_ATTRIBUTES : textPairs(given)
+    if (typeof payload === 'string')
+      return { payload: checkUnicode(payload, 'the payload'), key, hrecord: false, attributes }
+    if (isBytes(payload)) return { payload, key, hrecord: false, attributes }
+    if (received) return { payload: received.payload, key, hrecord: received.type === 'hrecord', attributes }
+    return { payload: hrecordJson(payload), key, hrecord: true, attributes }
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError)) throw error
+    return { payload: '', key: '', hrecord: false, attributes: NO_ATTRIBUTES, refusal: error.message }
   }
-  throw refuse(`a payload is a string, a Uint8Array or a plain object, not ${describe(payload)}`)
 }
 
 const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs']
@@ -155,25 +178,15 @@ export function checkOptions(options: AppendOptions | undefined): void {
 /** The records of a call with many payloads and one key for all, or one for each. */
 export function readyMany(
   payloads: Iterable<Payload | Fields>,
-  keys: string | null | readonly (string | null)[],
+  keys: string | null | undefined | readonly (string | null)[],
 ): Ready[] {
   // Text can be iterated, too: it would become a record for each character.
   if (typeof payloads !== 'object' || payloads === null) {
     throw refuse('appendMany takes a list of payloads; append takes a single one')
   }
   const list = [...payloads]
-  if (keys === null || typeof keys === 'string') return list.map((payload) => ready(payload, { key: keys }))
+  if (keys === undefined || keys === null || typeof keys === 'string')
+    return list.map((payload) => ready(payload, { key: keys }))
   if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
   return list.map((payload, index) => ready(payload, { key: keys[index] ?? null }))
-}
-
-function json(payload: object): string {
-  let text: string | undefined
-  try {
-    text = JSON.stringify(payload)
-  } catch (error) {
-    throw refuse(`the payload cannot be written as JSON: ${(error as Error).message}`)
-  }
-  if (text === undefined) throw refuse('the payload cannot be written as JSON: its toJSON gives nothing')
-  return text
 }

@@ -96,11 +96,11 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    * Appends many records; resolves with their ids when all are stored. If some fail it rejects with the first error when
    * all are resolved; `error.ids` then has `null` for those that failed.
    *
-   * @param keys one key for all, or one for each payload.
+   * @param keys one key for all, or one for each payload. Without it received records keep theirs.
    */
   appendMany(
     payloads: Iterable<Payload | Fields>,
-    keys: string | null | readonly (string | null)[] = '',
+    keys?: string | null | readonly (string | null)[],
     options?: CallOptions,
   ): Promise<RecordId[]> {
     return this.#watched(async () => {

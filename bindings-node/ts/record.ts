@@ -1,7 +1,8 @@
 /** Records and their ids, as they are received. */
+import { isUtf8 } from 'node:buffer'
 import { inspect, type InspectOptions } from 'node:util'
 
-import { InvalidArgumentError, fromJson } from './errors.js'
+import { CodecError, InvalidArgumentError, fromJson } from './errors.js'
 import type { NativeBatch, NativeColumn } from './native.js'
 
 /** Where a record lies: unique, ascending within its shard. */
@@ -87,7 +88,7 @@ export interface ReceivedRecord {
   readonly key: string
   /** The bytes; of an HRecord, its encoded form. A view into its batch: copy it to keep one record alone. */
   readonly payload: Buffer
-  /** Names and values, ordered by name. */
+  /** Names and values, ordered by name. OpenTelemetry's `extract` finds the W3C trace context and baggage in this list. */
   readonly attributes: ReadonlyArray<readonly [string, string]>
   /** What the payload is. */
   readonly type: 'raw' | 'hrecord'
@@ -121,11 +122,29 @@ class BatchRecord implements ReceivedRecord {
   }
 
   /** A property of its own: programs take it out of a record, or copy the record by `{...record}`. */
-  readonly json = (): unknown => JSON.parse((this.#json ?? this.payload).toString())
+  readonly json = (): unknown => {
+    if (this.#json === undefined && !isUtf8(this.payload)) {
+      throw new CodecError(`the payload of record ${this.id} is not UTF-8, so it is not JSON`, { kind: 'codec' })
+    }
+    return JSON.parse((this.#json ?? this.payload).toString())
+  }
 
   ack(): void {
     acknowledge(this.#acker, idColumn([this.id]))
   }
+}
+
+/** Whether a value is a record that this package has delivered. @internal */
+export const isReceived = (value: unknown): value is ReceivedRecord => value instanceof BatchRecord
+
+const TRACE_ATTRIBUTES = ['traceparent', 'tracestate', 'baggage']
+
+/** OpenTelemetry reads `carrier[name]`. The properties are not enumerable, so the list compares and prints as any other. */
+function withTraceContext(attributes: Attributes): Attributes {
+  for (const [name, value] of attributes) {
+    if (TRACE_ATTRIBUTES.includes(name)) Object.defineProperty(attributes, name, { value })
+  }
+  return attributes
 }
 
 function acknowledge(acker: Acker | undefined, ids: BigUint64Array): void {
@@ -198,7 +217,7 @@ export class ReceivedBatch implements Iterable<ReceivedRecord> {
         id,
         keys === undefined ? '' : content.toString('utf8', keys[2 * index], keys[2 * index + 1]),
         content.subarray(payloads[2 * index], payloads[2 * index + 1]),
-        lists?.[index] ?? NO_ATTRIBUTES,
+        lists === undefined ? NO_ATTRIBUTES : withTraceContext(lists[index]!),
         text?.length === 0 ? undefined : text,
         this.#acker,
       )

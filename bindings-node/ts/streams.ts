@@ -1,7 +1,7 @@
 /** Streams of Node over producers, consumers and readers. */
 import { Readable, Writable } from 'node:stream'
 
-import type { AppendOptions, Payload } from './outbox.js'
+import type { AppendOptions, Attributes, Payload } from './outbox.js'
 import type { ReceivedBatch, ReceivedRecord } from './record.js'
 
 /** Options of `producer.toWritable`. */
@@ -9,7 +9,7 @@ export interface WritableOptions {
   /** Gives the key of a payload. Default: no key. */
   key?: ((payload: Payload) => string | null | undefined) | undefined
   /** Gives the attributes of a payload. Default: none. */
-  attributes?: ((payload: Payload) => Readonly<Record<string, string>> | undefined) | undefined
+  attributes?: ((payload: Payload) => Attributes | undefined) | undefined
   /** Payloads that the stream holds before it says that it is full. Default: 16. */
   highWaterMark?: number | undefined
 }

@@ -4,6 +4,7 @@
  * What a value of the application is, is never asked by `instanceof` on a class of JavaScript itself: a value made in another
  * context (a test of Jest, `node:vm`) is of another class of the same name.
  */
+import { isUtf8 } from 'node:buffer'
 import { types } from 'node:util'
 
 import { HStreamError, InvalidArgumentError, fromJson } from './errors.js'
@@ -18,12 +19,51 @@ export function isPlain(value: unknown): value is Record<string, unknown> {
   return prototype === null || Object.getPrototypeOf(prototype) === null
 }
 
-/** Names and texts of an object or a `Map`. What is undefined or null is not there. */
+/** An instance whose content `JSON.stringify` does not see, such as a promise or an `ArrayBuffer`. */
+export function isOpaque(value: object): boolean {
+  return !isPlain(value) && Object.keys(value).length === 0
+}
+
+/** Refuses a string that UTF-8 cannot hold. */
+export function checkUnicode(text: string, what: string): string {
+  if (!text.isWellFormed()) throw refuse(`${what} is not Unicode: it has half a surrogate pair`)
+  return text
+}
+
+/** The attributes in an object, a `Map` or a list of pairs. Those that are undefined or null are left out. */
 export function textPairs(value: object): [string, string][] {
-  const pairs: Iterable<[unknown, unknown]> = types.isMap(value) ? value : Object.entries(value)
-  return [...pairs]
-    .filter(([, item]) => item !== undefined && item !== null)
-    .map(([name, item]) => [String(name), String(item)])
+  if (typeof value !== 'object') throw refuse(`attributes are an object or a list of pairs, not ${describe(value)}`)
+  const pairs: [string, string][] = []
+  for (const pair of Symbol.iterator in value ? (value as Iterable<unknown>) : Object.entries(value)) {
+    if (!Array.isArray(pair) || pair.length !== 2) {
+      throw refuse(`an attribute in a list is a pair [name, value], not ${describe(pair)}`)
+    }
+    if (pair[1] === undefined || pair[1] === null) continue
+    const name = textOf(pair[0], 'the name of an attribute')
+    pairs.push([name, textOf(pair[1], `attribute "${name}"`)])
+  }
+  return pairs
+}
+
+/** The text of a value that has one: a primitive, UTF-8 bytes, a date, or an instance with its own `toString`, such as a `URL`. */
+function textOf(value: unknown, what: string): string {
+  if (typeof value === 'string') return checkUnicode(value, what)
+  if (typeof value === 'number' || typeof value === 'bigint' || typeof value === 'boolean') return String(value)
+  if (isBytes(value)) {
+    if (!isUtf8(value)) throw refuse(`${what}: the bytes are not UTF-8 text; encode them, for example as Base64`)
+    return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString()
+  }
+  if (types.isDate(value)) {
+    if (Number.isNaN(value.getTime())) throw refuse(`${what}: the Date is invalid: it holds no time`)
+    return value.toISOString()
+  }
+  if (!hasText(value)) throw refuse(`${what}: a string is expected, not ${describe(value)}`)
+  return checkUnicode(String(value), what)
+}
+
+function hasText(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null || Array.isArray(value) || types.isTypedArray(value)) return false
+  return 'toString' in value && !String(value).startsWith('[object ')
 }
 
 /** For messages about values of a wrong type. */
@@ -61,15 +101,14 @@ function plain(this: Record<string, unknown>, name: string): unknown {
       throw refuse(`"${name}": a ${typeof value} is no value of an option`)
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value
-  if (isBytes(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString()
+  if (isPlain(value)) return value
   if (types.isMap(value)) return Object.fromEntries(value)
-  if (types.isDate(value)) {
-    if (Number.isNaN(value.getTime())) throw refuse('the Date is invalid: it holds no time')
-    return value.toISOString()
-  }
   // What has a text of its own, such as a RecordId or a URL, is meant by it.
-  const text = isPlain(value) ? '[object ' : String(value)
-  return text.startsWith('[object ') ? value : text
+  if (isBytes(value) || hasText(value)) return textOf(value, `"${name}"`)
+  if (types.isSet(value) || types.isTypedArray(value)) return [...value]
+  // The options as a whole have no name, and may be empty.
+  if (name !== '' && isOpaque(value)) throw refuse(`"${name}": a ${describe(value)} is no value of an option`)
+  return value
 }
 
 /**

@@ -1,0 +1,90 @@
+/** Writes the object of an HRecord as JSON. A value that `JSON.stringify` would change is converted, or refused with its path. */
+import { types } from 'node:util'
+
+import { HStreamError } from './errors.js'
+import { describe, isOpaque, isPlain, refuse } from './values.js'
+
+/** Deeper than an HRecord can be; it ends the check of a cycle. */
+const MAX_DEPTH = 32
+
+export function hrecordJson(payload: object): string {
+  let text: string | undefined
+  try {
+    text = isJson(payload, 0) ? JSON.stringify(payload) : undefined
+    // Only half a surrogate pair is written as such an escape.
+    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter())
+  } catch (error) {
+    if (error instanceof HStreamError) throw error
+    throw refuse(`the payload cannot be written as JSON: ${(error as Error).message}`)
+  }
+  return text
+}
+
+/** Whether a value needs no conversion. Most do not, and `JSON.stringify` is faster without a replacer. */
+function isJson(value: unknown, depth: number): boolean {
+  if (typeof value === 'number') return Number.isFinite(value)
+  if (typeof value === 'string' || typeof value === 'boolean' || value === undefined || value === null) return true
+  if (typeof value !== 'object' || depth > MAX_DEPTH) return false
+  if ('toJSON' in value) return types.isDate(value) && !Number.isNaN(value.getTime())
+  if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1))
+  if (!isPlain(value)) return false
+  for (const name in value) {
+    if (!isJson(value[name], depth + 1)) return false
+  }
+  return true
+}
+
+/** A replacer for one call of `JSON.stringify`, which has applied `toJSON` to each value already. */
+function converter(): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
+  const paths = new Map<unknown, string>()
+  // The same result for the same source, so that `JSON.stringify` finds cycles.
+  const converted = new Map<object, unknown>()
+  return function (name, given) {
+    const isItem = Array.isArray(this)
+    const parent = paths.get(this)
+    const path = isItem ? `${parent}[${name}]` : parent ? `${parent}.${name}` : name
+    const fail = (reason: string): never => {
+      throw refuse(`${path ? `field ${JSON.stringify(path)}` : 'the payload'} cannot be written as JSON: ${reason}`)
+    }
+    const original = this[name]
+    if (types.isDate(original) && Number.isNaN(original.getTime())) fail('the Date is invalid')
+    if (given === undefined && original !== undefined) fail('its toJSON gives nothing')
+    const value: unknown = types.isBoxedPrimitive(given) ? given.valueOf() : given
+    if (!name.isWellFormed() || (typeof value === 'string' && !value.isWellFormed()))
+      fail('it has half a surrogate pair')
+    if (typeof value === 'number' && !Number.isFinite(value)) fail(`JSON has no ${value}; write null or a string`)
+    if (typeof value === 'bigint') fail('it is a bigint; write a number or a string')
+    // A function in an object is a method, not a field.
+    if (typeof value === 'symbol' || (typeof value === 'function' && isItem)) fail(`it is a ${typeof value}`)
+    if (typeof value !== 'object' || value === null) return value
+    const result = converted.get(value) ?? convertObject(value, fail)
+    converted.set(value, result)
+    paths.set(result, path)
+    return result
+  }
+}
+
+function convertObject(value: object, fail: (reason: string) => never): object {
+  if (Array.isArray(value) || isPlain(value)) return value
+  if (types.isSet(value) || types.isTypedArray(value)) return [...value]
+  if (types.isMap(value)) return objectOfMap(value, fail)
+  if (types.isNativeError(value)) {
+    // These properties are not enumerable.
+    const { name, message, stack, cause } = value
+    return Object.assign({ name, message, stack, cause }, value)
+  }
+  return isOpaque(value) ? fail(`a ${describe(value)} has no fields; convert it first`) : value
+}
+
+function objectOfMap(map: ReadonlyMap<unknown, unknown>, fail: (reason: string) => never): object {
+  const fields: Record<string, unknown> = Object.create(null)
+  for (const [key, value] of map) {
+    if (!['string', 'number', 'bigint', 'boolean'].includes(typeof key)) {
+      fail(`a key of a Map must be a string or a number, not ${describe(key)}`)
+    }
+    const name = String(key)
+    if (name in fields) fail(`two keys have the name ${JSON.stringify(name)}`)
+    fields[name] = value
+  }
+  return fields
+}
