@@ -278,7 +278,11 @@
 -type nothing() :: undefined | nil | null.
 %% Bytes; or a map, which is stored as a structured record that every language can read.
 -type payload() :: iodata() | map().
--type record() :: {Key :: key(), Payload :: payload()} | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()}}.
+%% A received record is appended with its kind, key and attributes.
+-type record() ::
+    {Key :: key(), Payload :: payload()}
+    | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()} | [{text(), text()}]}
+    | received().
 %% The payload of a structured record (`hrecord') is decoded by {@link hrecord_decode/1}.
 -type received() :: #{
     id := #record_id{},
@@ -675,8 +679,10 @@ producer(Client, Stream, Options) ->
 
 %% @doc Appends one record and waits until it is stored.
 -spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) ->
-    case append_many(Producer, [{Key, Payload}]) of
+append(Producer, Key, Payload) -> append_one(Producer, {Key, Payload}).
+
+append_one(Producer, Record) ->
+    case append_many(Producer, [Record]) of
         {ok, [Id]} -> {ok, Id};
         {error, _} = Error -> Error
     end.
@@ -996,7 +1002,8 @@ close_query(Rows) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Rows)).
 -spec record_id_to_binary(#record_id{}) -> binary().
 record_id_to_binary(Id) -> hstreamdb_term:id_to_binary(Id).
 
-%% @doc What a map is stored as. Numbers become floats, and integers beyond 2^53 text with all their digits.
+%% @doc What a map is stored as. Numbers become floats, and integers beyond 2^53 text with all their digits. Dates, times
+%% and decimals of Elixir become text. An error names the field that cannot be stored, such as a binary that is not UTF-8.
 -spec hrecord_encode(map()) -> {ok, binary()} | {error, error()}.
 hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_nif:hrecord_encode(Fields).
 
@@ -1040,8 +1047,14 @@ to_record(Key, raw, Payload) -> {Key, #{header => #{flag => 1, key => Key}, payl
 to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, payload => Payload}}.
 
 %% @doc Takes a record, or several, for a producer of {@link start_producer/2}. Its callback is told of each.
--spec append(hstreamdb_names:name(), record() | [record()]) -> ok | {error, term()}.
-append(Name, Records) -> hstreamdb_published:append(Name, Records).
+%%
+%% For any other producer it appends one record, such as a received one, and waits until it is stored.
+-spec append(producer(), record() | [record()]) -> ok | {ok, #record_id{}} | {error, term()}.
+append(Producer, Records) ->
+    case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
+        true -> hstreamdb_published:append(Producer, Records);
+        false -> append_one(Producer, Records)
+    end.
 
 -spec append(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok | {error, term()}.
 append(Name, Key, Type, Payload) -> append(Name, to_record(Key, Type, Payload)).

@@ -94,7 +94,12 @@ append_sync(Name, Record, TimeoutMs) ->
 
 -spec append_flush(hstreamdb_names:name(), hstreamdb:record(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
-append_flush(Name, {Key, _} = Record, TimeoutMs) ->
+append_flush(Name, Record, TimeoutMs) ->
+    Key =
+        case Record of
+            #{key := Received} -> Received;
+            _ -> element(1, Record)
+        end,
     append_one(producer(Name), Record, TimeoutMs, fun(Producer) ->
         hstreamdb_reply:ignore(hstreamdb_nif:flush_key(Producer, hstreamdb_term:key(Key)))
     end).

@@ -100,11 +100,28 @@ value(Value) -> text(Value).
 
 %% What is no record must not be passed over in silence, nor found when half of the others are on their way.
 -spec record(hstreamdb:record()) -> {binary(), term()} | {binary(), term(), [{binary(), binary()}]}.
+record(#{kind := raw, key := Key, payload := Payload, attributes := Attributes}) when is_binary(Payload) ->
+    {key(Key), Payload, attributes(Attributes)};
+record(#{kind := hrecord, key := Key, payload := Payload, attributes := Attributes}) when is_binary(Payload) ->
+    {key(Key), {hrecord, Payload}, attributes(Attributes)};
+record(#{kind := hrecord, key := Key, payload := Fields, attributes := Attributes}) when is_map(Fields) ->
+    {key(Key), Fields, attributes(Attributes)};
+%% As `hstreamdb_client' has read it: the payload is encoded already.
+record({Key, #{header := #{flag := 'JSON', attributes := Attributes}, payload := Payload, recordId := _}}) ->
+    {key(Key), {hrecord, Payload}, attributes(Attributes)};
+record({Key, #{header := #{flag := Flag, attributes := Attributes}, payload := Payload}}) ->
+    {key(Key), flagged(Flag, Payload), attributes(Attributes)};
 record({Key, #{header := #{flag := Flag}, payload := Payload}}) -> {key(Key), flagged(Flag, Payload)};
 record({Key, Payload}) -> {key(Key), payload(Payload)};
-record({Key, Payload, Attributes}) when is_map(Attributes) ->
-    {key(Key), payload(Payload), [{text(Name), text(Value)} || {Name, Value} <- maps:to_list(Attributes)]};
+record({Key, Payload, Attributes}) when is_map(Attributes); is_list(Attributes) ->
+    {key(Key), payload(Payload), attributes(Attributes)};
 record(Other) -> error({no_record, Other}).
+
+attributes(Attributes) when is_map(Attributes) -> attributes(maps:to_list(Attributes));
+attributes(Pairs) -> lists:map(fun attribute/1, Pairs).
+
+attribute({Name, Value}) -> {text(Name), text(Value)};
+attribute(Other) -> error({no_attribute, Other}).
 
 payload(Payload) when is_binary(Payload); is_map(Payload) -> Payload;
 payload(Payload) -> iolist_to_binary(Payload).

@@ -6,6 +6,7 @@
 mod call;
 mod client;
 mod consumer;
+mod elixir;
 mod errors;
 mod ids;
 mod listener;

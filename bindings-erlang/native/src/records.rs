@@ -5,7 +5,7 @@ use crate::{
     ids::Ids,
     maps::map,
     reply::start,
-    value::{json_term, value_from},
+    value::{json_from, json_term},
 };
 use hstreamdb::{
     Error, ErrorKind, HRecord, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
@@ -36,7 +36,7 @@ pub fn plain_records(term: Term<'_>) -> Option<Vec<RecordView<'_>>> {
 }
 
 /// A list of `{Key, Payload}` and `{Key, Payload, Attributes}`, copied once into one buffer. A payload is a binary, a map for a
-/// structured record, or `{json, Text}` of one.
+/// structured record, `{json, Text}` of one, or `{hrecord, Bytes}` of one that was received.
 pub fn batch_from(term: Term<'_>) -> Result<RecordBatch> {
     let list: ListIterator<'_> = term.decode().map_err(|_| malformed("a list of records is expected"))?;
     let mut records = Vec::new();
@@ -80,7 +80,12 @@ fn payload_from(term: Term<'_>) -> Result<Record> {
     {
         return Record::hrecord_json(&text);
     }
-    HRecord::from_serialize(&Json::from(value_from(term)?)).map(|hrecord| Record::hrecord(&hrecord))
+    if let Ok((tag, encoded)) = term.decode::<(Atom, Binary<'_>)>()
+        && tag == atoms::hrecord()
+    {
+        return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded.as_slice().to_vec()) });
+    }
+    HRecord::from_serialize(&json_from(term)?).map(|hrecord| Record::hrecord(&hrecord))
 }
 
 fn key_from<'a>(key: &'a Binary<'_>) -> Result<&'a str> {

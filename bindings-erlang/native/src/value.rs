@@ -1,8 +1,16 @@
 //! Values of the core as terms, and terms as values.
 
-use crate::{errors::error_map, ids::id_term, maps::map};
+use crate::{
+    elixir::{self, Content},
+    errors::error_map,
+    ids::id_term,
+    maps::map,
+};
 use bytes::Bytes;
-use hstreamdb::{Error, ErrorKind, RecordId, bindings::Value};
+use hstreamdb::{
+    Error, ErrorKind, RecordId,
+    bindings::{FieldPath, Value},
+};
 use rustler::{
     Atom, Binary, Encoder, Env, ListIterator, MapIterator, Term, TermType, types::tuple::get_tuple,
 };
@@ -74,15 +82,31 @@ fn float_term(env: Env<'_>, number: f64) -> Term<'_> {
     if number.is_finite() { number.encode(env) } else { atoms::undefined().encode(env) }
 }
 
-/// `undefined`, `nil` and `null` are nothing; other atoms are texts.
+/// `undefined`, `nil` and `null` are nothing; other atoms are texts. Dates, times and decimals of Elixir are texts, its sets lists.
 ///
 /// # Errors
-/// `InvalidArgument` for what no call takes, such as a process id.
+/// `InvalidArgument`, with the field, for what no call takes, such as a process id.
 pub fn value_from(term: Term<'_>) -> Result<Value, Error> {
-    nested(term, 0)
+    nested(term, 0).map_err(|refusal| error_of("call", &refusal))
 }
 
-fn nested(term: Term<'_>, depth: usize) -> Result<Value, Error> {
+/// The JSON of a structured record.
+///
+/// # Errors
+/// As [`value_from`], and for values that JSON would change, such as a binary that is not UTF-8.
+pub fn json_from(term: Term<'_>) -> Result<Json, Error> {
+    let checked = nested(term, 0).and_then(|value| value.check_json().map(|()| value.into()));
+    checked.map_err(|refusal| error_of("encode hrecord", &refusal))
+}
+
+/// The field that is not accepted, and the reason.
+type Refusal = (FieldPath, String);
+
+fn error_of(operation: &'static str, (path, reason): &Refusal) -> Error {
+    Error::new(ErrorKind::InvalidArgument, operation).with_message(path.describe(reason))
+}
+
+fn nested(term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
     if depth > MAX_DEPTH {
         return Err(refuse(format!("lists and maps are nested deeper than {MAX_DEPTH}")));
     }
@@ -92,20 +116,47 @@ fn nested(term: Term<'_>, depth: usize) -> Result<Value, Error> {
         TermType::Float => term.decode().map(Value::Number).map_err(|_| refuse("a float is malformed")),
         TermType::Binary => text_value(term),
         TermType::List => {
-            let items: ListIterator<'_> = term.decode().map_err(|_| refuse("a list is malformed"))?;
-            items.map(|item| nested(item, depth + 1)).collect::<Result<_, _>>().map(Value::List)
+            let items = term.list_length().and_then(|_| term.decode::<ListIterator<'_>>());
+            list_value(items.map_err(|_| refuse("a list is improper"))?, depth)
         }
-        TermType::Map => {
-            let pairs = MapIterator::new(term).into_iter().flatten();
-            let pair = |(key, value)| Ok((nested(key, depth + 1)?, nested(value, depth + 1)?));
-            pairs.map(pair).collect::<Result<_, _>>().map(Value::Map)
-        }
+        TermType::Map => match elixir::content(term).transpose().map_err(refuse)? {
+            Some(Content::Text(text)) => Ok(Value::Text(text)),
+            Some(Content::Items(members)) => list_value(members.map(|(member, _)| member), depth),
+            None => map_value(term, depth),
+        },
         TermType::Tuple => tuple_value(term),
         other => Err(refuse(format!("a value of the type {other:?} is not accepted"))),
     }
 }
 
-fn atom_value(term: Term<'_>) -> Result<Value, Error> {
+fn list_value<'a>(items: impl Iterator<Item = Term<'a>>, depth: usize) -> Result<Value, Refusal> {
+    let mut values = Vec::new();
+    for item in items {
+        values.push(nested(item, depth + 1).map_err(|(path, reason)| (path.in_item(values.len()), reason))?);
+    }
+    Ok(Value::List(values))
+}
+
+fn map_value(map: Term<'_>, depth: usize) -> Result<Value, Refusal> {
+    let mut pairs = Vec::new();
+    for (key, value) in MapIterator::new(map).into_iter().flatten() {
+        let key = match nested(key, depth + 1)? {
+            // As a key, `nil` is a name like any other.
+            Value::Null => atom_text(key)?,
+            key => key,
+        };
+        match nested(value, depth + 1) {
+            Ok(value) => pairs.push((key, value)),
+            Err((path, reason)) => {
+                let name = Json::from(key);
+                return Err((path.in_field(name.as_str().unwrap_or(&name.to_string())), reason));
+            }
+        }
+    }
+    Ok(Value::Map(pairs))
+}
+
+fn atom_value(term: Term<'_>) -> Result<Value, Refusal> {
     if let Ok(value) = term.decode::<bool>() {
         return Ok(Value::Bool(value));
     }
@@ -113,19 +164,25 @@ fn atom_value(term: Term<'_>) -> Result<Value, Error> {
     if term.decode::<Atom>().is_ok_and(|atom| nothing.contains(&atom)) {
         return Ok(Value::Null);
     }
-    term.atom_to_string().map(Value::Text).map_err(|_| refuse("an atom is malformed"))
+    atom_text(term)
 }
 
-fn integer_value(term: Term<'_>) -> Result<Value, Error> {
+fn atom_text(term: Term<'_>) -> Result<Value, Refusal> {
+    term.atom_to_string()
+        .map(Value::Text)
+        .map_err(|_| refuse("the atom is not Latin-1; write it as a binary"))
+}
+
+fn integer_value(term: Term<'_>) -> Result<Value, Refusal> {
     let small = term.decode().map(Value::Integer);
     small
         .or_else(|_| term.decode().map(Value::Id))
         .or_else(|_| term.decode().map(Value::Hash))
-        .map_err(|_| refuse("an integer has more than 128 bits"))
+        .map_err(|_| refuse("the integer is out of range; write it as text"))
 }
 
 /// Record ids.
-fn tuple_value(term: Term<'_>) -> Result<Value, Error> {
+fn tuple_value(term: Term<'_>) -> Result<Value, Refusal> {
     let parts = get_tuple(term).unwrap_or_default();
     match parts.as_slice() {
         [tag, shard, batch, index] if is(*tag, atoms::record_id()) => {
@@ -148,7 +205,7 @@ fn is(term: Term<'_>, atom: Atom) -> bool {
 }
 
 /// Text, or bytes where it is not UTF-8.
-fn text_value(term: Term<'_>) -> Result<Value, Error> {
+fn text_value(term: Term<'_>) -> Result<Value, Refusal> {
     let bytes: Binary<'_> = term.decode().map_err(|_| refuse("a binary is malformed"))?;
     Ok(match std::str::from_utf8(bytes.as_slice()) {
         Ok(text) => Value::Text(text.to_owned()),
@@ -156,6 +213,6 @@ fn text_value(term: Term<'_>) -> Result<Value, Error> {
     })
 }
 
-fn refuse(reason: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidArgument, "call").with_message(reason)
+fn refuse(reason: impl Into<String>) -> Refusal {
+    (FieldPath::default(), reason.into())
 }

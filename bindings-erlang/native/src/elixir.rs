@@ -1,0 +1,103 @@
+//! Structs of Elixir that stand for one value: dates, times, decimals and sets.
+
+use rustler::{Atom, Decoder, MapIterator, Term};
+
+mod atoms {
+    rustler::atoms! {
+        struct_name = "__struct__",
+        date = "Elixir.Date",
+        time = "Elixir.Time",
+        naive_date_time = "Elixir.NaiveDateTime",
+        date_time = "Elixir.DateTime",
+        decimal = "Elixir.Decimal",
+        map_set = "Elixir.MapSet",
+        iso = "Elixir.Calendar.ISO",
+        calendar, year, month, day, hour, minute, second, microsecond, utc_offset, std_offset, sign, coef, exp, map,
+    }
+}
+
+/// The value of such a struct.
+pub enum Content<'a> {
+    /// ISO 8601, or the digits of a decimal.
+    Text(String),
+    /// The members of a set.
+    Items(MapIterator<'a>),
+}
+
+/// `None` for any other map.
+///
+/// # Errors
+/// Why the struct has no such value.
+pub fn content(map: Term<'_>) -> Option<Result<Content<'_>, &'static str>> {
+    let name: Atom = field(map, atoms::struct_name())?;
+    let text = if name == atoms::date() {
+        date(map)
+    } else if name == atoms::time() {
+        time(map)
+    } else if name == atoms::naive_date_time() {
+        date_time(map)
+    } else if name == atoms::date_time() {
+        date_time(map).zip(zone(map)).map(|(time, zone)| time + &zone)
+    } else if name == atoms::decimal() {
+        return Some(
+            decimal(map).map(Content::Text).ok_or("the Decimal is not finite, or has more than 38 digits"),
+        );
+    } else if name == atoms::map_set() {
+        return Some(field(map, atoms::map()).map(Content::Items).ok_or("the MapSet is malformed"));
+    } else {
+        return None;
+    };
+    let text = text.filter(|_| field(map, atoms::calendar()) == Some(atoms::iso()));
+    Some(text.map(Content::Text).ok_or("the date or time is malformed, or not of Calendar.ISO"))
+}
+
+fn field<'a, T: Decoder<'a>>(map: Term<'a>, name: Atom) -> Option<T> {
+    map.map_get(name).ok()?.decode().ok()
+}
+
+fn date(map: Term<'_>) -> Option<String> {
+    let year: i32 = field(map, atoms::year())?;
+    let (month, day): (u8, u8) = (field(map, atoms::month())?, field(map, atoms::day())?);
+    Some(format!("{}{:04}-{month:02}-{day:02}", if year < 0 { "-" } else { "" }, year.unsigned_abs()))
+}
+
+/// With as many digits of the fraction as its precision says, and all that are not zero.
+fn time(map: Term<'_>) -> Option<String> {
+    let [hour, minute, second] =
+        [atoms::hour(), atoms::minute(), atoms::second()].map(|name| field::<u8>(map, name));
+    let (micros, precision): (u32, usize) = field(map, atoms::microsecond())?;
+    let digits = format!("{micros:06}");
+    let fraction = digits.get(..precision.max(digits.trim_end_matches('0').len()))?;
+    let point = if fraction.is_empty() { "" } else { "." };
+    Some(format!("{:02}:{:02}:{:02}{point}{fraction}", hour?, minute?, second?))
+}
+
+fn date_time(map: Term<'_>) -> Option<String> {
+    Some(format!("{}T{}", date(map)?, time(map)?))
+}
+
+fn zone(map: Term<'_>) -> Option<String> {
+    let offset = field::<i32>(map, atoms::utc_offset())?.checked_add(field(map, atoms::std_offset())?)?;
+    let (sign, seconds) = (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs());
+    let minutes = format!("{sign}{:02}:{:02}", seconds / 3600, seconds / 60 % 60);
+    Some(match seconds % 60 {
+        _ if offset == 0 => "Z".to_owned(),
+        0 => minutes,
+        rest => format!("{minutes}:{rest:02}"),
+    })
+}
+
+/// `1.10`; with an exponent where the point would be far from the digits.
+fn decimal(map: Term<'_>) -> Option<String> {
+    let sign = if field::<i8>(map, atoms::sign())? < 0 { "-" } else { "" };
+    let (coefficient, exponent): (u128, i32) = (field(map, atoms::coef())?, field(map, atoms::exp())?);
+    Some(match exponent {
+        0 => format!("{sign}{coefficient}"),
+        -38..0 => {
+            let scale = exponent.unsigned_abs();
+            let unit = 10_u128.pow(scale);
+            format!("{sign}{}.{:02$}", coefficient / unit, coefficient % unit, scale as usize)
+        }
+        _ => format!("{sign}{coefficient}E{exponent:+}"),
+    })
+}
