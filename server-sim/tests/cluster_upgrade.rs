@@ -3,6 +3,9 @@
 
 mod support;
 
+#[path = "upgrade/attempts.rs"]
+mod attempts;
+
 use futures::StreamExt as _;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, server_binary};
