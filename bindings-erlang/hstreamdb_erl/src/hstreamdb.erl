@@ -893,7 +893,7 @@ unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 -spec unsubscribe(consumer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
 unsubscribe({Handle, _} = Consumer, TimeoutMs) ->
     _ = hstreamdb_nif:stop_delivery(Handle),
-    {messages, Mailbox} = process_info(self(), messages),
+    Mailbox = hstreamdb_reply:mailbox(),
     Unseen = [Batch || {hstreamdb_records, {From, _}, #{handle := Batch}} <- Mailbox, From =:= Handle],
     _ = [hstreamdb_nif:return_unseen(Handle, Batch) || Batch <- Unseen],
     Leaving = hstreamdb_nif:unsubscribe(Handle, TimeoutMs),

@@ -2,7 +2,7 @@
 %% the mailbox of a process that stopped waiting.
 -module(hstreamdb_reply).
 
--export([call/1, call/2, await/2, ignore/1, failed/3]).
+-export([call/1, call/2, await/2, ignore/1, failed/3, mailbox/0]).
 
 %% The core bounds every call. No process should wait without end for a message that a fault has swallowed.
 -define(SPARE_MS, 300000).
@@ -78,3 +78,12 @@ failed(Kind, Message, Applied) ->
         retryable => false,
         may_have_been_applied => Applied
     }}.
+
+%% @doc The messages of the calling process, which stay in its mailbox.
+-spec mailbox() -> [term()].
+mailbox() ->
+    %% Without a receive, `process_info' leaves out the newest messages on OTP 25.
+    Marker = self() ! make_ref(),
+    receive
+        Marker -> element(2, process_info(self(), messages))
+    end.

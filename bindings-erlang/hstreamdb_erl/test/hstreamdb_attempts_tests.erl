@@ -35,7 +35,9 @@ attempts_test_() ->
              || {Name, Test} <- [
                     {"no batch reaches a handler after it has closed or unsubscribed", fun leaving/1},
                     {"a handler that crashes on one batch loses only that one", fun(U) -> crashes(U, 1, handler) end},
-                    {"a handler that crashes on one record of a batch loses only that one", fun(U) -> crashes(U, 10, handler) end},
+                    {"a handler that crashes on one record of a batch loses only that one", fun(U) ->
+                        crashes(U, 10, handler)
+                    end},
                     {"a process that crashes with a full mailbox loses only one record", fun(U) -> crashes(U, 1, messages) end},
                     {"batches that are left in the mailbox do not count", fun left_in_mailbox/1}
                 ]
@@ -133,7 +135,8 @@ crashes(Url, Size, Kind) ->
         Test ! {handled, Numbers},
         lists:member(10, Numbers) andalso hstreamdb:unsubscribe(Consumer)
     end,
-    ?assertEqual([on_purpose, on_purpose, on_purpose, normal], [consume(Kind, Client, Name, Handle) || _ <- lists:seq(1, 4)]),
+    Reasons = [consume(Kind, Client, Name, Handle) || _ <- lists:seq(1, 4)],
+    ?assertEqual([on_purpose, on_purpose, on_purpose, normal], Reasons),
     ?assertEqual([1 | lists:seq(3, 10)], handled()),
     ?assertEqual([2], dead_letters(Client, Dead)),
     ok = hstreamdb:close(Client).
@@ -149,8 +152,7 @@ left_in_mailbox(Url) ->
         after ?WAIT_MS -> error(no_batch)
         end,
         hstreamdb_server:eventually(fun() ->
-            {messages, Mailbox} = process_info(self(), messages),
-            [] =/= [Left || {hstreamdb_records, From, Left} <- Mailbox, From =:= Consumer]
+            [] =/= [Left || {hstreamdb_records, From, Left} <- hstreamdb_reply:mailbox(), From =:= Consumer]
         end),
         {ok, #{clean := true}} = hstreamdb:unsubscribe(Consumer)
     end,
