@@ -70,6 +70,12 @@ pub const BROKEN: &[(Fault, &str)] = &[
         "what a leaving consumer has comes to the other one at once, if the subscription asks for it",
     ),
     (Fault::DropPolicies, "a record that is delivered too often goes to the dead-letter stream"),
+    (Fault::DropReports, "records that wait in a consumer count as no attempt"),
+    (Fault::DropReports, "an orderly stop returns prefetched records at once, in order and uncounted"),
+    (
+        Fault::DropReports,
+        "records of a killed consumer come again one by one, and only the one that fails alone is a dead letter",
+    ),
     (Fault::IgnoreCommands, "a subscription that was moved back delivers again what was acknowledged"),
     (Fault::SkipPoison, "a batch that nobody can read is reported and passed over"),
     (
