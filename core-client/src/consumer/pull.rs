@@ -86,7 +86,7 @@ impl Shared {
             // Half, so that an application that collects records can still acknowledge this one in time.
             held.isolated = alone.then(|| (batch.clone(), Instant::now() + self.isolation_limit() / 2));
         }
-        held.receipt = None;
+        (held.receipt, held.returns_at) = (None, None);
         held.batches.pop_front();
         self.suspects.changed.notify_waiters();
         Step::Give(batch)

@@ -277,3 +277,19 @@ async fn an_application_that_collects_records_waits_for_one_last_attempt_only() 
     consumer.ack(&ids).unwrap();
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_suspect_does_not_count_if_the_call_for_it_was_dropped() {
+    let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
+    let ids = queue.append(1, 2).await;
+    let first = queue.consumer(0).await;
+    receive(&first, 2).await;
+    first.stop(GRACE).await.unwrap();
+    let consumer = queue.consumer(2).await;
+    assert!(futures::FutureExt::now_or_never(consumer.next_batch()).is_none(), "it waits for a receipt");
+    sleep(5 * TIMEOUT / 2).await;
+    for _ in &ids {
+        consumer.ack(&receive(&consumer, 1).await).unwrap();
+    }
+    assert_eq!(queue.dead_letters(&ids).await, []);
+}

@@ -15,13 +15,15 @@ const REPORT_DELAY: Duration = Duration::from_millis(50);
 impl Session {
     /// When the next reports are due.
     pub(super) fn next_report(&mut self, now: Instant) -> Option<Instant> {
+        let shared = &self.shared;
+        let next_check = shared.suspects.return_unclaimed(&shared.reports, shared.isolation_limit() / 2, now);
         let urgency = if self.takes_reports { self.shared.reports.urgency() } else { Urgency::None };
         self.reports_due = match urgency {
             Urgency::None => None,
             Urgency::Soon => self.reports_due.or(Some(now + REPORT_DELAY)),
             Urgency::Now => Some(now),
         };
-        self.reports_due
+        self.reports_due.into_iter().chain(next_check).min()
     }
 
     /// Whether the next message may be read. Directives must get through to a consumer whose buffer is full; the server's credit limits
