@@ -54,6 +54,16 @@ errors_name_the_field_test() ->
         ]
     ].
 
+deep_values_are_refused_test() ->
+    [
+        ?assertMatch(
+            {error, #{kind := invalid_argument}},
+            hstreamdb:hrecord_encode(#{a => lists:foldl(fun(_, Inner) -> Wrap(Inner) end, 1, lists:seq(1, Depth))})
+        )
+     || Depth <- [31, 1000],
+        Wrap <- [fun(Inner) -> #{a => Inner} end, fun(Inner) -> struct("MapSet", #{map => #{Inner => []}}) end]
+    ].
+
 server_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun({_, _, Url}) ->
         {timeout, 60, {"a received record keeps its kind, key and attributes", fun() -> forwarded(Url) end}}

@@ -21,7 +21,7 @@ pub enum Content<'a> {
     /// ISO 8601, or the digits of a decimal.
     Text(String),
     /// The members of a set.
-    Items(MapIterator<'a>),
+    Items(Box<MapIterator<'a>>),
 }
 
 /// `None` for any other map.
@@ -43,7 +43,9 @@ pub fn content(map: Term<'_>) -> Option<Result<Content<'_>, &'static str>> {
             decimal(map).map(Content::Text).ok_or("the Decimal is not finite, or has more than 38 digits"),
         );
     } else if name == atoms::map_set() {
-        return Some(field(map, atoms::map()).map(Content::Items).ok_or("the MapSet is malformed"));
+        return Some(
+            field(map, atoms::map()).map(Box::new).map(Content::Items).ok_or("the MapSet is malformed"),
+        );
     } else {
         return None;
     };
