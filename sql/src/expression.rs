@@ -1,13 +1,14 @@
-//! Expressions, and what they give for one row.
-//!
-//! These rules hold for every way to evaluate them: `library` does the frequent operations for whole columns and takes these functions for
-//! the others, and for the rows of a batch in which one fails.
+//! Expressions, and their value for one row.
 
 use crate::functions::{self, Function, MOST_BYTES, Outcome, TOO_LONG, cast::Target};
 use crate::interval::Interval;
 use crate::number::finite;
-use crate::value::{Type, Value};
+use crate::value::Value;
 use chrono::{DateTime, Days, Months, NaiveTime, TimeDelta, Utc};
+use smallvec::SmallVec;
+
+/// A larger constant is not folded, so that a short statement cannot hold much memory.
+const MAX_FOLDED_BYTES: usize = 64 << 10;
 
 /// An expression over the columns of a row.
 #[derive(Debug, Clone, PartialEq)]
@@ -89,23 +90,85 @@ impl Expression {
                 let value = arguments.first().and_then(|argument| argument.evaluate(row).ok());
                 Ok(value.unwrap_or(Value::Null))
             }
-            Expression::Call { operation, arguments, .. } => {
-                let mut bytes = 0;
-                let arguments = arguments.iter().map(|argument| {
-                    let value = argument.evaluate(row)?;
-                    // Those of columns and constants are no copies.
-                    if matches!(argument, Expression::Call { .. }) {
-                        bytes += value.text_bytes();
-                    }
-                    if bytes > MOST_BYTES { Err(TOO_LONG.into()) } else { Ok(value) }
-                });
-                operation.apply(&arguments.collect::<Result<Vec<_>, String>>()?)
-            }
+            Expression::Call { operation, arguments, .. } => match (operation, &arguments[..]) {
+                (Operation::Compare(comparison), [left, right]) => {
+                    Expression::binary(left, right, row, |left, right| comparison.apply(left, right))
+                }
+                (Operation::Arithmetic(arithmetic), [left, right]) => {
+                    Expression::binary(left, right, row, |left, right| arithmetic.apply(left, right))
+                }
+                _ => Expression::call(*operation, arguments, row),
+            },
         }
     }
-}
 
-impl Expression {
+    /// The value of a column or a constant, which needs no evaluation.
+    #[inline]
+    pub(crate) fn stored<'a, 'v: 'a>(&'a self, row: &'a [Value<'v>]) -> Option<&'a Value<'a>> {
+        match self {
+            Expression::Constant(value) => Some(value),
+            Expression::Column(index) => row.get(*index),
+            Expression::Call { .. } => None,
+        }
+    }
+
+    /// An operator with two operands, which is NULL if one of them is. Columns and constants are used where they are.
+    #[inline]
+    fn binary<'a>(
+        left: &Expression,
+        right: &Expression,
+        row: &[Value<'_>],
+        apply: impl FnOnce(&Value<'_>, &Value<'_>) -> Outcome<'a>,
+    ) -> Outcome<'a> {
+        let (computed_left, computed_right);
+        let left = match left.stored(row) {
+            Some(value) => value,
+            None => {
+                computed_left = left.evaluate(row)?;
+                &computed_left
+            }
+        };
+        let right = match right.stored(row) {
+            Some(value) => value,
+            None => {
+                computed_right = right.evaluate(row)?;
+                &computed_right
+            }
+        };
+        match (left, right) {
+            (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
+            _ => apply(left, right),
+        }
+    }
+
+    fn call<'a>(operation: Operation, arguments: &'a [Expression], row: &'a [Value<'_>]) -> Outcome<'a> {
+        let (mut values, mut bytes) = (SmallVec::<[Value<'a>; 4]>::with_capacity(arguments.len()), 0);
+        for argument in arguments {
+            let value = argument.evaluate(row)?;
+            // Those of columns and constants are no copies.
+            if matches!(argument, Expression::Call { .. }) {
+                bytes += value.text_bytes();
+            }
+            if bytes > MOST_BYTES {
+                return Err(TOO_LONG.into());
+            }
+            values.push(value);
+        }
+        operation.apply(&values)
+    }
+
+    /// The same expression with each part that names no column replaced by its value. A part that fails stays, and fails for each row
+    /// that reaches it.
+    pub(crate) fn folded(self) -> Expression {
+        let Expression::Call { operation, arguments, depth } = self else { return self };
+        let arguments: Vec<Expression> = arguments.into_iter().map(Expression::folded).collect();
+        let is_constant = arguments.iter().all(|argument| matches!(argument, Expression::Constant(_)));
+        let call = Expression::Call { operation, arguments, depth };
+        let value = is_constant.then(|| call.evaluate(&[]).ok()).flatten();
+        let value = value.filter(|value| value.text_bytes() <= MAX_FOLDED_BYTES).map(Value::into_owned);
+        value.map_or(call, Expression::Constant)
+    }
+
     /// Marks the columns that it names.
     pub(crate) fn mark(&self, columns: &mut [bool]) {
         match self {
@@ -119,8 +182,8 @@ impl Expression {
 }
 
 impl Operation {
-    /// Its result for values.
-    pub(crate) fn apply<'a>(&self, arguments: &[Value<'a>]) -> Outcome<'a> {
+    /// Its result for values. [`Expression::evaluate`] handles comparisons and arithmetic itself.
+    fn apply<'a>(&self, arguments: &[Value<'a>]) -> Outcome<'a> {
         if let Operation::IsNull = self {
             return Ok(Value::Boolean(matches!(arguments, [Value::Null])));
         }
@@ -132,8 +195,6 @@ impl Operation {
             (Operation::And | Operation::Or, [Value::Boolean(value)]) => Ok(Value::Boolean(*value)),
             (Operation::Not, [Value::Boolean(value)]) => Ok(Value::Boolean(!value)),
             (Operation::And | Operation::Or | Operation::Not, [other]) => Err(other.is_no("a BOOLEAN")),
-            (Operation::Compare(comparison), [left, right]) => comparison.apply(left, right),
-            (Operation::Arithmetic(arithmetic), [left, right]) => arithmetic.apply(left, right),
             (Operation::Cast(target), [value]) => target.cast(value),
             (Operation::Function(function), arguments) => {
                 (function.run)(arguments).map_err(|error| format!("{}: {error}", function.name))
@@ -147,28 +208,6 @@ impl Operation {
             // Each quotes what the one inside has quoted: such texts double with every level.
             Ok(Value::Text(text) | Value::Json(text)) if text.len() > MOST_BYTES => Err(TOO_LONG.into()),
             _ => result,
-        }
-    }
-
-    /// The type of its results, as far as the types of its arguments tell.
-    pub(crate) fn returns(&self, arguments: &[Type]) -> Type {
-        use Type::{Float, Integer, Json};
-        match (self, arguments) {
-            (Operation::Arithmetic(Arithmetic::Divide), [Integer | Float, Integer | Float]) => Float,
-            (Operation::Arithmetic(_), [Integer, Integer]) => Integer,
-            (Operation::Arithmetic(_), [Integer | Float, Integer | Float]) => Float,
-            (Operation::Arithmetic(_), _) => Json,
-            (Operation::Cast(target), _) => target.returns(),
-            (Operation::OrNull, [kind]) => *kind,
-            (Operation::Function(Function { returns: Some(returns), .. }), _) => *returns,
-            (Operation::Function(_), [first, others @ ..]) if others.iter().all(|other| other == first) => {
-                *first
-            }
-            (Operation::Function(_), _) => {
-                let are_numbers = arguments.iter().all(|kind| matches!(kind, Integer | Float));
-                if are_numbers { Float } else { Json }
-            }
-            _ => Type::Boolean,
         }
     }
 }
@@ -224,7 +263,7 @@ impl Arithmetic {
     }
 
     /// Nothing if the result is no INTEGER.
-    pub(crate) fn of_integers(self, left: i64, right: i64) -> Option<i64> {
+    fn of_integers(self, left: i64, right: i64) -> Option<i64> {
         match self {
             Arithmetic::Add => left.checked_add(right),
             Arithmetic::Subtract => left.checked_sub(right),
@@ -234,7 +273,7 @@ impl Arithmetic {
         }
     }
 
-    pub(crate) fn of_floats(self, left: f64, right: f64) -> Result<f64, &'static str> {
+    fn of_floats(self, left: f64, right: f64) -> Result<f64, &'static str> {
         let result = match self {
             Arithmetic::Add => left + right,
             Arithmetic::Subtract => left - right,

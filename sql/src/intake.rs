@@ -1,15 +1,11 @@
 //! Rows on their way into a query: its condition and its expressions are evaluated for some of them at a time.
 
+use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expression::Expression;
-use crate::library::{Evaluated, Evaluator, Table};
 use crate::record::{Column, Columns, Records};
 use crate::results::{NO_ROW, NO_VALUE, Results, refused};
 use hstream_query::engine::SqlError;
 use std::ops::Range;
-
-/// Most rows, and about as many bytes, that are evaluated together. Each operation makes columns of this size.
-pub(crate) const ROWS_AT_ONCE: usize = 8192;
-pub(crate) const BYTES_AT_ONCE: usize = 1 << 20;
 
 /// See the module.
 #[derive(Debug)]
@@ -47,48 +43,49 @@ impl Intake {
     /// Gives `take` the rows of a step that the condition lets through, some at a time, with what the expressions give for them.
     ///
     /// # Errors
-    /// Those of `take`; the library refuses what it should take.
+    /// Those of `take`; the values take too much memory.
     pub(crate) fn read(
-        &mut self,
+        &self,
         records: &Records<'_>,
         results: &mut Results,
-        mut take: impl FnMut(&Evaluated, &mut Results) -> Result<(), SqlError>,
+        mut take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let (mut first, mut bytes) = (0, 0);
+        let (mut first, mut bytes, chunk_rows) = (0, 0, self.evaluator.chunk_rows(self.columns));
         for row in 0..records.len() {
             bytes += records.bytes(row);
-            if row > first && (bytes >= BYTES_AT_ONCE || row - first == ROWS_AT_ONCE) {
-                take(&self.evaluate(records, first..row, results)?, results)?;
+            if row > first && (bytes >= MAX_CHUNK_BYTES || row - first == chunk_rows) {
+                self.read_chunk(records, first..row, results, &mut take)?;
                 (first, bytes) = (row, records.bytes(row));
             }
         }
-        take(&self.evaluate(records, first..records.len(), results)?, results)
+        self.read_chunk(records, first..records.len(), results, &mut take)
     }
 
-    fn evaluate(
-        &mut self,
+    fn read_chunk(
+        &self,
         records: &Records<'_>,
         rows: Range<usize>,
         results: &mut Results,
-    ) -> Result<Evaluated, SqlError> {
-        let mut table = Table::new(self.columns);
+        take: &mut impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let mut chunk = Chunk::new(self.columns, rows.len());
         let mut values = Vec::new();
         let mut whole = Vec::with_capacity(rows.len());
         for row in rows {
             match records.columns(row, &self.needed, &mut values) {
                 Ok(()) => {
-                    table.push(&values);
+                    chunk.push(&mut values);
                     whole.push(row);
                 }
                 Err(why) => results.leave_out(NO_ROW, records.place(row), why),
             }
         }
-        let evaluated = self.evaluator.evaluate(table, |failure| {
+        let evaluated = self.evaluator.evaluate(&chunk, |failure| {
             let reason = if failure.is_filter { "WHERE failed" } else { NO_VALUE };
             results.leave_out(reason, records.place(whole[failure.row]), failure.why);
         });
         let mut evaluated = evaluated.map_err(|error| refused(&error))?;
         evaluated.rows.iter_mut().for_each(|row| *row = whole[*row]);
-        Ok(evaluated)
+        take(&evaluated, results)
     }
 }

@@ -14,13 +14,13 @@
 //! `parser`, `functions` and `projection` list the smaller differences.
 
 mod aggregates;
+mod evaluator;
 mod explain;
 mod expression;
 mod functions;
 mod groups;
 mod intake;
 mod interval;
-mod library;
 mod members;
 mod number;
 mod parser;
@@ -44,7 +44,7 @@ pub struct Sql;
 
 impl Engine for Sql {
     fn version(&self) -> String {
-        format!("hstream-sql {} with DataFusion 54.2", env!("CARGO_PKG_VERSION"))
+        format!("hstream-sql {}", env!("CARGO_PKG_VERSION"))
     }
 
     fn read(&self, text: &str) -> Result<Statement, SqlError> {

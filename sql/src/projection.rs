@@ -1,7 +1,7 @@
 //! A query without groups at work: rows that a condition lets through, and what the query takes of them.
 
+use crate::evaluator::Evaluated;
 use crate::intake::Intake;
-use crate::library::Evaluated;
 use crate::members::{Members, Source};
 use crate::parser::Select;
 use crate::record::{self, Columns, Records};
@@ -47,7 +47,7 @@ impl Shape {
         &self,
         (records, row): (&'v Records<'_>, usize),
         copied: &mut Vec<Value<'v>>,
-        (evaluated, place): (&Evaluated, usize),
+        (evaluated, place): (&Evaluated<'_>, usize),
         results: &mut Results,
     ) -> Result<(), Refusal> {
         if !self.copied.is_empty() {

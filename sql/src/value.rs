@@ -30,16 +30,15 @@ pub(crate) enum Value<'a> {
     Interval(Interval),
 }
 
-/// The type of a value, or of a column of values.
+/// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Type {
-    /// Only NULLs.
     Null,
     Boolean,
     Integer,
     Float,
     Text,
-    /// Objects and arrays; of a column also that it has several types.
+    /// Objects and arrays.
     Json,
     Bytes,
     Date,

@@ -7,7 +7,7 @@ mod distinct;
 mod extremes;
 mod numbers;
 
-use crate::library::Evaluated;
+use crate::evaluator::Evaluated;
 use crate::value::Value;
 use distinct::Distinct;
 use extremes::{Extreme, Top};
@@ -69,7 +69,7 @@ pub(crate) trait Column: Debug + Send {
     /// Takes in what an expression gives for some rows, each for its group. `failed` is told of the values that it does not take.
     fn add(
         &mut self,
-        values: (&Evaluated, usize),
+        values: (&Evaluated<'_>, usize),
         rows: Range<usize>,
         groups: &[u32],
         failed: &mut dyn FnMut(usize, String),
@@ -146,7 +146,7 @@ impl<S: State> Column for States<S> {
 
     fn add(
         &mut self,
-        (evaluated, argument): (&Evaluated, usize),
+        (evaluated, argument): (&Evaluated<'_>, usize),
         rows: Range<usize>,
         groups: &[u32],
         failed: &mut dyn FnMut(usize, String),

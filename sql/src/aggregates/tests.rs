@@ -1,5 +1,5 @@
 use super::*;
-use crate::library::{Evaluator, Table};
+use crate::evaluator::{Chunk, Evaluator};
 
 /// What an aggregate gives for the values of one group, and what it does not take.
 fn of(function: Function, values: &str) -> (String, Vec<String>) {
@@ -9,10 +9,10 @@ fn of(function: Function, values: &str) -> (String, Vec<String>) {
     let mut failed = Vec::new();
     // Some come alone, and some together.
     for values in values.elements().unwrap().chunks(2) {
-        let mut table = Table::new(1);
-        values.iter().for_each(|value| table.push(&[Value::of_json(value).unwrap()]));
-        let mut evaluator = Evaluator::new(None, vec![crate::expression::Expression::Column(0)]);
-        let evaluated = evaluator.evaluate(table, |_| panic!("a column does not fail")).unwrap();
+        let mut chunk = Chunk::new(1, values.len());
+        values.iter().for_each(|value| chunk.push(&mut vec![Value::of_json(value).unwrap()]));
+        let evaluator = Evaluator::new(None, vec![crate::expression::Expression::Column(0)]);
+        let evaluated = evaluator.evaluate(&chunk, |_| panic!("a column does not fail")).unwrap();
         let groups = vec![0; values.len()];
         column.add((&evaluated, 0), 0..values.len(), &groups, &mut |_, why| failed.push(why));
     }

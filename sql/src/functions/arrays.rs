@@ -5,29 +5,27 @@ use crate::value::{Type, Value};
 use std::collections::HashSet;
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function::new("ARRAY_CONTAIN", (2, 2), Type::Boolean, |of| {
+    Function::new("ARRAY_CONTAIN", (2, 2), |of| {
         Ok(Value::Boolean(of[0].elements()?.contains(&of[1].to_json().as_str())))
     }),
-    Function::new("ARRAY_REMOVE", (2, 2), Type::Json, |of| {
+    Function::new("ARRAY_REMOVE", (2, 2), |of| {
         let element = of[1].to_json();
         Ok(Value::array(of[0].elements()?.into_iter().filter(|other| *other != element)))
     }),
-    Function::new("ARRAY_LENGTH", (1, 1), Type::Integer, |of| {
-        Ok(Value::Integer(of[0].elements()?.len() as i64))
-    }),
-    Function::new("ARRAY_DISTINCT", (1, 1), Type::Json, |of| Ok(distinct(of[0].elements()?))),
-    Function::new("ARRAY_UNION", (2, 2), Type::Json, |of| {
+    Function::new("ARRAY_LENGTH", (1, 1), |of| Ok(Value::Integer(of[0].elements()?.len() as i64))),
+    Function::new("ARRAY_DISTINCT", (1, 1), |of| Ok(distinct(of[0].elements()?))),
+    Function::new("ARRAY_UNION", (2, 2), |of| {
         Ok(distinct(of[0].elements()?.into_iter().chain(of[1].elements()?)))
     }),
-    Function::new("ARRAY_EXCEPT", (2, 2), Type::Json, |of| {
+    Function::new("ARRAY_EXCEPT", (2, 2), |of| {
         let others: HashSet<&str> = of[1].elements()?.into_iter().collect();
         Ok(distinct(of[0].elements()?.into_iter().filter(|element| !others.contains(element))))
     }),
-    Function::new("ARRAY_INTERSECT", (2, 2), Type::Json, |of| {
+    Function::new("ARRAY_INTERSECT", (2, 2), |of| {
         let others: HashSet<&str> = of[1].elements()?.into_iter().collect();
         Ok(distinct(of[0].elements()?.into_iter().filter(|element| others.contains(element))))
     }),
-    Function::new("ARRAY_JOIN", (1, 2), Type::Text, |of| {
+    Function::new("ARRAY_JOIN", (1, 2), |of| {
         let separator = of.get(1).map_or(Ok(","), text)?;
         let mut joined = String::new();
         for (index, element) in values(&of[0])?.into_iter().enumerate() {
@@ -41,9 +39,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
         }
         Ok(Value::text(joined))
     }),
-    Function::new("ARRAY_MAX", (1, 1), Type::Json, |of| last(&of[0], false)),
-    Function::new("ARRAY_MIN", (1, 1), Type::Json, |of| last(&of[0], true)),
-    Function::new("ARRAY_SORT", (1, 1), Type::Json, |of| {
+    Function::new("ARRAY_MAX", (1, 1), |of| last(&of[0], false)),
+    Function::new("ARRAY_MIN", (1, 1), |of| last(&of[0], true)),
+    Function::new("ARRAY_SORT", (1, 1), |of| {
         let sorted = sorted(&of[0])?;
         Ok(Value::array(sorted.iter().map(Value::to_json)))
     }),

@@ -29,10 +29,6 @@ pub(crate) const TYPES: [(&str, Type); 11] = [
 ];
 
 impl Target {
-    pub(crate) fn returns(self) -> Type {
-        if self.levels > 0 { Type::Json } else { self.to }
-    }
-
     /// The value in this type. It is not NULL.
     pub(crate) fn cast<'a>(self, value: &Value<'a>) -> Outcome<'a> {
         let Some(levels) = self.levels.checked_sub(1) else { return cast(value, self.to) };

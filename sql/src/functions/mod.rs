@@ -14,7 +14,7 @@ pub(crate) use operators::{
     ARRAY, BETWEEN, BETWEEN_SYMMETRIC, FIELD, FIELD_TEXT, IN, ITEM, PATH, PATH_TEXT, SLICE,
 };
 
-use crate::value::{Type, Value};
+use crate::value::Value;
 use std::hash::{Hash, Hasher};
 
 /// A value, or why the expression failed.
@@ -30,8 +30,6 @@ pub(crate) struct Function {
     pub(crate) name: &'static str,
     /// Fewest and most arguments.
     pub(crate) arguments: (usize, usize),
-    /// The type of its results, JSONB if they have several; nothing if it is that of the arguments.
-    pub(crate) returns: Option<Type>,
     /// Whether it looks at NULLs. Others give NULL for each.
     pub(crate) takes_null: bool,
     pub(crate) run: for<'a> fn(&[Value<'a>]) -> Outcome<'a>,
@@ -55,14 +53,9 @@ impl Function {
     const fn new(
         name: &'static str,
         (fewest, most): (usize, usize),
-        returns: Type,
         run: for<'a> fn(&[Value<'a>]) -> Outcome<'a>,
     ) -> Function {
-        Function { name, arguments: (fewest, most), returns: Some(returns), takes_null: false, run }
-    }
-
-    const fn of_its_arguments(self) -> Function {
-        Function { returns: None, ..self }
+        Function { name, arguments: (fewest, most), takes_null: false, run }
     }
 
     const fn that_takes_null(self) -> Function {

@@ -1,22 +1,21 @@
 //! Operators with a notation of their own, as functions of their operands.
 
 use super::{Function, MOST_BYTES, Outcome, TOO_LONG, text, whole_number};
-use crate::value::{Type, Value};
+use crate::value::Value;
 
 /// `x BETWEEN a AND b`
-pub(crate) static BETWEEN: Function = Function::new("BETWEEN", (3, 3), Type::Boolean, |of| {
+pub(crate) static BETWEEN: Function = Function::new("BETWEEN", (3, 3), |of| {
     Ok(Value::Boolean(of[0].order(&of[1])?.is_ge() && of[0].order(&of[2])?.is_le()))
 });
 
 /// `x BETWEEN SYMMETRIC a AND b`
-pub(crate) static BETWEEN_SYMMETRIC: Function =
-    Function::new("BETWEEN SYMMETRIC", (3, 3), Type::Boolean, |of| {
-        let (first, second) = (of[0].order(&of[1])?, of[0].order(&of[2])?);
-        Ok(Value::Boolean(first.is_eq() || second.is_eq() || first != second))
-    });
+pub(crate) static BETWEEN_SYMMETRIC: Function = Function::new("BETWEEN SYMMETRIC", (3, 3), |of| {
+    let (first, second) = (of[0].order(&of[1])?, of[0].order(&of[2])?);
+    Ok(Value::Boolean(first.is_eq() || second.is_eq() || first != second))
+});
 
 /// `x IN (a, …)`. NULL if `x` is none of them and one is NULL.
-pub(crate) static IN: Function = Function::new("IN", (2, usize::MAX), Type::Boolean, |of| {
+pub(crate) static IN: Function = Function::new("IN", (2, usize::MAX), |of| {
     let mut found = Value::Boolean(false);
     for other in &of[1..] {
         match (&of[0], other) {
@@ -30,7 +29,7 @@ pub(crate) static IN: Function = Function::new("IN", (2, usize::MAX), Type::Bool
 .that_takes_null();
 
 /// `{a, …}`
-pub(crate) static ARRAY: Function = Function::new("{}", (0, usize::MAX), Type::Json, |of| {
+pub(crate) static ARRAY: Function = Function::new("{}", (0, usize::MAX), |of| {
     let mut length = 0;
     let elements = of.iter().map(Value::to_json).take_while(|element| {
         length += element.len();
@@ -42,10 +41,10 @@ pub(crate) static ARRAY: Function = Function::new("{}", (0, usize::MAX), Type::J
 .that_takes_null();
 
 /// `x[i]`
-pub(crate) static ITEM: Function = Function::new("[]", (2, 2), Type::Json, |of| step(&of[0], &of[1]));
+pub(crate) static ITEM: Function = Function::new("[]", (2, 2), |of| step(&of[0], &of[1]));
 
 /// `x[i:j]`
-pub(crate) static SLICE: Function = Function::new("[:]", (3, 3), Type::Json, |of| {
+pub(crate) static SLICE: Function = Function::new("[:]", (3, 3), |of| {
     let elements = of[0].elements()?;
     let place =
         |value| Ok::<_, String>(usize::try_from(whole_number(value)?).unwrap_or(0).min(elements.len()));
@@ -54,18 +53,16 @@ pub(crate) static SLICE: Function = Function::new("[:]", (3, 3), Type::Json, |of
 });
 
 /// `x -> 'member'`
-pub(crate) static FIELD: Function = Function::new("->", (2, 2), Type::Json, |of| step(&of[0], &of[1]));
+pub(crate) static FIELD: Function = Function::new("->", (2, 2), |of| step(&of[0], &of[1]));
 
 /// `x ->> 'member'`
-pub(crate) static FIELD_TEXT: Function =
-    Function::new("->>", (2, 2), Type::Text, |of| as_text(step(&of[0], &of[1])?));
+pub(crate) static FIELD_TEXT: Function = Function::new("->>", (2, 2), |of| as_text(step(&of[0], &of[1])?));
 
 /// `x #> {'member', 0}`
-pub(crate) static PATH: Function = Function::new("#>", (2, 2), Type::Json, |of| path(&of[0], &of[1]));
+pub(crate) static PATH: Function = Function::new("#>", (2, 2), |of| path(&of[0], &of[1]));
 
 /// `x #>> {'member', 0}`
-pub(crate) static PATH_TEXT: Function =
-    Function::new("#>>", (2, 2), Type::Text, |of| as_text(path(&of[0], &of[1])?));
+pub(crate) static PATH_TEXT: Function = Function::new("#>>", (2, 2), |of| as_text(path(&of[0], &of[1])?));
 
 /// A member of an object or an element of an array; NULL if it lacks that.
 fn step<'a>(value: &Value<'_>, key: &Value<'_>) -> Outcome<'a> {

@@ -1,46 +1,42 @@
 //! Functions of texts, NULLs and dates.
 
 use super::{Function, Outcome, text, whole_number};
-use crate::value::{Type, Value, quoted};
+use crate::value::{Value, quoted};
 use chrono::format::{Item, StrftimeItems};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function::new("TO_STR", (1, 1), Type::Text, |of| Ok(Value::text(of[0].to_text().into_owned()))),
-    Function::new("TO_LOWER", (1, 1), Type::Text, |of| Ok(Value::text(text(&of[0])?.to_lowercase()))),
-    Function::new("TO_UPPER", (1, 1), Type::Text, |of| Ok(Value::text(text(&of[0])?.to_uppercase()))),
-    Function::new("TRIM", (1, 1), Type::Text, |of| part(&of[0], str::trim)),
-    Function::new("LEFT_TRIM", (1, 1), Type::Text, |of| part(&of[0], str::trim_start)),
-    Function::new("RIGHT_TRIM", (1, 1), Type::Text, |of| part(&of[0], str::trim_end)),
-    Function::new("REVERSE", (1, 1), Type::Text, |of| {
-        Ok(Value::text(text(&of[0])?.chars().rev().collect::<String>()))
-    }),
-    Function::new("STRLEN", (1, 1), Type::Integer, |of| {
-        Ok(Value::Integer(text(&of[0])?.chars().count() as i64))
-    }),
-    Function::new("TAKE", (2, 2), Type::Text, |of| {
+    Function::new("TO_STR", (1, 1), |of| Ok(Value::text(of[0].to_text().into_owned()))),
+    Function::new("TO_LOWER", (1, 1), |of| Ok(Value::text(text(&of[0])?.to_lowercase()))),
+    Function::new("TO_UPPER", (1, 1), |of| Ok(Value::text(text(&of[0])?.to_uppercase()))),
+    Function::new("TRIM", (1, 1), |of| part(&of[0], str::trim)),
+    Function::new("LEFT_TRIM", (1, 1), |of| part(&of[0], str::trim_start)),
+    Function::new("RIGHT_TRIM", (1, 1), |of| part(&of[0], str::trim_end)),
+    Function::new("REVERSE", (1, 1), |of| Ok(Value::text(text(&of[0])?.chars().rev().collect::<String>()))),
+    Function::new("STRLEN", (1, 1), |of| Ok(Value::Integer(text(&of[0])?.chars().count() as i64))),
+    Function::new("TAKE", (2, 2), |of| {
         let count = count(&of[0])?;
         part(&of[1], |text| &text[..place(text, count)])
     }),
-    Function::new("DROP", (2, 2), Type::Text, |of| {
+    Function::new("DROP", (2, 2), |of| {
         let count = count(&of[0])?;
         part(&of[1], |text| &text[place(text, count)..])
     }),
-    Function::new("TAKEEND", (2, 2), Type::Text, |of| {
+    Function::new("TAKEEND", (2, 2), |of| {
         let count = count(&of[0])?;
         part(&of[1], |text| &text[place_from_end(text, count)..])
     }),
-    Function::new("DROPEND", (2, 2), Type::Text, |of| {
+    Function::new("DROPEND", (2, 2), |of| {
         let count = count(&of[0])?;
         part(&of[1], |text| &text[..place_from_end(text, count)])
     }),
-    Function::new("SPLIT", (2, 2), Type::Json, |of| match text(&of[0])? {
+    Function::new("SPLIT", (2, 2), |of| match text(&of[0])? {
         "" => Err("the separator is empty".into()),
         separator => Ok(Value::array(text(&of[1])?.split(separator).map(quoted))),
     }),
-    Function::new("CHUNKSOF", (2, 2), Type::Json, |of| {
+    Function::new("CHUNKSOF", (2, 2), |of| {
         let (count, mut rest) = (count(&of[0])?, text(&of[1])?);
         let chunks = std::iter::from_fn(|| {
             let (chunk, behind) = rest.split_at(place(rest, count));
@@ -49,20 +45,18 @@ pub(super) static FUNCTIONS: &[Function] = &[
         });
         Ok(Value::array(chunks))
     }),
-    Function::new("IFNULL", (2, 2), Type::Json, |of| {
+    Function::new("IFNULL", (2, 2), |of| {
         Ok(of.iter().find(|value| **value != Value::Null).cloned().unwrap_or(Value::Null))
     })
-    .that_takes_null()
-    .of_its_arguments(),
-    Function::new("NULLIF", (2, 2), Type::Json, |of| match of {
+    .that_takes_null(),
+    Function::new("NULLIF", (2, 2), |of| match of {
         [value, other] if *value != Value::Null && *other != Value::Null && value.is(other)? => {
             Ok(Value::Null)
         }
         _ => Ok(of[0].clone()),
     })
-    .that_takes_null()
-    .of_its_arguments(),
-    Function::new("DATETOSTRING", (2, 2), Type::Text, |of| {
+    .that_takes_null(),
+    Function::new("DATETOSTRING", (2, 2), |of| {
         let time = match &of[0] {
             Value::Date(date) => date.and_time(NaiveTime::MIN).and_utc(),
             Value::Timestamp(time) => *time,
@@ -74,7 +68,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
             .map_err(|_| "there is no such date")?;
         Ok(Value::text(text))
     }),
-    Function::new("STRINGTODATE", (2, 2), Type::Integer, |of| {
+    Function::new("STRINGTODATE", (2, 2), |of| {
         let (date, format) = (text(&of[0])?, format(&of[1])?);
         let seconds = seconds(date, &format).ok_or_else(|| of[0].is_no("a time of this format"))?;
         Ok(Value::Integer(seconds))

@@ -11,7 +11,8 @@ mod window;
 
 pub(crate) use window::Window;
 
-use crate::intake::{Intake, ROWS_AT_ONCE};
+use crate::evaluator::MAX_CHUNK_ROWS;
+use crate::intake::Intake;
 use crate::parser::{self, Select};
 use crate::record::Records;
 use crate::results::{NO_ROW, Results, refused};
@@ -248,7 +249,7 @@ impl Work for Groups {
         let view = self.view.as_ref().ok_or_else(|| refused("only a view can be read at once"))?;
         let request = view.request(parser::select(select)?)?;
         let wanted = request.key(self.by);
-        let mut output = self.output.for_request(request);
+        let output = self.output.for_request(request);
         let mut results = Results::default();
         if !self.is_final {
             output.write(&self.table, &self.table.with_key(wanted.as_deref()), &mut results)?;
@@ -260,7 +261,7 @@ impl Work for Groups {
             if wanted.is_none() || wanted.as_deref() == values {
                 table.restore(key, self.by, state, &self.layout.aggregates);
             }
-            if table.len() == ROWS_AT_ONCE {
+            if table.len() == MAX_CHUNK_ROWS {
                 output.write(&table, &table.with_key(None), &mut results)?;
                 table = self.table.another();
             }

@@ -3,9 +3,8 @@
 use super::table::Table;
 use super::view::Request;
 use super::window::Span;
+use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expression::Expression;
-use crate::intake::{BYTES_AT_ONCE, ROWS_AT_ONCE};
-use crate::library::{self, Evaluated, Evaluator};
 use crate::members::{Members, Source};
 use crate::parser::{Grouping, Item};
 use crate::record;
@@ -50,27 +49,28 @@ impl Output {
     /// Adds the results of some groups.
     ///
     /// # Errors
-    /// There are too many results for one step; the library refuses what it should take.
+    /// There are too many results for one step, or their values take too much memory.
     pub(super) fn write(
-        &mut self,
+        &self,
         table: &Table,
         mut groups: &[u32],
         results: &mut Results,
     ) -> Result<(), SqlError> {
         while !groups.is_empty() {
-            let mut rows = library::Table::new(self.needed.len());
+            let chunk_rows = self.evaluator.chunk_rows(self.needed.len()).min(groups.len());
+            let mut rows = Chunk::new(self.needed.len(), chunk_rows);
             let (mut values, mut count, mut bytes) = (Vec::new(), 0, 0);
-            for group in groups.iter().take(ROWS_AT_ONCE) {
+            for group in groups.iter().take(chunk_rows) {
                 self.read(table, *group, &self.needed, &mut values);
                 bytes += values.iter().map(Value::text_bytes).sum::<usize>();
-                rows.push(&values);
+                rows.push(&mut values);
                 count += 1;
-                if bytes >= BYTES_AT_ONCE {
+                if bytes >= MAX_CHUNK_BYTES {
                     break;
                 }
             }
             let (now, later) = groups.split_at(count);
-            let evaluated = self.evaluator.evaluate(rows, |failure| {
+            let evaluated = self.evaluator.evaluate(&rows, |failure| {
                 let reason = if failure.is_filter { "HAVING failed" } else { NO_VALUE };
                 results.leave_out_group(reason, named(table, now[failure.row], &failure.why));
             });
@@ -112,7 +112,7 @@ impl Output {
         table: &Table,
         group: u32,
         copied: &[Value<'_>],
-        (evaluated, place): (&Evaluated, usize),
+        (evaluated, place): (&Evaluated<'_>, usize),
         results: &mut Results,
     ) -> Result<(), Refusal> {
         let value = |source: Source| match source {

@@ -1,6 +1,6 @@
 //! Rows with what divides them into groups: the values of `GROUP BY` as bytes, and a time.
 
-use crate::library::Evaluated;
+use crate::evaluator::Evaluated;
 use crate::results::Refusal;
 use crate::stored;
 use hashbrown::DefaultHashBuilder;
@@ -37,7 +37,7 @@ impl Rows {
     /// left out.
     pub(super) fn read(
         &mut self,
-        evaluated: &Evaluated,
+        evaluated: &Evaluated<'_>,
         by: usize,
         mut time: impl FnMut(usize) -> Result<i64, Refusal>,
         mut failed: impl FnMut(usize, Refusal),

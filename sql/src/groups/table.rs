@@ -4,7 +4,7 @@ use super::layout::{Changes, states, write_state};
 use super::rows::Row;
 use super::window::{Span, Window};
 use crate::aggregates::{Column, Function};
-use crate::library::Evaluated;
+use crate::evaluator::Evaluated;
 use crate::parser::Grouping;
 use crate::results::refused;
 use crate::stored::{self, signed, write_signed};
@@ -229,7 +229,7 @@ impl Table {
     /// of rows that one of these does not take.
     pub(super) fn add(
         &mut self,
-        evaluated: &Evaluated,
+        evaluated: &Evaluated<'_>,
         first: usize,
         groups: &[u32],
         mut failed: impl FnMut(usize, usize, String),

@@ -1,0 +1,133 @@
+//! Evaluates a query's condition and expressions for a chunk of rows.
+
+use crate::expression::Expression;
+use crate::value::Value;
+use std::ops::Range;
+
+/// Limits of one chunk. They bound the memory of a step, whatever the width of the query.
+const MAX_CHUNK_VALUES: usize = 1 << 15;
+pub(crate) const MAX_CHUNK_ROWS: usize = 8192;
+/// A chunk ends once its rows have about this many bytes.
+pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
+/// Bytes that the computed values of one chunk may take.
+const MAX_RESULT_BYTES: usize = 256 << 20;
+
+/// Rows with one value for each column of a query.
+#[derive(Debug)]
+pub(crate) struct Chunk<'v> {
+    /// Row after row.
+    values: Vec<Value<'v>>,
+    columns: usize,
+    rows: usize,
+}
+
+impl<'v> Chunk<'v> {
+    /// An empty chunk with room for so many rows.
+    pub(crate) fn new(columns: usize, rows: usize) -> Self {
+        Chunk { values: Vec::with_capacity(columns * rows), columns, rows: 0 }
+    }
+
+    /// Moves the values of a row into the chunk.
+    pub(crate) fn push(&mut self, row: &mut Vec<Value<'v>>) {
+        debug_assert_eq!(row.len(), self.columns);
+        self.values.append(row);
+        self.rows += 1;
+    }
+
+    fn row(&self, row: usize) -> &[Value<'v>] {
+        &self.values[row * self.columns..][..self.columns]
+    }
+}
+
+/// A condition and a list of expressions, compiled once for the life of a query.
+#[derive(Debug)]
+pub(crate) struct Evaluator {
+    filter: Option<Expression>,
+    results: Vec<Expression>,
+}
+
+/// The rows of a chunk for which the condition holds, and the values of the expressions for them.
+#[derive(Debug)]
+pub(crate) struct Evaluated<'a> {
+    /// Their indexes in the chunk.
+    pub(crate) rows: Vec<usize>,
+    /// Row after row.
+    results: Vec<Value<'a>>,
+    expressions: usize,
+}
+
+impl Evaluated<'_> {
+    /// The value of an expression for the row at an index of [`Evaluated::rows`].
+    pub(crate) fn result(&self, expression: usize, index: usize) -> Value<'_> {
+        self.results[index * self.expressions + expression].borrowed()
+    }
+
+    /// Calls `each` with the values of an expression for a range of rows, which it numbers from 0.
+    pub(crate) fn each(&self, expression: usize, rows: Range<usize>, mut each: impl FnMut(usize, Value<'_>)) {
+        rows.enumerate().for_each(|(number, index)| each(number, self.result(expression, index)));
+    }
+}
+
+/// An expression that failed for a row.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    /// Index of the row in the chunk.
+    pub(crate) row: usize,
+    /// Whether the expression is the condition.
+    pub(crate) is_filter: bool,
+    pub(crate) why: String,
+}
+
+impl Evaluator {
+    pub(crate) fn new(filter: Option<Expression>, results: Vec<Expression>) -> Evaluator {
+        let results = results.into_iter().map(Expression::folded).collect();
+        Evaluator { filter: filter.map(Expression::folded), results }
+    }
+
+    /// The number of rows in a chunk with so many columns.
+    pub(crate) fn chunk_rows(&self, columns: usize) -> usize {
+        (MAX_CHUNK_VALUES / (columns + self.results.len()).max(1)).clamp(1, MAX_CHUNK_ROWS)
+    }
+
+    /// Evaluates the chunk. An expression that fails for a row is NULL there, and is reported to `failed`.
+    ///
+    /// # Errors
+    /// The values take too much memory.
+    pub(crate) fn evaluate<'a>(
+        &'a self,
+        chunk: &'a Chunk<'_>,
+        mut failed: impl FnMut(Failure),
+    ) -> Result<Evaluated<'a>, String> {
+        let mut holds =
+            |row: &usize| match self.filter.as_ref().map(|filter| filter.evaluate(chunk.row(*row))) {
+                None => true,
+                Some(Ok(value)) => matches!(value, Value::Boolean(true)),
+                Some(Err(why)) => {
+                    failed(Failure { row: *row, is_filter: true, why });
+                    false
+                }
+            };
+        let mut rows = Vec::with_capacity(chunk.rows);
+        rows.extend((0..chunk.rows).filter(&mut holds));
+        let (mut results, mut bytes) = (Vec::with_capacity(rows.len() * self.results.len()), 0);
+        for &row in &rows {
+            let values = chunk.row(row);
+            for expression in &self.results {
+                if let Some(value) = expression.stored(values) {
+                    results.push(value.borrowed());
+                    continue;
+                }
+                let value = expression.evaluate(values).unwrap_or_else(|why| {
+                    failed(Failure { row, is_filter: false, why });
+                    Value::Null
+                });
+                bytes += value.text_bytes();
+                if bytes > MAX_RESULT_BYTES {
+                    return Err(format!("the values of {} rows take too much memory", rows.len()));
+                }
+                results.push(value);
+            }
+        }
+        Ok(Evaluated { rows, results, expressions: self.results.len() })
+    }
+}
