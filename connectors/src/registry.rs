@@ -192,6 +192,17 @@ pub enum NoProgram {
         /// The file.
         path: PathBuf,
     },
+    /// This system cannot confine and clean up after a program.
+    #[cfg(not(target_os = "linux"))]
+    #[error("connectors need Linux, and this server runs on {}", std::env::consts::OS)]
+    Unsupported,
+}
+
+fn check_system() -> Result<(), NoProgram> {
+    #[cfg(not(target_os = "linux"))]
+    return Err(NoProgram::Unsupported);
+    #[cfg(target_os = "linux")]
+    Ok(())
 }
 
 fn known_ones(kind: ConnectorKind, known: &[String]) -> String {
@@ -229,6 +240,7 @@ impl Registry {
     /// # Errors
     /// [`NoProgram`].
     pub fn program(&self, kind: ConnectorKind, target: &str) -> Result<Arc<Program>, NoProgram> {
+        check_system()?;
         let key = (kind, target.to_owned());
         let Some(program) = self.programs.get(&key) else {
             let target = target.chars().take(80).collect();

@@ -4,11 +4,21 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 
+/// macOS reports no maximum, and may refuse a limit above its `OPEN_MAX`.
+const MACOS_OPEN_MAX: u64 = 10_240;
+
 /// Raises the limit to the highest that the system allows this process. What it starts with is often 1,024, for the sake of
 /// programs that cannot handle more; a server has a descriptor for each connection and each file.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    let raised = raise(limit.maximum).or_else(|error| match limit.current {
+        Some(current) if cfg!(target_vendor = "apple") && current < MACOS_OPEN_MAX => {
+            raise(Some(MACOS_OPEN_MAX))
+        }
+        _ => Err(error),
+    });
+    if let Err(error) = raised {
         tracing::warn!(limit = limit.current, %error, "the limit of open files could not be raised");
     }
 }

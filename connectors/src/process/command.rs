@@ -1,16 +1,12 @@
 //! What a program finds when it begins. Nothing of the server reaches it: no variable, no file, no socket, no signal mask.
 
+use super::linux::{close_at_exec, die_with_parent};
 use super::run_folder::RunFolder;
 use crate::Program;
-use rustix::fd::BorrowedFd;
-use rustix::fs::{Mode, OFlags, RawDir};
-use rustix::io::{Errno, FdFlags, fcntl_setfd};
-use rustix::process::{
-    Pid, Resource, Rlimit, Signal, getpid, getppid, getrlimit, set_parent_process_death_signal, setrlimit,
-    setsid, umask,
-};
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+use rustix::process::{Pid, Resource, Rlimit, getpid, getppid, getrlimit, setrlimit, setsid, umask};
 use std::ffi::OsString;
-use std::mem::MaybeUninit;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
@@ -65,7 +61,7 @@ fn join(fixed: &[String], command: &[OsString]) -> Vec<OsString> {
 fn prepare(server: Pid) -> Result<(), Errno> {
     // A session of its own is a process group of its own, too, and has no terminal that could ask for a password.
     setsid()?;
-    set_parent_process_death_signal(Some(Signal::KILL))?;
+    die_with_parent()?;
     if getppid() != Some(server) {
         // The server ended before it could be asked to tell.
         return Err(Errno::SRCH);
@@ -80,22 +76,6 @@ fn prepare(server: Pid) -> Result<(), Errno> {
         let _ = rustix::io::write(file, b"1000");
     }
     close_at_exec()
-}
-
-/// Files of the server close by themselves when the program begins; those that the server has inherited may not.
-fn close_at_exec() -> Result<(), Errno> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let folder = rustix::fs::open(c"/proc/self/fd", flags, Mode::empty())?;
-    let mut buffer = [MaybeUninit::uninit(); 4096];
-    let mut entries = RawDir::new(&folder, &mut buffer);
-    while let Some(entry) = entries.next() {
-        let number = entry?.file_name().to_str().ok().and_then(|name| name.parse().ok());
-        if let Some(number) = number.filter(|number| *number > 2) {
-            // SAFETY: the system has just named it, and no other thread exists that could close it.
-            fcntl_setfd(unsafe { BorrowedFd::borrow_raw(number) }, FdFlags::CLOEXEC)?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

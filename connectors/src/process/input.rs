@@ -2,7 +2,7 @@
 
 use super::group::{Stage, ended};
 use super::lines::PIPE_BYTES;
-use rustix::pipe::fcntl_setpipe_size;
+use super::linux::resize_pipe;
 use std::io;
 use std::os::fd::OwnedFd;
 use tokio::io::AsyncWriteExt as _;
@@ -53,8 +53,7 @@ impl Input {
     /// program can end in order.
     pub fn enlarge(&self) {
         if let Some(pipe) = &self.pipe {
-            // The system refuses it to users with many pipes; theirs stay as they are.
-            let _ = fcntl_setpipe_size(pipe, PIPE_BYTES);
+            resize_pipe(pipe, PIPE_BYTES);
         }
     }
 

@@ -8,6 +8,7 @@ use super::input::Input;
 use super::keeper::Keeper;
 use super::last_words::LastWords;
 use super::lines::{Lines, PIPE_BYTES};
+use super::linux::resize_pipe;
 use super::memory;
 use super::order::Order;
 use super::task_folder::TaskFolder;
@@ -15,7 +16,6 @@ use crate::Program;
 use crate::task_log::{Level, TaskLog};
 use bytes::Bytes;
 use hstream_store::background;
-use rustix::pipe::fcntl_setpipe_size;
 use std::ffi::OsString;
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -83,8 +83,8 @@ impl Launcher {
         let group = started.held.0.clone();
         let stage = &group.state.stage;
         // A program that writes each line by itself, as Python does here, is held up less often: 152 MB/s instead of 100 MB/s, with
-        // a twentieth of the context switches. The system refuses it to users with many pipes; theirs stay as they are.
-        let _ = fcntl_setpipe_size(&started.stdout, PIPE_BYTES);
+        // a twentieth of the context switches.
+        resize_pipe(&started.stdout, PIPE_BYTES);
         let input = Input::new(started.stdin.into(), stage.clone())?;
         let output = Lines::new(started.stdout.into(), stage.clone())?;
         let stderr = Lines::new(started.stderr.into(), stage.clone())?.cut_at(MAX_STDERR_LINE);

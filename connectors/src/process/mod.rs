@@ -13,6 +13,7 @@
 //! | `task_folder`, `run_folder` | the folder of a task, and the one of a single run in it |
 //! | `leftovers` | ends what an earlier server process has left behind |
 //! | `system` | what `/proc` says about processes |
+//! | `linux` | the system calls that only Linux has |
 
 mod command;
 mod disk;
@@ -23,6 +24,7 @@ mod last_words;
 mod launcher;
 mod leftovers;
 mod lines;
+mod linux;
 mod memory;
 mod order;
 mod run_folder;

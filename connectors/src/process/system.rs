@@ -1,7 +1,7 @@
 //! What `/proc` says about the processes of this machine.
 
-use rustix::io::Errno;
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
+use super::linux;
+use rustix::process::Pid;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
@@ -76,13 +76,7 @@ impl Seen {
     }
 
     fn kill(&self) {
-        match pidfd_open(self.pid, PidfdFlags::empty()) {
-            // The descriptor belongs to one process, whose number can no longer pass to another one unseen.
-            Ok(process) if self.is_alive() => drop(pidfd_send_signal(process, Signal::KILL)),
-            // Before Linux 5.3.
-            Err(Errno::NOSYS) if self.is_alive() => drop(kill_process(self.pid, Signal::KILL)),
-            _ => {}
-        }
+        linux::kill(self.pid, || self.is_alive());
     }
 }
 

@@ -32,9 +32,6 @@ const INTERNAL: [&str; 11] = [
     "test",
 ];
 
-/// Where Linux tells the name of the machine.
-const OF_MACHINE: &str = "/proc/sys/kernel/hostname";
-
 /// The host names that lead to this node.
 #[derive(Debug, Default)]
 pub(crate) struct Hosts {
@@ -49,7 +46,7 @@ pub(crate) struct Hosts {
 impl Hosts {
     /// Those of a node with this configuration, which tells its clients these addresses.
     pub(crate) fn new(config: &NodeConfig, advertised: &Advertised) -> Hosts {
-        let machine = std::fs::read_to_string(OF_MACHINE).unwrap_or_default();
+        let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let told =
             std::iter::once(&advertised.main).chain(advertised.extra.iter().map(|(_, address)| address));
         // The port does not matter here.

@@ -158,6 +158,12 @@ impl LocalDisk {
     fn sync_everything(&self) -> io::Result<()> {
         #[cfg(target_os = "linux")]
         rustix::fs::syncfs(&self.directory)?;
+        #[cfg(not(target_os = "linux"))]
+        {
+            rustix::fs::sync();
+            // That leaves the data in the drive's cache, which this flushes.
+            self.directory.sync_all()?;
+        }
         Ok(())
     }
 }
@@ -286,6 +292,7 @@ impl DiskFile for LocalFile {
         self.file.set_len(len)
     }
 
+    /// On macOS the standard library uses `F_FULLFSYNC`, which also flushes the drive's cache.
     fn sync_data(&self) -> io::Result<()> {
         if self.syncs { self.file.sync_data() } else { Ok(()) }
     }

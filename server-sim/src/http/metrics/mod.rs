@@ -18,6 +18,8 @@ mod format;
 mod log;
 mod node;
 mod page;
+#[cfg(target_os = "linux")]
+mod process;
 mod published;
 mod queries;
 mod streams;
@@ -116,6 +118,8 @@ impl Collector for Snapshot {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut page = Page::new(encoder);
         node::write(self, &mut page)?;
+        #[cfg(target_os = "linux")]
+        process::write(&mut page)?;
         cluster::write(self, &mut page)?;
         log::write(self, &mut page)?;
         streams::write(self, &mut page)?;
