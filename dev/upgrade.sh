@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs what was released beside this tree: nodes of each release serve in one cluster with new ones and leave their data directories to
-# them, and the programs that the last release came with run with the packages and the server of today.
+# them, and the programs that the releases came with run with the packages and the server of today.
 #
 # Each older server is built once, below .setup/, with the dependencies that the workspace has built already. HSTREAM_OLD_SERVER names
 # one instead; then only its nodes are tested. Arguments go to the tests of nodes.
@@ -8,7 +8,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
 # The commits that were released, the last one at the end.
-releases=(7406fa8 c9aebe4)
+releases=(7406fa8 c9aebe4 bcdba41e)
 failed=0
 
 # source_of RELEASE: its files, in a folder that is printed.
@@ -28,14 +28,21 @@ source_of() {
 
 # server_of RELEASE: builds it, and prints where it is.
 server_of() {
-    local server=$PWD/.setup/released/$1/hstream-server source target name=hstream-server-$1
+    local folder=$PWD/.setup/released/$1 source target name=hstream-server-$1 crate=server-sim package=hstream-server
+    local server=$folder/hstream-server
     if [ ! -x "$server" ]; then
         source=$(source_of "$1") || return 1
         target=${CARGO_TARGET_DIR:-$PWD/target}
+        # The program with SQL, if the release has one.
+        [ ! -f "$source/sql/src/main.rs" ] || crate=sql package=hstream-sql
         # Another name, because this workspace's own server is beside it.
-        grep -q "$name" "$source/server-sim/Cargo.toml" ||
-            printf '\n[[bin]]\nname = "%s"\npath = "src/main.rs"\n' "$name" >>"$source/server-sim/Cargo.toml"
-        (cd "$source" && CARGO_TARGET_DIR=$target cargo build --locked -p hstream-server --bin "$name" >&2) || return 1
+        grep -q "$name" "$source/$crate/Cargo.toml" ||
+            printf '\n[[bin]]\nname = "%s"\npath = "src/main.rs"\n' "$name" >>"$source/$crate/Cargo.toml"
+        # Cargo takes crates with the same manifests and relative paths for the same ones, and would link this tree's code into the
+        # release. The path of a workspace wrapper is part of their hash; dependencies are still shared.
+        ln -sf "$(command -v env)" "$folder/env"
+        (cd "$source" && CARGO_TARGET_DIR=$target RUSTC_WORKSPACE_WRAPPER=$folder/env \
+            cargo build --locked -p "$package" --bin "$name" >&2) || return 1
         mv "$target/debug/$name" "$server"
     fi
     echo "$server"
@@ -58,6 +65,9 @@ for release in "${releases[@]}"; do
     echo "upgrade: nodes of $release"
     server=$(server_of "$release") && nodes "$server" "$@" || failed=1
 done
-echo "upgrade: programs of ${releases[-1]}"
-source=$(source_of "${releases[-1]}") && dev/released-programs.sh "$source" || failed=1
+# The first release had no pages with programs.
+for release in "${releases[@]:1}"; do
+    echo "upgrade: programs of $release"
+    source=$(source_of "$release") && dev/released-programs.sh "$source" || failed=1
+done
 exit "$failed"

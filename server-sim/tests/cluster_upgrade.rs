@@ -1,6 +1,8 @@
 //! Nodes of an earlier release and of this one over the same data. `dev/upgrade.sh` builds the older servers, names one after the other
 //! in `HSTREAM_OLD_SERVER` and runs these tests.
 
+#[path = "upgrade/queries.rs"]
+mod queries;
 mod support;
 
 #[path = "upgrade/attempts.rs"]
@@ -12,8 +14,8 @@ use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb::{Client, Consumer, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{
-    AppendRequest, CheckSubscriptionExistRequest, CommandQuery, ListShardsRequest, LookupSubscriptionRequest,
-    NodeState, RecordId, Stream,
+    AppendRequest, CheckSubscriptionExistRequest, ListShardsRequest, LookupSubscriptionRequest, NodeState,
+    RecordId, Stream,
 };
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -253,42 +255,6 @@ async fn nodes_of_both_releases_pass_consumers_on_to_each_other() {
             }
         }
     }
-}
-
-/// Nodes of an earlier release would let clients trim what a query has written down.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queries_are_created_once_all_nodes_are_of_this_release() {
-    let Some(old) = old_server() else { return };
-    // `cargo build -p hstream-sql` makes it.
-    let new = server_binary().with_file_name("hstream-server-sql");
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| {
-        for (seat, release) in seats.iter_mut().zip([&new, &old, &new]) {
-            scope.spawn(move || seat.start(release));
-        }
-    });
-    let mut node = connect(seats[0].options.port).await;
-    poll("the node sees three", async || {
-        node.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
-    })
-    .await;
-    let run = async |sql: &str| {
-        let statement = CommandQuery { stmt_text: sql.to_owned() };
-        node.clone().execute_query(statement).await.map(|answer| answer.into_inner().result_set.len())
-    };
-    run("CREATE STREAM rows;").await.unwrap();
-    let create = "CREATE STREAM some AS SELECT * FROM rows;";
-    let refused = run(create).await.unwrap_err();
-    assert!(refused.message().contains("earlier release are in the cluster: 2;"), "{refused:?}");
-    let mut seat = seats.remove(1);
-    let replaced = new.clone();
-    let seat = tokio::task::spawn_blocking(move || {
-        seat.replace(&replaced);
-        seat
-    });
-    seats.insert(1, seat.await.unwrap());
-    poll("the query is created", async || run(create).await.is_ok()).await;
 }
 
 /// What operators see of the metadata.

@@ -1,0 +1,236 @@
+//! Queries, views and push queries through an upgrade.
+
+use crate::support::{connect, poll};
+use crate::{DEADLINE, Seat, old_server, seats};
+use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
+use hstreamdb::{Client, ErrorKind, Offset, Record, Row, Rows, plain_row};
+use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest, NodeState};
+use serde_json::{Value, json};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// This tree's server with SQL; `cargo build -p hstream-sql` makes it.
+fn new_server() -> PathBuf {
+    server_binary().with_file_name("hstream-server-sql")
+}
+
+/// The older server, if there is one and it has SQL or lacks it as wanted.
+async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
+    let (old, dir) = (old_server()?, tempfile::tempdir().unwrap());
+    let options =
+        ServerOptions { binary: old.clone(), store: Store::Embedded, ..ServerOptions::new(dir.path()) };
+    let server = ServerProcess::start(&options).unwrap();
+    let has_sql = connect(server.port()).await.list_queries(ListQueriesRequest {}).await.is_ok();
+    if has_sql != wanted {
+        println!("passed over: the test is for releases {} SQL", if wanted { "with" } else { "without" });
+    }
+    (has_sql == wanted).then_some(old)
+}
+
+/// Nodes of a release without queries would let clients trim what a query has written down.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queries_are_created_once_all_nodes_have_them() {
+    let Some(old) = old_server_where_sql_is(false).await else { return };
+    let new = new_server();
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| {
+        for (seat, release) in seats.iter_mut().zip([&new, &old, &new]) {
+            scope.spawn(move || seat.start(release));
+        }
+    });
+    let mut node = connect(seats[0].options.port).await;
+    poll("the node sees three", async || {
+        node.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
+    })
+    .await;
+    let run = async |sql: &str| {
+        let statement = CommandQuery { stmt_text: sql.to_owned() };
+        node.clone().execute_query(statement).await.map(|answer| answer.into_inner().result_set.len())
+    };
+    run("CREATE STREAM rows;").await.unwrap();
+    let create = "CREATE STREAM some AS SELECT * FROM rows;";
+    let refused = run(create).await.unwrap_err();
+    assert!(refused.message().contains("earlier release are in the cluster: 2;"), "{refused:?}");
+    let mut seat = seats.remove(1);
+    let replaced = new.clone();
+    let seat = tokio::task::spawn_blocking(move || {
+        seat.replace(&replaced);
+        seat
+    });
+    seats.insert(1, seat.await.unwrap());
+    poll("the query is created", async || run(create).await.is_ok()).await;
+}
+
+/// A query without state, one with state, and views with each kind of aggregate state and with windows.
+const STATEMENTS: [&str; 5] = [
+    "CREATE STREAM rides;",
+    "CREATE STREAM even AS SELECT n FROM rides WHERE n % 2 = 0;",
+    "CREATE STREAM counts AS SELECT line, COUNT(*) AS n FROM rides GROUP BY line;",
+    "CREATE VIEW lines AS SELECT line, COUNT(*) AS n, SUM(n) AS total, AVG(n) AS mean, MIN(n) AS low, MAX(n) AS high, \
+     TOPK(n, 2) AS top, COUNT(DISTINCT n % 5) AS kinds FROM rides GROUP BY line;",
+    "CREATE VIEW days AS SELECT line, COUNT(*) AS n FROM TUMBLE(rides, INTERVAL 1 DAY) GROUP BY line;",
+];
+
+async fn append_rides(client: &Client, numbers: Range<u64>) {
+    let producer = client.producer("rides").build().await.unwrap();
+    for n in numbers {
+        let ride = Record::hrecord_json(&json!({"n": n, "line": "U1"}).to_string()).unwrap();
+        producer.append(ride).await.unwrap().await.unwrap();
+    }
+}
+
+/// The column `n` of all results in a stream.
+async fn numbers_in(client: &Client, stream: &str) -> Vec<u64> {
+    let reader = client.stream_reader(stream).until(Offset::Latest).open().await.unwrap();
+    let mut numbers = Vec::new();
+    while let Some(batch) = reader.next_batch().await.unwrap() {
+        for record in batch.records().unwrap() {
+            numbers.push(plain_row(record.deserialize().unwrap())["n"].as_u64().unwrap());
+        }
+    }
+    numbers
+}
+
+/// The rows of a view, once a node serves it.
+async fn view(client: &Client, name: &str) -> Vec<Row> {
+    let read = async || client.execute_view_query(&format!("SELECT * FROM {name};")).await.ok();
+    eventually("the view is served", DEADLINE, read).await.into_iter().map(plain_row).collect()
+}
+
+/// Checks the queries and views of [`STATEMENTS`] after the rides `0..count`, at least five.
+async fn check_results(client: &Client, count: u64) {
+    let even: Vec<u64> = (0..count).step_by(2).collect();
+    poll("all results are there", async || {
+        numbers_in(client, "even").await.len() >= even.len()
+            && numbers_in(client, "counts").await.last() >= Some(&count)
+    })
+    .await;
+    assert_eq!(numbers_in(client, "even").await, even);
+    let counts = numbers_in(client, "counts").await;
+    assert!(counts.is_sorted_by(|one, next| one < next) && counts.last() == Some(&count), "{counts:?}");
+    let expected = json!([{
+        "line": "U1", "n": count, "total": count * (count - 1) / 2, "mean": (count - 1) as f64 / 2.0,
+        "low": 0, "high": count - 1, "top": [count - 1, count - 2], "kinds": 5,
+    }]);
+    assert_eq!(Value::from(view(client, "lines").await), expected);
+    // The test may run over midnight.
+    assert_eq!(view(client, "days").await.iter().map(|day| day["n"].as_u64().unwrap()).sum::<u64>(), count);
+}
+
+async fn expect_rows(rows: &mut Rows, numbers: Range<u64>) {
+    for n in numbers {
+        let row = tokio::time::timeout(DEADLINE, rows.next()).await.expect("the row comes");
+        assert_eq!(row.unwrap().unwrap()["n"], n);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_directory() {
+    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
+    let flags = ["--token", "admin-token", "--token", "board-token name=board read:rides"]
+        .map(str::to_owned)
+        .to_vec();
+    let options = ServerOptions {
+        store: Store::Embedded,
+        port: port.number(),
+        flags,
+        ..ServerOptions::new(dir.path())
+    };
+    let start = |binary: &Path| {
+        ServerProcess::start(&ServerOptions { binary: binary.to_owned(), ..options.clone() }).unwrap()
+    };
+    let server = start(&old);
+    let with_token =
+        async |token| Client::builder().url(server.url()).auth_token(token).unwrap().connect().await.unwrap();
+    let (admin, reader) = (with_token("admin-token").await, with_token("board-token").await);
+    for sql in STATEMENTS {
+        // Earlier releases let a reader create a view.
+        let creator = if sql.starts_with("CREATE VIEW lines") { &reader } else { &admin };
+        creator.execute_query(sql).await.unwrap();
+    }
+    admin.execute_query("CREATE STREAM later AS SELECT n FROM rides;").await.unwrap();
+    admin.pause_query("later").await.unwrap();
+    let mut rows = admin.query("SELECT n FROM rides").await.unwrap();
+    append_rides(&admin, 0..20).await;
+    check_results(&admin, 20).await;
+    // The queries may be in the middle of a step.
+    append_rides(&admin, 20..30).await;
+    server.kill().unwrap();
+
+    let server = start(&new_server());
+    append_rides(&admin, 30..50).await;
+    check_results(&admin, 50).await;
+    expect_rows(&mut rows, 0..50).await;
+    assert_eq!(view(&reader, "lines").await.len(), 1);
+    assert_eq!(
+        reader.execute_query("DROP VIEW lines;").await.unwrap_err().kind(),
+        ErrorKind::PermissionDenied
+    );
+    assert_eq!(numbers_in(&admin, "later").await, [0_u64; 0]);
+    admin.resume_query("later").await.unwrap();
+    poll("the paused query catches up", async || numbers_in(&admin, "later").await.into_iter().eq(0..50))
+        .await;
+
+    // The way back, with a push query in the directory that the earlier release does not know.
+    let _hidden = reader.query("SELECT n FROM rides").await.unwrap();
+    let listed = admin.list_queries().await.unwrap().len();
+    server.stop().unwrap();
+    let _server = start(&old);
+    append_rides(&admin, 50..60).await;
+    check_results(&admin, 60).await;
+    assert_eq!(admin.list_queries().await.unwrap().len(), listed);
+}
+
+async fn until_all_run(seats: &[Seat]) {
+    for seat in seats {
+        let mut node = connect(seat.options.port).await;
+        poll("every node sees three that run", async || {
+            let nodes = node.describe_cluster(()).await.map(|seen| seen.into_inner().server_nodes_status);
+            nodes.is_ok_and(|nodes| {
+                nodes.iter().filter(|node| node.state == NodeState::Running as i32).count() == 3
+            })
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by_one() {
+    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
+    until_all_run(&seats).await;
+    let nodes: Vec<String> = seats.iter().map(|seat| format!("127.0.0.1:{}", seat.options.port)).collect();
+    let client = Client::connect(&format!("hstream://{}", nodes.join(","))).await.unwrap();
+    for sql in STATEMENTS {
+        client.execute_query(sql).await.unwrap();
+    }
+    let mut throughout = client.query("SELECT n FROM rides").await.unwrap();
+    let mut count = 0;
+    for (at, release, all_are_new) in
+        [(0, new_server(), false), (1, new_server(), false), (2, new_server(), true), (1, old, false)]
+    {
+        append_rides(&client, count..count + 10).await;
+        tokio::task::block_in_place(|| seats[at].replace(&release));
+        until_all_run(&seats).await;
+
+        // The client creates a stream for a push query as long as an earlier node is there.
+        let mut rows = client.query("SELECT n FROM rides").await.unwrap();
+        poll("the streams are those of the push queries", async || {
+            let streams = client.list_streams().await.unwrap();
+            streams.iter().filter(|stream| stream.name.starts_with("cli_")).count()
+                == if all_are_new { 1 } else { 2 }
+        })
+        .await;
+        append_rides(&client, count + 10..count + 20).await;
+        expect_rows(&mut rows, count + 10..count + 20).await;
+        rows.close().await.unwrap();
+        expect_rows(&mut throughout, count..count + 20).await;
+        count += 20;
+        check_results(&client, count).await;
+    }
+}
