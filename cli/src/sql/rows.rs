@@ -4,9 +4,9 @@ use super::growing::GrowingTable;
 use super::statement::Statement;
 use crate::show::Show;
 use crate::stdout::written;
+use crate::text::plain_json;
 use anyhow::Result;
 use hstreamdb::Row;
-use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _, stdout};
 
 /// Writes the rows of one SELECT as they come.
@@ -53,18 +53,9 @@ fn terminal_width() -> Option<usize> {
     comfy_table::Table::new().width().map(usize::from).filter(|width| *width > 0)
 }
 
-/// An object as JSON, in which no terminal finds an order.
+/// An object as JSON, without control characters.
 pub(super) fn json_line(row: &Row) -> String {
-    let json = serde_json::Value::Object(row.clone()).to_string();
-    let mut line = String::with_capacity(json.len());
-    for character in json.chars() {
-        if character.is_control() {
-            let _ = write!(line, "\\u{:04x}", u32::from(character));
-        } else {
-            line.push(character);
-        }
-    }
-    line
+    plain_json(&serde_json::Value::Object(row.clone()).to_string())
 }
 
 #[cfg(test)]

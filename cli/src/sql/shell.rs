@@ -7,6 +7,7 @@ use super::session::{Outcome, Session};
 use super::statement::Splitter;
 use crate::interrupt::CtrlC;
 use crate::stdout::say;
+use crate::text::plain;
 use anyhow::Result;
 use std::process::ExitCode;
 
@@ -72,7 +73,7 @@ async fn run_all(session: &Session<'_>, text: &str, ctrl_c: &mut CtrlC) {
     ctrl_c.was_pressed();
     for line in text.lines() {
         let statements = splitter.push(line).unwrap_or_else(|error| {
-            eprintln!("hstream: {error}");
+            eprintln!("hstream: {}", plain(&error.to_string()));
             Vec::new()
         });
         for statement in statements {
