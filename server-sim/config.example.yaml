@@ -119,6 +119,8 @@ hserver:
   #  stream-replicas: 3
   # Fewest copies of the records of new streams: requests for fewer get as many.
   #  min-stream-replicas: 1
+  # A NATS credentials file, instead of a user in the address.
+  #  credentials-path: /etc/hstream/nats.creds
   # Who signs the servers' certificates; default: the authorities of the system.
   #  tls-ca-path: /etc/hstream/nats-ca.pem
   # What this node shows to them.

@@ -3,6 +3,7 @@
 //! Metadata and leases have one for themselves: a lease that is not renewed in time is lost, so its renewal must not wait behind
 //! records, whichever way those go.
 
+use super::credentials::Credentials;
 use super::failure::{ApiError, ApiFailure, Lost};
 use super::log::LogConnections;
 use super::open_error::OpenError;
@@ -226,7 +227,13 @@ async fn dial(
     lost: watch::Sender<u64>,
 ) -> Result<Client, Attempt> {
     let url = &options.url;
-    let mut connect = ConnectOptions::new()
+    let login = match options.credentials.clone() {
+        Some(path) => ConnectOptions::with_auth_callback(move |nonce| {
+            std::future::ready(Credentials::answer(&path, &nonce))
+        }),
+        None => ConnectOptions::new(),
+    };
+    let mut connect = login
         .name(format!("hstream-server {}", what_for.name()))
         .require_tls(url.tls())
         .ping_interval(PING_INTERVAL)
@@ -298,6 +305,10 @@ fn check_files(options: &JetStreamOptions) -> Result<(), OpenError> {
         }
         Err(failed("it is no PEM file".to_owned()))
     };
+    if let Some(path) = &options.credentials {
+        let setting = "--store-credentials-path";
+        Credentials::read(path).map_err(|reason| OpenError::File { setting, path: path.clone(), reason })?;
+    }
     if let Some(path) = &options.tls_ca {
         check("--store-tls-ca-path", path)?;
     }

@@ -24,7 +24,9 @@ pub enum OpenError {
         last: String,
     },
     /// The servers do not let this node in.
-    #[error("the NATS servers of {url} refuse the user, password or token in --store: {reason}")]
+    #[error(
+        "the NATS servers of {url} refuse the user, password or token in --store, or --store-credentials-path: {reason}"
+    )]
     Refused {
         /// Who was asked.
         url: String,
@@ -112,6 +114,41 @@ pub enum OpenError {
         /// The stream.
         stream: String,
         /// What is wrong with it.
+        reason: String,
+    },
+    /// The store has records and no metadata.
+    #[error(
+        "{url} has records and no metadata: a restore was interrupted, or the bucket {bucket} was deleted; restore a backup \
+         under another /name in --store, or delete the streams {} with the tools of NATS, which loses their records",
+        streams.join(", ")
+    )]
+    NoMetadata {
+        /// The store.
+        url: String,
+        /// The stream of the metadata.
+        bucket: String,
+        /// The streams that exist.
+        streams: Vec<String>,
+    },
+    /// A restore has not stored the metadata yet.
+    #[error(
+        "{url} has no metadata yet: a restore is running, or was interrupted; wait for it, or run `hstream-server restore` again"
+    )]
+    Restoring {
+        /// The store.
+        url: String,
+    },
+    /// The servers take no message, not even a lease.
+    #[error(
+        "the NATS account of {url}, or a server, is over its storage limit{usage}: {reason}; raise max_file of the account or \
+         max_file_store of the servers, or delete other streams with the tools of NATS"
+    )]
+    Full {
+        /// The store.
+        url: String,
+        /// Usage and limit of the account in parentheses, or nothing if it has no limit.
+        usage: String,
+        /// The answer of the servers.
         reason: String,
     },
     /// The servers refused something.

@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use crate::failure::Lost;
 use crate::log::{JetStreamLog, LogSettings};
 use crate::meta::JetStreamMeta;
-use crate::{JetStreamOptions, OpenError, StoreUrl, checks};
+use crate::{JetStreamOptions, OpenError, StoreUrl, checks, founding};
 use hstream_store::{LogStore, MetaStore, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,9 @@ impl JetStreamStore {
     async fn try_open(options: &JetStreamOptions, step: &Step) -> Result<JetStreamStore, Attempt> {
         let connection = connect(options, step).await?;
         step.send_replace("reading the metadata");
+        founding::check_bucket(&connection).await?;
         let meta = JetStreamMeta::open(connection.clone(), options.replicas).await?;
+        founding::check_content(&connection, &*meta).await?;
         let count = |copies: usize| u32::try_from(copies).unwrap_or(1);
         let settings = LogSettings {
             replicas: count(meta.replicas()),
@@ -115,7 +117,8 @@ impl JetStreamStore {
 pub(crate) async fn connect(options: &JetStreamOptions, step: &Step) -> Result<Arc<Connection>, Attempt> {
     step.send_replace("connecting to the NATS servers");
     // Names that do not resolve and hosts that swallow packets have no bound of their own.
-    let connecting = timeout(CONNECTED_WITHIN, Connection::open(options)).await;
+    // Boxed: three handshakes make a large future, which every caller would hold on its stack.
+    let connecting = timeout(CONNECTED_WITHIN, Box::pin(Connection::open(options))).await;
     let late = || Attempt::Again(format!("no connection came about within {CONNECTED_WITHIN:?}"));
     let connection = connecting.map_err(|_| late())??;
     step.send_replace("asking the NATS servers what they can do");

@@ -9,6 +9,8 @@ use std::time::Duration;
 pub struct JetStreamOptions {
     /// Where it is.
     pub url: StoreUrl,
+    /// NATS credentials file (user JWT and NKEY seed), instead of a login in the URL; default none.
+    pub credentials: Option<PathBuf>,
     /// PEM file with the authorities that sign certificates of the servers; default those of the system.
     pub tls_ca: Option<PathBuf>,
     /// PEM files with the certificate this node shows and its key; default none.
@@ -39,6 +41,7 @@ impl JetStreamOptions {
     pub fn new(url: StoreUrl) -> Self {
         JetStreamOptions {
             url,
+            credentials: None,
             tls_ca: None,
             tls_identity: None,
             replicas: None,

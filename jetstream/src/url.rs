@@ -42,6 +42,11 @@ impl StoreUrl {
         &self.name
     }
 
+    /// Whether it has a user or a token.
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
     #[cfg(any(test, feature = "client"))]
     pub(super) fn login(&self) -> Option<&Login> {
         self.login.as_ref()

@@ -10,6 +10,7 @@ pub mod log_output;
 pub mod node;
 pub mod program;
 mod query;
+mod signals;
 mod test_folder;
 pub mod test_server;
 pub mod tls;

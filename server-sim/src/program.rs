@@ -4,6 +4,7 @@ use crate::config::Arguments;
 use crate::local_cluster::TestCluster;
 use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
+use crate::signals::Signals;
 use crate::{backup, log_output, test_server};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
@@ -11,7 +12,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// How long running calls may take to finish after a signal.
 const GRACE: Duration = Duration::from_secs(10);
@@ -161,26 +161,4 @@ async fn serve_many(nodes: u32, config: NodeConfig, is_supervised: bool) -> Resu
     }
     tracing::info!("all nodes have stopped");
     Ok(())
-}
-
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn new() -> Result<Signals, String> {
-        let listen = |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
-        Ok(Signals {
-            terminate: listen(SignalKind::terminate())?,
-            interrupt: listen(SignalKind::interrupt())?,
-        })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
-        }
-    }
 }

@@ -39,6 +39,25 @@ async fn damaged(dir: &std::path::Path) -> (TestNode, u64, Vec<String>) {
 }
 
 #[tokio::test]
+async fn a_node_does_not_start_on_log_segments_without_their_metadata() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = NodeConfig { port: 0, data_dir: dir.path().to_owned(), ..NodeConfig::default() };
+    let mut node = TestNode::start_with(config.clone()).await;
+    let shard = create(&mut node.client, "s", 1).await[0];
+    append(&mut node.client, shard, "record").await;
+    node.stop().await;
+    let (file, aside) = (dir.path().join("meta.redb"), dir.path().join("aside"));
+    std::fs::rename(&file, &aside).unwrap();
+    for _ in 0..2 {
+        let refused = start_node(config.clone()).await.map(drop).unwrap_err().to_string();
+        assert!(refused.contains("has records and no metadata: meta.redb was deleted"), "{refused}");
+    }
+    std::fs::rename(&aside, &file).unwrap();
+    let mut node = TestNode::start_with(config).await;
+    assert_eq!(read_all(&mut node.client, shard).await.len(), 1);
+}
+
+#[tokio::test]
 async fn a_polled_reader_is_told_once_and_goes_on_behind_the_gap() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, _, left) = damaged(dir.path()).await;

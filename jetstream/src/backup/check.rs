@@ -23,6 +23,10 @@ pub(super) struct Checked {
 pub(super) struct Counting {
     /// Last sequence of the stream.
     pub last: u64,
+    /// Messages that are restored, at most.
+    pub messages: u64,
+    /// Bytes of their subjects, headers and payloads.
+    pub bytes: u64,
     /// Shards that there are; others were deleted, or never made.
     shards: HashSet<ShardId>,
     /// By subject, the sequence below which messages were removed.
@@ -45,27 +49,37 @@ impl Checked {
         }
         let metadata = files.remove(&Part::Metadata);
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
-        let mut shards = HashSet::new();
+        let (mut shards, mut values) =
+            (HashSet::new(), Counting { last: metadata.last, ..Counting::default() });
         read(folder, metadata, |message| {
+            values.count(message);
             let found = directory::shards_in(&message.subject, &message.payload);
             shards.extend(found.map_err(|error| BackupError::damaged(&folder.join(&metadata.name), error))?);
             Ok(())
         })?;
         let mut parts = BTreeMap::new();
         for (part, listed) in files {
-            let mut floors = HashMap::new();
+            let mut counting = Counting { last: listed.last, shards: shards.clone(), ..Counting::default() };
             read(folder, listed, |message| {
-                floors.extend(removed(part, message));
+                counting.floors.extend(removed(part, message));
+                if counting.has(part, message) {
+                    counting.count(message);
+                }
                 Ok(())
             })?;
-            parts.insert(part, Counting { last: listed.last, shards: shards.clone(), floors });
+            parts.insert(part, counting);
         }
-        parts.insert(Part::Metadata, Counting { last: metadata.last, ..Counting::default() });
+        parts.insert(Part::Metadata, values);
         Ok(Checked { manifest, parts })
     }
 }
 
 impl Counting {
+    fn count(&mut self, message: &Stored) {
+        self.messages += 1;
+        self.bytes += (message.subject.len() + message.headers.len() + message.payload.len()) as u64;
+    }
+
     /// Whether a message of the part was there at the moment of the backup.
     pub fn has(&self, part: Part, message: &Stored) -> bool {
         let is_there = || shard_of(&message.subject).is_some_and(|shard| self.shards.contains(&shard));

@@ -67,15 +67,92 @@ pub enum BackupError {
         streams: Vec<String>,
     },
     /// The servers did not take a stream.
-    #[error("the NATS servers did not take the stream {stream}: {reason}; {left}")]
+    #[error("the NATS servers did not take the stream {stream}: {reason}")]
     NotTaken {
         /// The stream.
         stream: String,
         /// What they said.
         reason: String,
-        /// What became of those that they had taken.
-        left: String,
     },
+    /// The request to restore a stream got no answer.
+    #[error(
+        "the NATS servers did not answer the request to restore the stream {stream}: they chose a peer that is away, or the user \
+         lacks the permission $JS.API.STREAM.RESTORE.*"
+    )]
+    NotBegun {
+        /// The stream.
+        stream: String,
+    },
+    /// The account or the peers have too little storage.
+    #[error("the backup does not fit into {url}: {reason}; raise the limit, or delete data there")]
+    NoSpace {
+        /// The store.
+        url: String,
+        /// The limit, and the figures.
+        reason: String,
+    },
+    /// The servers cannot create a stream with the replicas of the metadata.
+    #[error(
+        "{url} cannot create a stream with {replicas} replicas: {reason}; start the missing NATS peers, or give a lower \
+         --store-replicas"
+    )]
+    NoPeers {
+        /// The store.
+        url: String,
+        /// Replicas of the metadata.
+        replicas: u32,
+        /// The answer of the servers.
+        reason: String,
+    },
+    /// Another restore writes to the same store.
+    #[error("another restore to {url} is running; wait for it, or give another name at the end of --store")]
+    Busy {
+        /// The store.
+        url: String,
+    },
+    /// The caller has stopped the restore.
+    #[error("the restore was interrupted")]
+    Interrupted,
+    /// A restore failed after it had begun to write.
+    #[error("{cause}{}; {}", away_clause(away), left_clause(left))]
+    Aborted {
+        /// The failure.
+        cause: Box<BackupError>,
+        /// Peers that did not answer at the start.
+        away: Vec<String>,
+        /// Streams that the clean-up could not delete.
+        left: Vec<String>,
+    },
+    /// All data are restored, and the last checks failed.
+    #[error(
+        "all data are restored, but the replicas of the metadata were not verified: {cause}; start the nodes when /healthz of \
+         every NATS peer says ok"
+    )]
+    Unconfirmed {
+        /// The failure.
+        cause: Box<BackupError>,
+    },
+}
+
+fn away_clause(away: &[String]) -> String {
+    match away {
+        [] => String::new(),
+        // NATS notices a killed peer only after that time (`orphMax` and `chkOrph` in nats-server).
+        _ => format!(
+            "; NATS peers that do not answer: {} (NATS may place streams on a killed peer for 4 minutes)",
+            away.join(", ")
+        ),
+    }
+}
+
+fn left_clause(left: &[String]) -> String {
+    match left {
+        [] => "nothing of the backup is left there".to_owned(),
+        _ => format!(
+            "the streams {} may be left, and the next restore to this store deletes them",
+            left.join(", ")
+        ),
+    }
 }
 
 impl BackupError {

@@ -13,21 +13,32 @@
 //! | `manifest` | what a backup consists of; it is written last |
 //! | `check` | whether a backup is whole, and what of it counts |
 //! | `restore` | a store that is put back |
-//! | `image`, `upload` | a stream as the servers take it whole; sending that |
+//! | `target`, `marker` | the servers of a restore; the stream that marks it as unfinished |
+//! | `peers`, `space` | the peers, and whether they and the account have enough storage |
+//! | `transfer`, `image`, `upload` | one file that becomes a stream; the snapshot format of NATS; sending a snapshot |
+//! | `replicas`, `placement` | verifying the replicas of a stream; spreading lanes with one replica |
 
 mod archive;
 mod check;
 mod error;
 mod image;
 mod manifest;
+mod marker;
 mod part;
+mod peers;
+mod placement;
+mod replicas;
 mod restore;
 mod source;
+mod space;
 mod stream_copy;
+mod target;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod upload;
 
+pub use crate::account::format_bytes;
 pub use error::BackupError;
-pub use restore::{Restore, Restored};
+pub use restore::{Report, Restore, Restored};
 pub use source::{Backup, Moment, Progress, Written};

@@ -57,11 +57,15 @@ impl Part {
 
     /// Its stream in a store where the metadata have so many copies.
     pub fn stream(self, connection: &Connection, wire: &Wire, copies: u32) -> Stream {
-        let config = match self {
+        let mut config = match self {
             Part::Lane(id) => Lane::new(connection.name(), id, wire.clone()).config(id.replicas.min(copies)),
             Part::Producers => Snapshots::new(connection.name(), copies).config(),
             Part::Metadata => meta::stream_config(connection, copies),
         };
+        // NATS 2.12 keeps the configuration of a restored stream without its defaults, and then refuses every update as a change of this.
+        if let Some(config) = config.as_object_mut() {
+            config.insert("max_consumers".to_owned(), json!(-1));
+        }
         let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
         let subjects = text(config.get("subjects").and_then(|subjects| subjects.get(0)));
         let prefix = subjects.trim_end_matches('>').to_owned();
@@ -91,19 +95,6 @@ pub(super) async fn is_there(connection: &Connection, wire: &Wire) -> Result<boo
         Err(failure) if failure.is_no_stream() => Ok(false),
         Err(failure) => Err(failure.into_error("asking for the metadata")),
     }
-}
-
-/// The streams of a store that there are.
-pub(super) async fn streams_of(connection: &Connection, wire: &Wire) -> Result<Vec<String>, StoreError> {
-    let name = connection.name();
-    let mut found = Vec::new();
-    for subject in [format!("$KV.{name}_meta.>"), format!("{name}.log.>"), format!("{name}.producers.>")] {
-        let answer = wire.api("STREAM.NAMES", &json!({ "subject": subject })).await;
-        let answer = answer.map_err(|failure| failure.into_error("asking for the streams there are"))?;
-        let streams = answer.get("streams").and_then(Value::as_array);
-        found.extend(streams.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned));
-    }
-    Ok(found)
 }
 
 #[cfg(test)]

@@ -1,32 +1,34 @@
 //! A backup that is put back into servers without data.
 
 use super::BackupError;
-use super::archive::{ArchiveReader, Stored, now_ns};
-use super::check::{Checked, Counting, header};
-use super::image::Image;
-use super::part::{Part, Stream, connect, streams_of};
-use super::stream_copy::{END, END_STAYS, on_the_wire};
-use super::upload::{PIECE, Upload};
-use crate::connection::Connection;
-use crate::log::wire::Wire;
-use crate::{JetStreamOptions, meta};
-use async_nats::HeaderMap;
-use serde_json::{Map, Value, json};
+use super::check::Checked;
+use super::marker::{self, Marker};
+use super::part::Part;
+use super::peers::Peers;
+use super::placement::Placement;
+use super::replicas;
+use super::space::{Demand, PeerSpace, check_account};
+use super::target::{POLL_INTERVAL, Target};
+use super::transfer::{Content, Transfer};
+use crate::JetStreamOptions;
+use crate::account::format_bytes;
+use serde_json::Value;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// Copies of the metadata in a cluster of servers, unless another number is asked for.
 const USUAL_COPIES: usize = 3;
-/// Sequences that a lane leaves out behind what it had. The old cluster may have given out ids after the backup, which programs remember:
-/// none of them comes again for another record, unless the lane took more messages than this since. The servers look at each
-/// of them once, which takes a fifth of a second.
-const LEFT_OUT: u64 = 1 << 22;
-/// How often the servers are asked whether all copies are made.
-const LOOK: Duration = Duration::from_millis(200);
-/// How long they may not answer.
-const SILENT: Duration = Duration::from_secs(60);
+/// Attempts to upload one stream. NATS gives up after 5 s without data.
+const MAX_UPLOADS: usize = 3;
+/// Attempts to begin an upload. With one of three peers killed, NATS chooses that peer for a third of them.
+const MAX_BEGINS: usize = 12;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Time in which the peers of a cluster tell each other that an account uses less storage.
+const USAGE_DELAY: Duration = Duration::from_secs(2);
 
 /// A backup that was found to be whole.
 #[derive(Debug)]
@@ -40,7 +42,12 @@ pub struct Restore {
 pub struct Restored {
     /// Streams of the servers that were made.
     pub streams: usize,
+    /// Missing replicas and uneven placement, one sentence each. Nodes can start all the same.
+    pub warnings: Vec<String>,
 }
+
+/// Receives one line for each step of a restore.
+pub type Report<'a> = &'a (dyn Fn(&str) + Sync);
 
 impl Restore {
     /// Reads a backup as a whole and compares its checksums. This blocks the thread for as long as that takes.
@@ -66,131 +73,232 @@ impl Restore {
         self.checked.manifest.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// Puts everything into a store that has no data, and returns once all copies are made.
+    /// Puts everything into a store that has no data, and returns once all replicas on running peers are complete.
     ///
     /// # Errors
-    /// [`BackupError`]. What was put back before is removed, if the servers answer.
+    /// [`BackupError`]. The restored streams are deleted, or the error lists them.
     pub async fn put_into(&self, options: &JetStreamOptions) -> Result<Restored, BackupError> {
-        let (connection, wire) = connect(options).await?;
-        let streams = streams_of(&connection, &wire).await?;
-        if !streams.is_empty() {
-            let url = connection.url().to_string();
-            return Err(BackupError::HasData { url, streams });
-        }
-        let usual = if connection.is_clustered() { USUAL_COPIES } else { 1 };
-        let copies = u32::try_from(options.replicas.unwrap_or(usual)).unwrap_or(1);
-        let mut made = Vec::new();
-        // Metadata come last: nodes that are started too early find no cluster, and none that lacks records.
-        for (part, counting) in &self.checked.parts {
-            let stream = part.stream(&connection, &wire, copies);
-            if let Err(reason) = self.put(&connection, *part, &stream, counting).await {
-                let left = remove(&wire, &made).await;
-                return Err(BackupError::NotTaken { stream: stream.name, reason, left });
-            }
-            made.push(stream.name);
-        }
-        for stream in &made {
-            wait_for_copies(&wire, stream).await?;
-        }
-        connection.close().await;
-        Ok(Restored { streams: made.len() })
+        self.run(options, &CancellationToken::new(), &|_| {}).await
     }
 
-    async fn put(
+    /// [`Restore::put_into`] with progress. Cancelling `stop` makes it clean up and fail; dropping the future leaves the streams, which
+    /// the next restore deletes.
+    ///
+    /// # Errors
+    /// As [`Restore::put_into`].
+    pub async fn run(
         &self,
-        connection: &Arc<Connection>,
-        part: Part,
-        stream: &Stream,
-        counting: &Counting,
-    ) -> Result<(), String> {
-        let mut file =
-            ArchiveReader::open(&self.folder.join(part.file())).map_err(|error| error.to_string())?;
-        let mut upload = Upload::begin(connection, stream).await?;
-        let mut image = Image::new(&stream.name, &stream.config);
-        // Others may have gone by age.
-        let mut lasting = 0;
-        while let Some(message) = file.next().map_err(|error| error.to_string())? {
-            if !counting.has(part, &message) {
-                continue;
+        options: &JetStreamOptions,
+        stop: &CancellationToken,
+        report: Report<'_>,
+    ) -> Result<Restored, BackupError> {
+        let target = Target::connect(options, stop).await?;
+        let usual = if target.connection.is_clustered() { USUAL_COPIES } else { 1 };
+        let replicas = u32::try_from(options.replicas.unwrap_or(usual)).unwrap_or(1);
+        let transfers = self.transfers(&target, replicas);
+        let restoration = Restoration { target: &target, transfers, replicas, report };
+        let restored = Box::pin(restoration.run()).await;
+        target.connection.close().await;
+        restored
+    }
+
+    /// The streams in the order of restoring. The metadata come last, so a node never finds them without their records. Replicated
+    /// streams come first and large ones before small ones, because the later ones can go to whichever peer has storage left.
+    fn transfers(&self, target: &Target, replicas: u32) -> Vec<Transfer<'_>> {
+        let transfers = self.checked.parts.iter().map(|(part, counting)| Transfer {
+            part: *part,
+            stream: part.stream(&target.connection, &target.wire, replicas),
+            path: self.folder.join(part.file()),
+            counting,
+        });
+        let mut transfers: Vec<_> = transfers.collect();
+        transfers.sort_by_key(|transfer| {
+            let Demand { replicas, bytes } = transfer.demand();
+            (transfer.part == Part::Metadata, Reverse((replicas, bytes)))
+        });
+        transfers
+    }
+}
+
+/// One run of a restore.
+struct Restoration<'a> {
+    target: &'a Target,
+    transfers: Vec<Transfer<'a>>,
+    /// Replicas of the metadata, and the most that a lane gets.
+    replicas: u32,
+    report: Report<'a>,
+}
+
+impl Restoration<'_> {
+    async fn run(&self) -> Result<Restored, BackupError> {
+        let target = self.target;
+        self.check_empty().await?;
+        self.check_account().await?;
+        let (mut marker, mut peers) = (Marker::new(target), Peers::default());
+        let stored = async {
+            marker.create(target, self.replicas).await?;
+            peers = Peers::find(target, self.replicas).await?;
+            self.store(&marker, &peers).await
+        };
+        let (metadata, mut lacking, uneven) = match stored.await {
+            Ok(stored) => stored,
+            Err(cause) => return Err(self.clean_up(&marker, &peers, cause).await),
+        };
+        // Nodes can start from here on, so nothing is deleted any more.
+        let confirmed = async {
+            marker.delete(target).await?;
+            let bucket = self.transfers.last().map_or("", |transfer| &transfer.stream.name);
+            replicas::verify(target, &peers, bucket, self.replicas, metadata.last_seq).await
+        };
+        lacking.extend(confirmed.await.map_err(|cause| BackupError::Unconfirmed { cause: cause.into() })?);
+        let lacking = Vec::from_iter(lacking).join(", ");
+        let incomplete = (!lacking.is_empty()).then(|| {
+            format!("the replicas on {lacking} are incomplete; NATS completes them when it can, and no other peer may fail until then")
+        });
+        Ok(Restored {
+            streams: self.transfers.len(),
+            warnings: incomplete.into_iter().chain(uneven).collect(),
+        })
+    }
+
+    /// Refuses a store with data, and deletes the leftovers of a restore that was killed.
+    async fn check_empty(&self) -> Result<(), BackupError> {
+        let found = self.target.inventory().await?;
+        let streams = found.names();
+        if streams.is_empty() {
+            return Ok(());
+        }
+        if !marker::is_abandoned(self.target, &found).await? {
+            return Err(BackupError::HasData { url: self.target.url(), streams });
+        }
+        (self.report)(&format!("deleting the streams of an interrupted restore: {}", streams.join(", ")));
+        for stream in &streams {
+            self.target.delete(stream).await?;
+        }
+        Ok(())
+    }
+
+    fn demands(&self) -> Vec<Demand> {
+        self.transfers.iter().map(Transfer::demand).collect()
+    }
+
+    async fn check_account(&self) -> Result<(), BackupError> {
+        let mut demands = self.demands();
+        // The marker.
+        demands.push(Demand { replicas: self.replicas, bytes: 0 });
+        let delay = if self.target.connection.is_clustered() { USAGE_DELAY } else { Duration::ZERO };
+        let deadline = Instant::now() + delay;
+        loop {
+            match check_account(&self.target.account().await?, &demands) {
+                Ok(()) => return Ok(()),
+                Err(_) if Instant::now() < deadline => self.target.pause(POLL_INTERVAL).await?,
+                Err(reason) => return Err(BackupError::NoSpace { url: self.target.url(), reason }),
             }
-            lasting += u64::from(header(&message.headers, "Nats-TTL").is_none());
-            image.add(&in_stream(part, stream, message));
-            while let Some(piece) = image.take(PIECE) {
-                upload.send(piece).await?;
+        }
+    }
+
+    /// Stores all streams. Returns the content of the metadata, the peers with incomplete replicas, and a warning about the placement.
+    async fn store(
+        &self,
+        marker: &Marker,
+        peers: &Peers,
+    ) -> Result<(Content, BTreeSet<String>, Option<String>), BackupError> {
+        let target = self.target;
+        if !peers.away.is_empty() {
+            let (away, running) = (peers.away.join(", "), peers.running.join(", "));
+            (self.report)(&format!("NATS peers that do not answer: {away}; restoring to {running}"));
+        }
+        let space = PeerSpace::check(target, peers, &self.demands()).await?;
+        let mut placement = Placement::new(target, peers, &space, self.replicas);
+        let (mut content, mut lacking) = (Content::default(), BTreeSet::new());
+        for (number, transfer) in (1..).zip(&self.transfers) {
+            let (name, demand) = (&transfer.stream.name, transfer.demand());
+            (self.report)(&format!(
+                "stream {number} of {}: {name}, {}",
+                self.transfers.len(),
+                format_bytes(demand.bytes)
+            ));
+            if transfer.part == Part::Metadata {
+                placement.check_reachable().await?;
+            }
+            let (mut uploads, mut begins) = (0, 0);
+            loop {
+                marker.check(target).await?;
+                space.check_stream(demand).await?;
+                let error = match Box::pin(self.store_stream(transfer, peers, &mut placement)).await {
+                    Ok((stored, incomplete)) => {
+                        content = stored;
+                        placement.note_lacking(&incomplete);
+                        lacking.extend(incomplete);
+                        break;
+                    }
+                    Err(error) => error,
+                };
+                match error {
+                    BackupError::NotTaken { .. } if uploads + 1 < MAX_UPLOADS => uploads += 1,
+                    BackupError::NotBegun { .. } if begins + 1 < MAX_BEGINS => begins += 1,
+                    _ => return Err(error),
+                }
+                (self.report)(&format!("{error}; trying again"));
+                marker.check(target).await?;
+                target.delete(name).await?;
+                target.pause(RETRY_PAUSE).await?;
             }
         }
-        let last = counting.last + LEFT_OUT;
-        if let Part::Lane(_) = part {
-            image.add(&end(stream, last));
-        }
-        let mut rest = image.end();
-        while !rest.is_empty() {
-            upload.send(rest.split_to(rest.len().min(PIECE))).await?;
-        }
-        let state = upload.end().await?;
-        let number = |name: &str| state.get(name).and_then(Value::as_u64).unwrap_or_default();
-        let is_whole =
-            number("messages") >= lasting && (!matches!(part, Part::Lane(_)) || number("last_seq") == last);
-        if is_whole { Ok(()) } else { Err(format!("they have read something else than was sent: {state}")) }
+        Ok((content, lacking, placement.warning()))
     }
-}
 
-/// A message with its whole subject.
-fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
-    let Stored { subject, payload, .. } = &message;
-    if part == Part::Metadata {
-        let (subject, headers) = meta::as_stored(subject, payload);
-        let (subject, headers) = (format!("{}{subject}", stream.prefix), on_the_wire(&headers));
-        return Stored { subject, headers, ..message };
-    }
-    Stored { subject: format!("{}{subject}", stream.prefix), ..message }
-}
-
-/// A message that means nothing, as the last one of a lane: all later ones have higher sequences.
-fn end(stream: &Stream, seq: u64) -> Stored {
-    let mut headers = HeaderMap::new();
-    headers.insert("Nats-TTL", END_STAYS);
-    let (subject, headers) = (format!("{}{END}", stream.prefix), on_the_wire(&headers));
-    Stored { seq, time_ns: now_ns(), subject, headers, ..Stored::default() }
-}
-
-/// Removes streams that were made a moment ago; what became of them, as a clause.
-async fn remove(wire: &Wire, streams: &[String]) -> String {
-    let mut left = Vec::new();
-    for stream in streams {
-        if wire.api(&format!("STREAM.DELETE.{stream}"), &json!({})).await.is_err() {
-            left.push(stream.as_str());
+    /// Stores one stream. Returns its content and the peers with an incomplete replica.
+    async fn store_stream(
+        &self,
+        transfer: &Transfer<'_>,
+        peers: &Peers,
+        placement: &mut Placement<'_>,
+    ) -> Result<(Content, Vec<String>), BackupError> {
+        let (target, name, demand) = (self.target, &transfer.stream.name, transfer.demand());
+        let content = transfer.upload(target).await?;
+        match transfer.part {
+            Part::Metadata => return Ok((content, Vec::new())),
+            Part::Lane(id) => placement.spread(id, demand.bytes, content.last_seq).await?,
+            Part::Producers => {}
         }
+        let lacking = replicas::verify(target, peers, name, demand.replicas, content.last_seq).await?;
+        // The leader may be another peer by now.
+        transfer.compare(target.info(name).await?.get("state").unwrap_or(&Value::Null), content)?;
+        Ok((content, lacking))
     }
-    match left.is_empty() {
-        true => "nothing of the backup is left there".to_owned(),
-        false => {
-            format!("delete the streams {} with the tools of NATS before you try again", left.join(", "))
-        }
-    }
-}
 
-/// Waits until all copies of a stream are made, which takes as long as its data do.
-async fn wait_for_copies(wire: &Wire, stream: &str) -> Result<(), BackupError> {
-    let mut heard = Instant::now();
-    loop {
-        match wire.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
-            Ok(info) if has_copies(&info) => return Ok(()),
-            Ok(_) => heard = Instant::now(),
-            // Its servers may choose another leader.
-            Err(_) if heard.elapsed() < SILENT => {}
-            Err(failure) => {
-                let what =
-                    format!("everything was restored, and whether {stream} has all its copies is not known");
-                return Err(failure.into_error(&what).into());
+    /// Deletes the streams of a failed restore, and adds the outcome to its error.
+    async fn clean_up(&self, marker: &Marker, peers: &Peers, cause: BackupError) -> BackupError {
+        let target = self.target;
+        let away = peers.away.clone();
+        // `None` if the servers do not say which streams exist.
+        let mut left = None;
+        let deleted = async {
+            if !marker.is_own(target).await? {
+                // The marker was never created, or the streams belong to the restore that has replaced it.
+                return Ok(false);
             }
-        }
-        sleep(LOOK).await;
+            let streams = left.insert(target.inventory().await?.names());
+            while let Some(stream) = streams.first() {
+                target.delete(stream).await?;
+                streams.remove(0);
+            }
+            Ok::<_, BackupError>(true)
+        };
+        let left = match deleted.await {
+            Ok(false) => return cause,
+            Ok(true) => Vec::new(),
+            Err(error) => {
+                (self.report)(&format!("the clean-up failed: {error}"));
+                let all = self
+                    .transfers
+                    .iter()
+                    .filter(|_| marker.is_created())
+                    .map(|transfer| transfer.stream.name.clone());
+                left.unwrap_or_else(|| all.chain([marker.stream().to_owned()]).collect())
+            }
+        };
+        BackupError::Aborted { cause: cause.into(), away, left }
     }
-}
-
-fn has_copies(info: &Map<String, Value>) -> bool {
-    let copies = info.get("cluster").and_then(|cluster| cluster.get("replicas")).and_then(Value::as_array);
-    let is_made = |copy: &Value| copy.get("current").and_then(Value::as_bool).unwrap_or_default();
-    copies.is_none_or(|copies| copies.iter().all(is_made))
 }

@@ -1,5 +1,7 @@
 //! Backups of real NATS servers, and backups that are no longer what was written.
 
+mod restoring;
+
 use super::archive::{ArchiveWriter, Stored};
 use super::manifest::{Listed, Manifest};
 use super::part::Part;

@@ -2,7 +2,7 @@
 
 use super::part::Stream;
 use crate::connection::Connection;
-use async_nats::{Client, Request, StatusCode, Subscriber};
+use async_nats::{Client, Request, RequestErrorKind, StatusCode, Subscriber};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
@@ -13,14 +13,16 @@ use tokio::time::{Instant, sleep, timeout};
 pub(super) const PIECE: usize = 256 << 10;
 /// Messages without an answer.
 const MOST_OPEN: usize = 32;
-/// How long the servers may take to agree who gets the stream, or to answer a message.
+/// Time for the servers to agree which of them gets the stream. There is no answer at all if they choose a dead one.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the servers may take to answer a message.
 const ANSWERED: Duration = Duration::from_secs(60);
 /// What it means that no server takes a piece.
-const NO_SERVER: &str = "the server that was to take it is gone";
+const NO_SERVER: &str = "the server has ended the transfer: it stopped, or got no data for 5 s";
 /// Before a piece is sent again.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How long they may take to read what they have got: all of it.
-const READ: Duration = Duration::from_secs(6 * 3600);
+/// Bytes per second at which a server reads the complete stream before its last answer, at least.
+const MIN_READ_RATE: u64 = 4 << 20;
 
 /// A stream on its way.
 pub(super) struct Upload {
@@ -30,25 +32,34 @@ pub(super) struct Upload {
     inbox: String,
     answers: Subscriber,
     open: usize,
+    /// Bytes sent so far.
+    sent: u64,
     /// The server that takes it is known to the one that this program is connected to.
     is_known: bool,
 }
 
 impl Upload {
-    /// Announces a stream.
+    /// Announces a stream; `None` if no server begins to receive it.
     ///
     /// # Errors
     /// Why the servers do not take it.
-    pub async fn begin(connection: &Connection, stream: &Stream) -> Result<Upload, String> {
+    pub async fn begin(connection: &Connection, stream: &Stream) -> Result<Option<Upload>, String> {
         let client = connection.client().clone();
         let inbox = client.new_inbox();
         let answers = client.subscribe(inbox.clone()).await.map_err(|error| error.to_string())?;
         let request = json!({ "config": stream.config, "state": {} }).to_string();
-        let request = Request::new().payload(request.into()).timeout(Some(ANSWERED));
+        let request = Request::new().payload(request.into()).timeout(Some(BEGIN_TIMEOUT));
         let asked = client.send_request(format!("$JS.API.STREAM.RESTORE.{}", stream.name), request).await;
-        let answer = read(&asked.map_err(|error| error.to_string())?.payload)?;
-        let subject = answer.get("deliver_subject").and_then(Value::as_str).unwrap_or_default().to_owned();
-        Ok(Upload { client, subject, inbox, answers, open: 0, is_known: false })
+        let answer = match asked {
+            Ok(answer) => read(&answer.payload)?,
+            Err(error) if error.kind() == RequestErrorKind::TimedOut => return Ok(None),
+            Err(error) => return Err(error.to_string()),
+        };
+        // If the chosen peer is dead, NATS 2.12 may elect another one, which creates an empty stream and answers with its info.
+        let Some(subject) = answer.get("deliver_subject").and_then(Value::as_str).map(str::to_owned) else {
+            return Ok(None);
+        };
+        Ok(Some(Upload { client, subject, inbox, answers, open: 0, sent: 0, is_known: false }))
     }
 
     /// Sends a piece.
@@ -59,8 +70,9 @@ impl Upload {
         while self.open >= MOST_OPEN {
             self.piece_answered().await?;
         }
+        self.sent += piece.len() as u64;
         self.publish(piece.clone()).await?;
-        let deadline = Instant::now() + ANSWERED;
+        let deadline = Instant::now() + BEGIN_TIMEOUT;
         while !self.is_known {
             match self.piece_answered().await {
                 Ok(()) => self.is_known = true,
@@ -84,8 +96,14 @@ impl Upload {
             self.piece_answered().await?;
         }
         self.publish(Bytes::new()).await?;
-        let answer = self.answer(READ).await?;
+        let answer = self.answer(ANSWERED + Duration::from_secs(self.sent / MIN_READ_RATE)).await?;
         Ok(read(&answer)?.get("state").cloned().unwrap_or_default())
+    }
+
+    /// Makes the server discard the pieces at once: it takes a piece without a reply subject for an error.
+    pub async fn abort(self) {
+        // Otherwise the server gives up by itself after 5 s.
+        let _ = timeout(PAUSE, self.client.publish(self.subject, Bytes::new())).await;
     }
 
     async fn publish(&mut self, piece: Bytes) -> Result<(), String> {

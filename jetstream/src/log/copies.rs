@@ -38,7 +38,8 @@ pub struct Place {
 }
 
 impl Place {
-    fn of(info: &Map<String, Value>) -> Place {
+    /// Reads the answer to `STREAM.INFO`.
+    pub fn of(info: &Map<String, Value>) -> Place {
         let cluster = info.get("cluster");
         let name = |server: &Value, key: &str| server.get(key).and_then(Value::as_str).map(str::to_owned);
         let leader = cluster.and_then(|cluster| name(cluster, "leader")).filter(|leader| !leader.is_empty());
@@ -219,7 +220,7 @@ impl Engine {
 }
 
 /// Looks at the copies of all lanes until the engine is gone.
-pub async fn watch(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
+pub(super) async fn watch(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
     loop {
         tokio::select! {
             () = end.cancelled() => return,

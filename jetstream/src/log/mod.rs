@@ -31,7 +31,7 @@ mod arrivals;
 mod barrier;
 mod cache;
 mod chunk;
-mod copies;
+pub(super) mod copies;
 pub(super) mod directory;
 mod expected;
 mod fences;

@@ -3,15 +3,13 @@
 //! An account that has reached its limit takes nothing more, no renewal of a lease and no trim either, and only who runs NATS could
 //! help then. So appends are refused while there is room left for these.
 
+use crate::account::{Allowance, reserve};
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// What is kept for everything but appends, in bytes; of a small limit that part.
-const RESERVE: i64 = 64 << 20;
-const PART: i64 = 8;
 /// The servers tell each other within this time what they have stored.
 const COUNTED: Duration = Duration::from_millis(300);
 /// Most copies a stream has.
@@ -66,14 +64,12 @@ impl Quota {
         let lately = self.came.swap(0, Ordering::Relaxed);
         let used = account.get("storage").and_then(Value::as_i64).unwrap_or(0);
         self.used.store(used, Ordering::Relaxed);
-        let tiers = account.get("tiers").and_then(Value::as_object).filter(|tiers| !tiers.is_empty());
         let mut is_limited = false;
         for (copies, left) in (1..).zip(&self.left) {
-            let of = match tiers {
-                Some(tiers) => tiers.get(&format!("R{copies}")).and_then(Value::as_object),
-                None => Some(account),
-            };
-            let now = of.and_then(room).map_or(i64::MAX, |room| room.saturating_sub(lately));
+            let now = Allowance::of(account, copies)
+                .as_ref()
+                .and_then(room)
+                .map_or(i64::MAX, |room| room.saturating_sub(lately));
             is_limited |= now != i64::MAX;
             left.store(now, Ordering::Relaxed);
         }
@@ -140,16 +136,17 @@ fn full() -> String {
 }
 
 /// Bytes that may be appended; `None` without a limit.
-fn room(account: &Map<String, Value>) -> Option<i64> {
-    let most = account.get("limits")?.get("max_storage")?.as_i64().filter(|most| *most > 0)?;
-    let used = account.get("storage").and_then(Value::as_i64).unwrap_or(0);
-    Some(most - used - RESERVE.min(most / PART))
+fn room(allowance: &Allowance) -> Option<i64> {
+    let limit = allowance.limit?;
+    i64::try_from(limit - reserve(limit)).ok()?.checked_sub_unsigned(allowance.used)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    const RESERVE: i64 = 64 << 20;
 
     fn learn(quota: &Quota, account: Value) -> bool {
         quota.learn(account.as_object().unwrap())

@@ -2,6 +2,7 @@
 
 use crate::connection::Connection;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS, NOT_CLUSTERED};
+use crate::inventory::metadata_stream;
 use crate::open_error::OpenError;
 use crate::opening::Attempt;
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ const USUAL_REPLICAS: usize = 3;
 const FORM_KEY: &str = "hstream.form";
 const FORM: &str = "1";
 
-const STREAM_NOT_FOUND: u32 = 10059;
+pub(super) const STREAM_NOT_FOUND: u32 = 10059;
 const STREAM_EXISTS: u32 = 10058;
 
 /// Names of the bucket.
@@ -31,7 +32,7 @@ pub(super) struct Bucket {
 impl Bucket {
     pub(super) fn of(connection: &Connection) -> Bucket {
         let name = connection.name();
-        Bucket { stream: format!("KV_{name}_meta"), prefix: format!("$KV.{name}_meta.") }
+        Bucket { stream: metadata_stream(name), prefix: format!("$KV.{name}_meta.") }
     }
 
     /// Makes it if it is missing, with so many copies; one that has fewer gets more. Returns

@@ -4,7 +4,7 @@
 //! list is complete when a mark of this node comes out of it before which nothing was missing since that was written: see
 //! `barrier`.
 
-use super::bucket::nanos;
+use super::bucket::{STREAM_NOT_FOUND, nanos};
 use super::{Meta, message};
 use crate::failure::{ApiFailure, Lost};
 use async_nats::{Message, Subscriber, jetstream};
@@ -29,10 +29,13 @@ const FORGET_AFTER: Duration = Duration::from_secs(30);
 /// Pauses before the next consumer.
 const PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Interval at which the log repeats that the bucket is deleted.
+const DELETION_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Follows the bucket until it is told to stop.
 pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
     let mut pause = PAUSE;
+    let mut logged: Option<Instant> = None;
     loop {
         let before = meta.mirror.position();
         let why = tokio::select! {
@@ -41,6 +44,12 @@ pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
         };
         if meta.mirror.position() > before {
             pause = PAUSE;
+        }
+        if let Some(deletion) = meta.deletion()
+            && logged.is_none_or(|logged| logged.elapsed() >= DELETION_LOG_INTERVAL)
+        {
+            logged = Some(Instant::now());
+            tracing::error!("{deletion}");
         }
         tracing::debug!(why = %why.why, "changes of the metadata may have been missed, listing them again");
         tokio::select! {
@@ -121,7 +130,11 @@ impl Following<'_> {
         // Before the consumer is there, so that nothing of it is taken for what another one told.
         meta.mirror.begin_list();
         let verb = format!("CONSUMER.CREATE.{}.{consumer}", meta.bucket.stream);
-        match connection.api::<Value>(&verb, &request, deadline).await {
+        let created = connection.api::<Value>(&verb, &request, deadline).await;
+        meta.note_bucket(
+            !matches!(&created, Err(ApiFailure::Refused(error)) if error.err_code == STREAM_NOT_FOUND),
+        );
+        match created {
             Ok(_) => {}
             Err(ApiFailure::Lost(lost)) => return Err(lost),
             Err(ApiFailure::Refused(error)) => return Err(failed(error.to_string())),

@@ -11,6 +11,7 @@
 //! | `key`, `message` | how keys and changes look in it |
 //! | `mirror` | all of it in memory |
 //! | `follow` | what keeps that up to date |
+//! | `health` | reports a deleted bucket and a full account |
 //! | `barrier` | seeing everything that was written before |
 //! | `write` | putting and removing |
 //! | `chain` | what became of a write whose answer was lost |
@@ -19,6 +20,7 @@ mod barrier;
 mod bucket;
 mod chain;
 mod follow;
+mod health;
 mod key;
 mod message;
 mod mirror;
@@ -38,7 +40,7 @@ use hstream_store::{
 use mirror::Mirror;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -67,6 +69,8 @@ struct Meta {
     mark: String,
     /// Asks for a new consumer.
     again: Notify,
+    /// Since when the servers say that the bucket does not exist.
+    missing_since: Mutex<Option<Instant>>,
 }
 
 impl fmt::Debug for Meta {
@@ -86,7 +90,16 @@ impl JetStreamMeta {
         // No key has an = before such letters.
         let mark = format!("{}=mark.{:016x}", bucket.prefix, rand::random::<u64>());
         let (mirror, barrier, again) = (Mirror::new(), Barrier::default(), Notify::new());
-        let meta = Arc::new(Meta { connection, bucket, mirror, barrier, mark, again });
+        let meta = Arc::new(Meta {
+            connection,
+            bucket,
+            mirror,
+            barrier,
+            mark,
+            again,
+            missing_since: Mutex::default(),
+        });
+        meta.check_space(replicas).await?;
         let closed = CancellationToken::new();
         let end = closed.clone().drop_guard();
         background::spawn(follow::follow(meta.clone(), closed.clone()));
@@ -158,7 +171,7 @@ impl Meta {
             Outcome::Nothing => "nothing was changed",
             Outcome::Open => "whether it took effect is not known",
         };
-        let (timeout, why) = (self.connection.timeout(), &lost.why);
+        let (timeout, why) = (self.connection.timeout(), self.deletion().unwrap_or_else(|| lost.why.clone()));
         StoreError::Unreachable(format!("{what}: NATS did not do it within {timeout:?}: {why}; {outcome}"))
     }
 }

@@ -2,13 +2,17 @@
 
 use super::Command;
 use crate::query::{Requested, journals};
+use crate::signals::Signals;
 use crate::store::jetstream::JetStreamOptions;
-use crate::store::jetstream::backup::{Backup, BackupError, Moment, Progress, Restore};
+use crate::store::jetstream::backup::{
+    Backup, BackupError, Moment, Progress, Restore, Restored, format_bytes,
+};
 use crate::task::saved::is_number_of_run;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep};
+use tokio_util::sync::CancellationToken;
 
 /// A pass that takes less has left little behind it.
 const SHORT_PASS: Duration = Duration::from_secs(2);
@@ -25,7 +29,7 @@ pub(super) fn run(command: Command, folder: &Path, store: &JetStreamOptions) -> 
     let done = runtime.block_on(async {
         match command {
             Command::Backup => back_up(store, folder).await,
-            Command::Restore => restore(store, folder.to_owned()).await.map_err(|error| error.to_string()),
+            Command::Restore => restore(store, folder.to_owned()).await,
         }
     });
     runtime.shutdown_timeout(Duration::from_secs(1));
@@ -41,7 +45,7 @@ async fn back_up(store: &JetStreamOptions, folder: &Path) -> Result<(), String> 
 async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> Result<(), BackupError> {
     let began = Instant::now();
     let progress = backup.progress();
-    say(&format!("copying {} from {} to {}", size(progress.total()), store.url, folder.display()));
+    say(&format!("copying {} from {} to {}", format_bytes(progress.total()), store.url, folder.display()));
     let copied = async {
         for _ in 0..PASSES {
             let pass = Instant::now();
@@ -61,7 +65,7 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
         "done: {} has the state of {} in {}, written in {:.1} s",
         folder.display(),
         written.taken,
-        size(written.bytes),
+        format_bytes(written.bytes),
         began.elapsed().as_secs_f32()
     ));
     Ok(())
@@ -97,18 +101,41 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
     }
 }
 
-async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), BackupError> {
+async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String> {
+    let mut signals = Signals::new()?;
     say(&format!("checking {}", folder.display()));
-    let restore = tokio::task::block_in_place(|| Restore::check(&folder))?;
+    let restore = tokio::select! {
+        checked = tokio::task::spawn_blocking(move || Restore::check(&folder)) => {
+            checked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?
+        }
+        signal = signals.next() => return Err(format!("{signal} received; nothing was restored")),
+    };
     say(&format!(
         "restoring the state of {} ({}, written by release {}) to {}",
         restore.taken(),
-        size(restore.bytes()),
+        format_bytes(restore.bytes()),
         restore.release(),
         store.url
     ));
-    let restored = restore.put_into(store).await?;
-    say(&format!("done: {} streams of NATS were made; start the nodes with this --store", restored.streams));
+    let stop = CancellationToken::new();
+    let second_signal = async {
+        say(&format!("{} received, cleaning up", signals.next().await));
+        stop.cancel();
+        signals.next().await
+    };
+    let Restored { streams, warnings } = tokio::select! {
+        restored = restore.run(store, &stop, &say) => restored.map_err(|error| error.to_string())?,
+        signal = second_signal => {
+            return Err(format!(
+                "{signal} received again, stopped at once; streams may be left in {}, and the next restore to it deletes them",
+                store.url
+            ));
+        }
+    };
+    for warning in warnings {
+        say(&format!("warning: {warning}"));
+    }
+    say(&format!("done: {streams} streams of NATS were made; start the nodes with this --store"));
     Ok(())
 }
 
@@ -118,8 +145,8 @@ async fn tell(progress: &Progress) -> std::convert::Infallible {
         due.tick().await;
         say(&format!(
             "copied {} of {}",
-            size(progress.copied()),
-            size(progress.total().max(progress.copied()))
+            format_bytes(progress.copied()),
+            format_bytes(progress.total().max(progress.copied()))
         ));
     }
 }
@@ -127,13 +154,4 @@ async fn tell(progress: &Progress) -> std::convert::Infallible {
 /// Writing fails if the reader of the output has gone.
 fn say(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
-}
-
-fn size(bytes: u64) -> String {
-    let units = ["KiB", "MiB", "GiB", "TiB"];
-    let (mut size, mut unit) = (bytes as f64 / 1024.0, 0);
-    while size >= 1024.0 && unit + 1 < units.len() {
-        (size, unit) = (size / 1024.0, unit + 1);
-    }
-    format!("{size:.1} {}", units.get(unit).copied().unwrap_or_default())
 }

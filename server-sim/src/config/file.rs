@@ -153,6 +153,7 @@ section! {
         replicas: usize,
         stream_replicas: usize,
         min_stream_replicas: usize,
+        credentials_path: PathBuf,
         tls_ca_path: PathBuf,
         tls_cert_path: PathBuf,
         tls_key_path: PathBuf,

@@ -33,6 +33,9 @@ pub(super) struct StoreFlags {
     /// Fewest copies of the records of new streams, 1 to 5: requests for fewer get as many [default: 1]
     #[arg(long, value_name = "NUMBER", env = "HSTREAM_MIN_STREAM_REPLICAS")]
     min_stream_replicas: Option<usize>,
+    /// NATS credentials file (user JWT and NKEY seed) to log in with, instead of a user in --store
+    #[arg(long, value_name = "FILE", env = "HSTREAM_STORE_CREDENTIALS_PATH")]
+    store_credentials_path: Option<PathBuf>,
     /// PEM file with the authorities that sign the certificates of the NATS servers [default: those of the system]
     #[arg(long, value_name = "FILE", env = "HSTREAM_STORE_TLS_CA_PATH")]
     store_tls_ca_path: Option<PathBuf>,
@@ -49,6 +52,7 @@ pub(super) struct StoreFlags {
 /// # Errors
 /// One sentence: which setting is wrong, and why.
 pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamOptions>, String> {
+    let credentials = flags.store_credentials_path.or(file.credentials_path);
     let tls_ca = flags.store_tls_ca_path.or(file.tls_ca_path);
     let tls_cert = flags.store_tls_cert_path.or(file.tls_cert_path);
     let tls_key = flags.store_tls_key_path.or(file.tls_key_path);
@@ -57,6 +61,7 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
     let min_stream_replicas = flags.min_stream_replicas.or(file.min_stream_replicas);
     let Some(url) = flags.store.or(file.url) else {
         let others = [
+            ("--store-credentials-path", credentials.is_some()),
             ("--store-tls-ca-path", tls_ca.is_some()),
             ("--store-tls-cert-path", tls_cert.is_some()),
             ("--store-tls-key-path", tls_key.is_some()),
@@ -73,6 +78,11 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
     };
     // Never with the value: it may hold a password.
     let url: StoreUrl = url.reveal().parse().map_err(|error| format!("--store: {error}"))?;
+    if credentials.is_some() && url.has_login() {
+        return Err(
+            "--store-credentials-path: --store has a user or a token, too; give one of them".to_owned()
+        );
+    }
     let tls_identity = match (tls_cert, tls_key) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
         (None, None) => None,
@@ -107,6 +117,7 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
     options.timeout = within("store.timeout-ms", file.timeout_ms, TIMEOUT_MS, options.timeout)?;
     options.open_within =
         within("store.start-timeout-ms", file.start_timeout_ms, START_TIMEOUT_MS, options.open_within)?;
+    options.credentials = credentials;
     options.tls_ca = tls_ca;
     options.tls_identity = tls_identity;
     options.replicas = replicas;

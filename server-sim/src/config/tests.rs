@@ -516,6 +516,12 @@ fn wrong_settings_of_the_store_are_refused_with_one_sentence_and_without_the_pas
         (&["--store-replicas=3"], "", "--store-replicas: there is no --store"),
         (&["--stream-replicas=3"], "", "--stream-replicas: there is no --store"),
         (&["--store-tls-ca-path=/k"], "", "--store-tls-ca-path: there is no --store"),
+        (&["--store-credentials-path=/k"], "", "--store-credentials-path: there is no --store"),
+        (
+            &["--store=nats://u:p@a"],
+            "store:\n  credentials-path: /k\n",
+            "--store-credentials-path: --store has a user",
+        ),
         (&[], "store:\n  timeout-ms: 900\n", "store.timeout-ms: there is no --store"),
         (
             &[],

@@ -60,6 +60,16 @@ pub enum StartError {
         /// What the store said.
         source: StoreError,
     },
+    /// The data directory has log segments with shards, and no metadata.
+    #[error(
+        "the data directory {} has records and no metadata: meta.redb was deleted, or a copy of the directory was interrupted; \
+         restore the whole directory from a backup, or give another --data-dir",
+        path.display()
+    )]
+    NoMetadata {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The store that nodes share cannot be used.
     #[error("--store: {0}")]
     SharedStore(#[from] OpenError),

@@ -104,6 +104,15 @@ pub(crate) async fn open_embedded(
         ..EmbeddedOptions::default()
     };
     let store = EmbeddedStore::open(disk, options).await.map_err(failed)?;
+    if lacks_metadata(&store).await.map_err(failed)? {
+        store.close().await;
+        return Err(StartError::NoMetadata { path: config.data_dir.clone() });
+    }
     end_sessions(&*store.meta()).await.map_err(failed)?;
     Ok(store)
+}
+
+/// Whether the log has shards although the metadata are empty. A node writes metadata before it creates its first shard.
+async fn lacks_metadata(store: &EmbeddedStore) -> Result<bool, StoreError> {
+    Ok(!store.log().shards().is_empty() && store.meta().list("").await?.is_empty())
 }

@@ -8,8 +8,9 @@ use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -167,4 +168,38 @@ async fn the_commands_say_what_is_wrong_and_end_with_1() {
     let alone = Command::new(env!("CARGO_BIN_EXE_hstream-server")).arg("backup").arg(folder.path()).output();
     let said = String::from_utf8_lossy(&alone.unwrap().stderr).into_owned();
     assert!(said.contains("there is no --store") && said.contains("docs/operating.md"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_gets_a_signal_cleans_up_and_can_be_repeated() {
+    let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let (cluster, client) = cluster(&nats.store_url("before"), folder.path()).await;
+    client.create_stream("rows", StreamOptions::new().shard_count(8)).await.unwrap();
+    let backup = folder.path().join("backup");
+    succeeds("backup", &backup, &nats.store_url("before")).await;
+    cluster.shutdown().await;
+
+    let store = nats.store_url("after");
+    for signal in ["TERM", "INT"] {
+        let mut program = Command::new(env!("CARGO_BIN_EXE_hstream-server"));
+        program.arg("restore").arg(&backup).args(["--store", &store]);
+        let mut restore = program.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(restore.stdout.take().unwrap()).lines().map(Result::unwrap);
+        lines.find(|line| line.starts_with("stream 2 of")).unwrap();
+        // Keeps the restore from finishing before the signal arrives.
+        nats.pause(0).unwrap();
+        assert!(
+            Command::new("kill").args(["-s", signal, &restore.id().to_string()]).status().unwrap().success()
+        );
+        lines.find(|line| *line == format!("SIG{signal} received, cleaning up")).unwrap();
+        nats.resume(0).unwrap();
+        let Output { status, stderr, .. } = restore.wait_with_output().unwrap();
+        let said = String::from_utf8_lossy(&stderr);
+        assert!(
+            status.code() == Some(1) && said.contains("interrupted; nothing of the backup is left"),
+            "{said}"
+        );
+    }
+    let said = succeeds("restore", &backup, &store).await;
+    assert!(said.contains("done: ") && !said.contains("deleting"), "{said}");
 }

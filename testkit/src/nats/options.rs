@@ -17,6 +17,8 @@ pub struct NatsOptions {
     pub sync_interval: Option<String>,
     /// The largest message in bytes. NATS itself says 1 MiB.
     pub max_payload: Option<usize>,
+    /// Bytes that each peer may store. Default: about 16 GiB.
+    pub max_file_store: Option<u64>,
     /// User and password that clients need.
     pub user: Option<(String, String)>,
     /// Clients need TLS.
@@ -34,6 +36,7 @@ impl Default for NatsOptions {
             jetstream: true,
             sync_interval: None,
             max_payload: None,
+            max_file_store: None,
             user: None,
             tls: None,
             binary: None,
@@ -89,7 +92,7 @@ impl NatsOptions {
                 "jetstream {{ store_dir: {}, max_mem: 256M, max_file: {}{} }}",
                 quoted(&data.to_string_lossy()),
                 // Peers that take what is free on their disks have never the same room.
-                (16 << 30) + u64::from(own.client),
+                self.max_file_store.unwrap_or(16 << 30) + u64::from(own.client),
                 sync.unwrap_or_default()
             ));
         }

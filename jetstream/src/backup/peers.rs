@@ -1,0 +1,160 @@
+//! Finds the NATS peers and their free storage.
+//!
+//! Only the system account may ask a peer directly. Any account can create an empty stream, though: its replicas name the peers, and NATS
+//! places a stream with `max_bytes` only on peers that have so much free storage.
+
+use super::BackupError;
+use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
+use crate::account::Allowance;
+use crate::failure::{ApiFailure, NO_SUITABLE_PEERS};
+use crate::inventory::probe_stream;
+use hstream_store::StoreError;
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Most replicas that NATS keeps of a stream.
+const MAX_REPLICAS: u32 = 5;
+/// Time for a running peer to answer a heartbeat of a new stream, which comes every second.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Peers report their usage every 10 s, and within a second after a reservation has changed.
+const REPORT_DELAY: Duration = Duration::from_millis(1250);
+
+/// The peers of a cluster, five at most. A lone server has none.
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    pub running: Vec<String>,
+    pub away: Vec<String>,
+}
+
+impl Peers {
+    /// Finds at least as many peers as `replicas`.
+    pub async fn find(target: &Target, replicas: u32) -> Result<Peers, BackupError> {
+        if !target.connection.is_clustered() {
+            return Ok(Peers::default());
+        }
+        for count in (replicas.max(2)..=MAX_REPLICAS).rev() {
+            if create_probe(target, count, None).await?.is_none() {
+                let peers = Peers::of_probe(target).await?;
+                target.delete(&probe_stream(target.connection.name())).await?;
+                return Ok(peers);
+            }
+        }
+        Ok(Peers::default())
+    }
+
+    async fn of_probe(target: &Target) -> Result<Peers, BackupError> {
+        let (probe, began) = (probe_stream(target.connection.name()), Instant::now());
+        let mut elected = None;
+        loop {
+            let info = target.unless_stopped(target.info(&probe)).await??;
+            let leader =
+                info.pointer("/cluster/leader").and_then(Value::as_str).filter(|name| !name.is_empty());
+            if let Some(leader) = leader {
+                let led = elected.get_or_insert_with(Instant::now).elapsed();
+                let peers = Peers::heard(&info, leader, led);
+                if peers.away.is_empty() || led >= JOIN_TIMEOUT {
+                    return Ok(peers);
+                }
+            } else if began.elapsed() >= REQUEST_TIMEOUT {
+                return Err(StoreError::Unreachable(format!("the stream {probe} gets no leader")).into());
+            }
+            target.pause(POLL_INTERVAL).await?;
+        }
+    }
+
+    /// Sorts the peers of a stream by whether its leader has heard them `within` this time. In a new stream NATS 2.12 reports a dead
+    /// peer as current, and as last heard when the stream was created.
+    fn heard(info: &Value, leader: &str, within: Duration) -> Peers {
+        let mut peers = Peers { running: vec![leader.to_owned()], away: Vec::new() };
+        for replica in info.pointer("/cluster/replicas").and_then(Value::as_array).into_iter().flatten() {
+            let silent = Duration::from_nanos(replica.get("active").and_then(Value::as_u64).unwrap_or(0));
+            let list =
+                if !silent.is_zero() && silent < within / 2 { &mut peers.running } else { &mut peers.away };
+            list.extend(replica.get("name").and_then(Value::as_str).map(str::to_owned));
+        }
+        peers.running.sort();
+        peers
+    }
+
+    /// The number of servers, running or not.
+    pub fn count(&self) -> u32 {
+        u32::try_from(self.running.len() + self.away.len()).unwrap_or(MAX_REPLICAS).max(1)
+    }
+
+    /// Whether `count` of the servers have `bytes` of free storage each. Returns `unknown` if the account may not reserve so much, and
+    /// the servers have what it may reserve.
+    pub async fn have_space(
+        &self,
+        target: &Target,
+        count: u32,
+        bytes: u64,
+        unknown: bool,
+    ) -> Result<bool, BackupError> {
+        let probe = probe_stream(target.connection.name());
+        let Some(allowance) = Allowance::of(&target.account().await?, count) else { return Ok(unknown) };
+        let mut bytes = bytes;
+        if self.count() > 1 {
+            create_probe(target, self.count(), Some(1)).await?;
+            target.delete(&probe).await?;
+            target.pause(REPORT_DELAY).await?;
+        } else {
+            // A lone server compares `max_bytes` with other reservations only, not with what it stores.
+            bytes += allowance.used.saturating_sub(allowance.reserved);
+        }
+        let asked = bytes.min(allowance.max_reservation.unwrap_or(u64::MAX)).max(1);
+        match create_probe(target, count, Some(asked)).await? {
+            None => target.delete(&probe).await.map(|()| asked == bytes || unknown),
+            Some(Refusal::NoSpace) => Ok(false),
+            Some(Refusal::Other) => Ok(unknown),
+        }
+    }
+}
+
+/// The reason why NATS did not place the probe.
+enum Refusal {
+    NoSpace,
+    /// There are fewer peers, or the account may not have such a stream.
+    Other,
+}
+
+async fn create_probe(
+    target: &Target,
+    replicas: u32,
+    max_bytes: Option<u64>,
+) -> Result<Option<Refusal>, BackupError> {
+    let (store, deadline) = (target.connection.name(), Instant::now() + REQUEST_TIMEOUT);
+    let (probe, subject) = (probe_stream(store), format!("{store}.restore.probe"));
+    let mut config =
+        json!({ "name": probe, "subjects": [subject], "storage": "file", "num_replicas": replicas });
+    if let (Some(config), Some(max_bytes)) = (config.as_object_mut(), max_bytes) {
+        config.insert("max_bytes".to_owned(), max_bytes.into());
+    }
+    loop {
+        let failure = match target
+            .connection
+            .api::<Value>(&format!("STREAM.CREATE.{probe}"), &config, deadline)
+            .await
+        {
+            Ok(_) => return Ok(None),
+            Err(ApiFailure::Refused(error)) if error.err_code == NO_SUITABLE_PEERS => {
+                let is_full = error.description.contains("insufficient storage");
+                return Ok(Some(if is_full { Refusal::NoSpace } else { Refusal::Other }));
+            }
+            // In a cluster this is about the reservations of the account, which say nothing of the peers.
+            Err(ApiFailure::Refused(error)) if error.is_full() && !target.connection.is_clustered() => {
+                return Ok(Some(Refusal::NoSpace));
+            }
+            Err(ApiFailure::Refused(error)) if !error.is_passing() => return Ok(Some(Refusal::Other)),
+            Err(failure) => failure,
+        };
+        // NATS answers only when the stream has a leader, which takes seconds if it chose a dead peer.
+        if target.inventory().await?.probe.is_some() {
+            return Ok(None);
+        }
+        if Instant::now() >= deadline {
+            return Err(StoreError::Unreachable(format!("creating the stream {probe}: {failure}")).into());
+        }
+        target.pause(POLL_INTERVAL).await?;
+    }
+}

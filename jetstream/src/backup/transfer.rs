@@ -1,0 +1,139 @@
+//! Turns one file of a backup into a NATS stream.
+
+use super::BackupError;
+use super::archive::{ArchiveReader, Stored, now_ns};
+use super::check::{Counting, header};
+use super::image::Image;
+use super::part::{Part, Stream};
+use super::space::Demand;
+use super::stream_copy::{END, END_STAYS, on_the_wire};
+use super::target::Target;
+use super::upload::{PIECE, Upload};
+use crate::meta;
+use async_nats::HeaderMap;
+use serde_json::Value;
+use std::path::PathBuf;
+
+/// Sequences that a lane leaves out behind what it had. The old cluster may have given out ids after the backup, which programs remember:
+/// none of them comes again for another record, unless the lane took more messages than this since. The servers look at each
+/// of them once, which takes a fifth of a second.
+const LEFT_OUT: u64 = 1 << 22;
+/// Bytes that NATS stores with each message besides subject, headers and payload.
+const MESSAGE_OVERHEAD: u64 = 34;
+/// Upper bound of the headers that a restore adds to a value of the metadata.
+const MAX_METADATA_HEADERS: u64 = 256;
+
+/// A file and the stream that it becomes.
+pub(super) struct Transfer<'a> {
+    pub part: Part,
+    pub stream: Stream,
+    pub path: PathBuf,
+    pub counting: &'a Counting,
+}
+
+/// What an uploaded stream must hold.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Content {
+    /// Messages that do not expire.
+    lasting: u64,
+    pub last_seq: u64,
+}
+
+impl Transfer<'_> {
+    /// The storage that the stream takes, at most.
+    pub fn demand(&self) -> Demand {
+        let added = if self.part == Part::Metadata { MAX_METADATA_HEADERS } else { 0 };
+        let per_message = MESSAGE_OVERHEAD + added + self.stream.prefix.len() as u64;
+        let replicas = self.stream.config.get("num_replicas").and_then(Value::as_u64);
+        Demand {
+            replicas: replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(1),
+            bytes: self.counting.bytes + self.counting.messages * per_message,
+        }
+    }
+
+    /// Creates the stream. After an error it may exist, with or without messages.
+    pub async fn upload(&self, target: &Target) -> Result<Content, BackupError> {
+        let file = ArchiveReader::open(&self.path)?;
+        let begun = Upload::begin(&target.connection, &self.stream).await;
+        let begun = begun.map_err(|reason| self.not_taken(reason))?;
+        let mut upload = begun.ok_or_else(|| BackupError::NotBegun { stream: self.stream.name.clone() })?;
+        let lasting = match target.unless_stopped(self.send(file, &mut upload)).await.flatten() {
+            Ok(lasting) => lasting,
+            Err(error) => {
+                upload.abort().await;
+                return Err(error);
+            }
+        };
+        // Not interrupted: the server creates the stream after the last piece, which could be after the clean-up.
+        let state = upload.end().await.map_err(|reason| self.not_taken(reason))?;
+        let last_seq = match self.part {
+            Part::Lane(_) => self.counting.last + LEFT_OUT,
+            _ => number(&state, "last_seq"),
+        };
+        let content = Content { lasting, last_seq };
+        self.compare(&state, content).map(|()| content)
+    }
+
+    /// Checks the `state` that NATS reports for the stream.
+    pub fn compare(&self, state: &Value, content: Content) -> Result<(), BackupError> {
+        if number(state, "messages") >= content.lasting && number(state, "last_seq") == content.last_seq {
+            return Ok(());
+        }
+        Err(self.not_taken(format!("they have read something else than was sent: {state}")))
+    }
+
+    /// Sends all pieces but the empty last one, and returns the number of messages that do not expire.
+    async fn send(&self, mut file: ArchiveReader, upload: &mut Upload) -> Result<u64, BackupError> {
+        let Transfer { part, stream, counting, .. } = self;
+        let mut image = Image::new(&stream.name, &stream.config);
+        let mut lasting = 0;
+        while let Some(message) = file.next()? {
+            if !counting.has(*part, &message) {
+                continue;
+            }
+            lasting += u64::from(header(&message.headers, "Nats-TTL").is_none());
+            image.add(&in_stream(*part, stream, message));
+            while let Some(piece) = image.take(PIECE) {
+                upload.send(piece).await.map_err(|reason| self.not_taken(reason))?;
+            }
+        }
+        if let Part::Lane(_) = part {
+            image.add(&end(stream, counting.last + LEFT_OUT));
+        }
+        let mut rest = image.end();
+        while !rest.is_empty() {
+            upload
+                .send(rest.split_to(rest.len().min(PIECE)))
+                .await
+                .map_err(|reason| self.not_taken(reason))?;
+        }
+        Ok(lasting)
+    }
+
+    fn not_taken(&self, reason: String) -> BackupError {
+        BackupError::NotTaken { stream: self.stream.name.clone(), reason }
+    }
+}
+
+fn number(state: &Value, name: &str) -> u64 {
+    state.get(name).and_then(Value::as_u64).unwrap_or_default()
+}
+
+/// A message with its whole subject.
+fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
+    let Stored { subject, payload, .. } = &message;
+    if part == Part::Metadata {
+        let (subject, headers) = meta::as_stored(subject, payload);
+        let (subject, headers) = (format!("{}{subject}", stream.prefix), on_the_wire(&headers));
+        return Stored { subject, headers, ..message };
+    }
+    Stored { subject: format!("{}{subject}", stream.prefix), ..message }
+}
+
+/// A message that means nothing, as the last one of a lane: all later ones have higher sequences.
+fn end(stream: &Stream, seq: u64) -> Stored {
+    let mut headers = HeaderMap::new();
+    headers.insert("Nats-TTL", END_STAYS);
+    let (subject, headers) = (format!("{}{END}", stream.prefix), on_the_wire(&headers));
+    Stored { seq, time_ns: now_ns(), subject, headers, ..Stored::default() }
+}

@@ -1,0 +1,85 @@
+//! Keeps a node from founding a new cluster over records whose metadata are missing.
+//!
+//! A founding node creates the bucket, writes the number of lanes into it, and only then creates other streams. So the other streams are
+//! listed first and the metadata are read second: if the metadata are still missing, no other node is founding the cluster.
+
+use crate::OpenError;
+use crate::connection::Connection;
+use crate::failure::ApiFailure;
+use crate::inventory::{Inventory, marker_stream, metadata_stream, producers_stream};
+use crate::log::answers::NO_STREAM;
+use crate::log::directory::LANES;
+use crate::opening::Attempt;
+use hstream_store::MetaStore;
+use serde_json::Value;
+use tokio::time::Instant;
+
+/// Checks a store before its bucket is created or written to.
+pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), Attempt> {
+    let bucket = metadata_stream(connection.name());
+    if messages_in(connection, &bucket).await?.is_some_and(|messages| messages > 0) {
+        return Ok(());
+    }
+    let found = inventory(connection).await?;
+    let Some(refusal) = refusal(connection, &found) else { return Ok(()) };
+    if found.metadata.is_none() {
+        return Err(refusal.into());
+    }
+    match messages_in(connection, &bucket).await? {
+        // A restore has created it and stored nothing, or it was purged.
+        Some(0) => Err(refusal.into()),
+        Some(_) => Ok(()),
+        None => Err(Attempt::Again(format!("the stream {bucket} is being created"))),
+    }
+}
+
+/// Checks the content of a bucket. Running nodes go on writing leases into one that was purged.
+pub(crate) async fn check_content(connection: &Connection, meta: &dyn MetaStore) -> Result<(), Attempt> {
+    let is_founded = async || {
+        let lanes = meta.get(LANES).await;
+        lanes.map(|lanes| lanes.is_some()).map_err(|error| Attempt::Again(error.to_string()))
+    };
+    if is_founded().await? {
+        return Ok(());
+    }
+    match refusal(connection, &inventory(connection).await?) {
+        Some(refusal) if !is_founded().await? => Err(refusal.into()),
+        _ => Ok(()),
+    }
+}
+
+/// The error for these streams if they have no metadata; `None` if a cluster may be founded over them.
+fn refusal(connection: &Connection, found: &Inventory) -> Option<OpenError> {
+    let (url, streams) = (connection.url().to_string(), found.names());
+    if found.marker.is_some() {
+        return Some(OpenError::Restoring { url });
+    }
+    let bucket = metadata_stream(connection.name());
+    (!found.lanes.is_empty()).then_some(OpenError::NoMetadata { url, bucket, streams })
+}
+
+async fn inventory(connection: &Connection) -> Result<Inventory, Attempt> {
+    let failure = match Inventory::read(connection).await {
+        Ok(found) => return Ok(found),
+        Err(failure) => failure,
+    };
+    // The user of the nodes may lack the permission to list streams. Every store that had a node has the stream of the producers.
+    for stream in [producers_stream(connection.name()), marker_stream(connection.name())] {
+        if messages_in(connection, &stream).await?.is_some() {
+            return Err(Attempt::Again(format!(
+                "the stream {stream} exists without metadata, and the other streams cannot be listed ($JS.API.STREAM.NAMES): {failure}"
+            )));
+        }
+    }
+    Ok(Inventory::default())
+}
+
+/// Messages in a stream; `None` if it does not exist.
+async fn messages_in(connection: &Connection, stream: &str) -> Result<Option<u64>, Attempt> {
+    let deadline = Instant::now() + connection.timeout();
+    match connection.api::<Value>(&format!("STREAM.INFO.{stream}"), &Value::Null, deadline).await {
+        Ok(info) => Ok(Some(info.pointer("/state/messages").and_then(Value::as_u64).unwrap_or(0))),
+        Err(ApiFailure::Refused(error)) if error.err_code == NO_STREAM => Ok(None),
+        Err(failure) => Err(Attempt::Again(failure.to_string())),
+    }
+}

@@ -1,0 +1,53 @@
+//! Reports the states of the bucket that only an operator can end: it was deleted, or the servers have no storage left.
+
+use super::{Meta, Sent, message};
+use crate::OpenError;
+use crate::account::{Allowance, format_bytes};
+use crate::opening::Attempt;
+use bytes::Bytes;
+use hstream_store::StoreError;
+use serde_json::{Map, Value};
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A bucket counts as deleted after this long. Servers do not find one for a moment while it is created, or while they start.
+const DELETED_AFTER: Duration = Duration::from_secs(2);
+
+impl Meta {
+    /// Checks that the servers take a message. Without that a node cannot even read the metadata.
+    pub(super) async fn check_space(&self, replicas: usize) -> Result<(), Attempt> {
+        let sent = self.send(format!("{}.0", self.mark), message::barrier(), Bytes::new(), self.deadline());
+        let Sent::Refused(StoreError::DiskFull(reason)) = sent.await else { return Ok(()) };
+        let account = self.connection.api::<Map<String, Value>>("INFO", &Value::Null, self.deadline()).await;
+        let replicas = u32::try_from(replicas).unwrap_or(1);
+        let usage =
+            account.ok().and_then(|account| Allowance::of(&account, replicas)).and_then(|allowance| {
+                let (used, limit) = (format_bytes(allowance.used), format_bytes(allowance.limit?));
+                Some(format!(" (the account uses {used} of {limit})"))
+            });
+        let (url, usage) = (self.connection.url().to_string(), usage.unwrap_or_default());
+        Err(Attempt::Later(OpenError::Full { url, usage, reason }))
+    }
+
+    /// Records whether the servers found the bucket.
+    pub(super) fn note_bucket(&self, is_found: bool) {
+        let mut since = self.missing_since();
+        *since = if is_found { None } else { since.or(Some(Instant::now())) };
+    }
+
+    /// The message for the operator if the bucket is deleted.
+    pub(super) fn deletion(&self) -> Option<String> {
+        self.missing_since().filter(|since| since.elapsed() >= DELETED_AFTER).map(|_| {
+            format!(
+                "the metadata bucket {} was deleted from NATS, and the cluster cannot serve without it: stop the nodes and \
+                 restore a backup",
+                self.bucket.stream
+            )
+        })
+    }
+
+    fn missing_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.missing_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
