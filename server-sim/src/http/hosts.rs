@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_name_of_the_machine_is_one_of_the_node() {
-        let machine = std::fs::read_to_string(OF_MACHINE).unwrap();
+        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
         assert!(hosts(&[]).lead_here(machine.trim(), true), "{machine}");
     }
 
