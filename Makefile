@@ -2,12 +2,12 @@
 .PHONY: help python node erlang setup demo test test-sql test-all test-connectors failover lint bench compare docs docs-site dist clean
 
 help:
-	@echo "make python  the client for Python and the server, for this machine, in dist/; a server for NATS: NATS=1; with SQL, too: SQL=1"
+	@echo "make python  the client for Python, the server and the command line, for this machine, in dist/"
 	@echo "make node    the same for Node.js"
 	@echo "make erlang  the same for Erlang and Elixir"
 	@echo "make demo   real rows through every language and back, with a SIGKILL in between"
 	@echo "make test   the tests of all languages"
-	@echo "make test-sql  those of SQL alone; HSTREAM_TEST_SQL=0 make test leaves them out"
+	@echo "make test-sql  those of SQL alone"
 	@echo "make test-all  the same with nothing sampled, and what takes minutes: kills, a soak, the pages for newcomers, earlier releases"
 	@echo "make failover  five minutes of load from every language on a cluster whose nodes are killed all the time"
 	@echo "make failover STORE=nats  thirty rounds of kills and pauses among three NATS peers and three nodes over them"

@@ -5,10 +5,6 @@ build_server() {
     cargo build -q --release --locked -p hstream-server
 }
 
-build_sql_server() {
-    cargo build -q --release --locked -p hstream-sql
-}
-
 # program_of_core NAME: a benchmark of the core.
 program_of_core() {
     cargo bench -q --locked -p hstreamdb --bench "$1" --no-run --message-format json |

@@ -7,10 +7,7 @@ cargo fmt --all --check
 cargo clippy --locked --all-targets -- -D warnings
 # What the languages offer is written from the tables of the core.
 cargo run --locked -q -p hstreamdb-surface -- --check
-# The server of `make python`.
-cargo clippy --locked -p hstream-server --no-default-features -- -D warnings
 cargo clippy --locked -p hstream-destination --all-targets -- -D warnings
-cargo clippy --locked -p hstream-sql --all-targets -- -D warnings
 # The bindings are loaded by their languages and tested from there; as Rust test targets they would be empty.
 cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -- -D warnings
 

@@ -1,22 +1,17 @@
 #!/usr/bin/env bash
 # Compares the REST calls of a server with their OpenAPI document: schemathesis makes requests out of it, good and bad ones, and looks at
-# the answers. For some seconds, and with HSTREAM_TEST_ALL=1 for minutes. With HSTREAM_TEST_SQL=0 the server has no SQL, and the calls that
-# need it are left out.
+# the answers. For some seconds, and with HSTREAM_TEST_ALL=1 for minutes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 tools=.setup/py
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
 [ -x "$tools/bin/schemathesis" ] || "$tools/bin/pip" install -q 'schemathesis>=4.32,<5'
-package=hstream-sql program=hstream-server-sql without=()
-if [ "${HSTREAM_TEST_SQL:-}" = 0 ]; then
-    package=hstream-server program=hstream-server without=(--exclude-path-regex '^/v1/(queries|sql)')
-fi
-dev/build.sh -p "$package"
+dev/build.sh -p hstream-server
 
 scratch=$(mktemp -d)
 trap 'kill "$server" 2>/dev/null; wait "$server" 2>/dev/null; rm -rf "$scratch"' EXIT
-"target/debug/$program" --port 0 --http-port 0 --data-dir "$scratch/data" >"$scratch/log" 2>&1 &
+target/debug/hstream-server --port 0 --http-port 0 --data-dir "$scratch/data" >"$scratch/log" 2>&1 &
 server=$!
 for _ in $(seq 200); do
     url=$(sed -nE 's#.*REST calls are at (http://[^ ]*)/.*#\1#p' "$scratch/log")
@@ -34,7 +29,7 @@ how_much=(--phases fuzzing --max-examples 3)
 root=$PWD
 # It leaves files where it runs.
 cd "$scratch"
-if PYTHONPATH=$root/dev "$root/$tools/bin/schemathesis" --config-file "$root/dev/openapi.toml" run "$url/openapi.json" "${how_much[@]}" "${without[@]}"; then
+if PYTHONPATH=$root/dev "$root/$tools/bin/schemathesis" --config-file "$root/dev/openapi.toml" run "$url/openapi.json" "${how_much[@]}"; then
     echo "openapi: 1 passed, 0 failed"
 else
     echo "openapi: 0 passed, 1 failed"

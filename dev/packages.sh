@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Writes a client and the server for this machine to dist/: dev/packages.sh python|node|erlang
+# Writes a client, the server and the command line for this machine to dist/: dev/packages.sh python|node|erlang
 #
-# NATS=1 gives the server the store on NATS, and SQL=1 that store and SQL; both take longer. `make dist` writes what is published: for older
-# systems, too, and optimised further.
+# `make dist` writes what is published: for older systems, too, and optimised further.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dist=$PWD/dist
@@ -33,13 +32,7 @@ need cargo "Rust 1.91 or later with rustup"
 need cc "a C compiler, on Debian and Ubuntu with: apt-get install build-essential"
 need python3 "Python 3"
 version=$(python3 dev/release/version.py show)
-server=hstream-server
-packages=(-p hstream-server)
-[ "${NATS:-0}" != 0 ] || packages+=(--no-default-features)
-if [ "${SQL:-0}" != 0 ]; then
-    server=hstream-server-sql
-    packages=(-p hstream-sql)
-fi
+packages=(-p hstream-server -p hstream-cli)
 case ${1:-} in
 python)
     python3 -c 'import ensurepip, venv' 2>/dev/null ||
@@ -75,7 +68,7 @@ python)
     rm -f "$dist"/hstreamdb{,_server}-"$version"-*.whl
     tag=$(python3 -c 'import re, sysconfig; print(re.sub("[-.]", "_", sysconfig.get_platform()))')
     bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
-    packages/python/pack.sh "$built/$server" "$tag" "$dist"
+    packages/python/pack.sh "$built/hstream-server" "$tag" "$dist"
     ;;
 node)
     platform=$(platform)
@@ -84,10 +77,10 @@ node)
     install -m 644 "$(library hstreamdb_node)" "bindings-node/npm/$platform/hstreamdb.node"
     [ -x bindings-node/node_modules/.bin/tsc ] || (cd bindings-node && npm ci --no-audit --no-fund --loglevel=error)
     node bindings-node/npm/pack.mjs "$dist"
-    node packages/npm/pack.mjs "$built/$server" "$platform" "$version" "$dist"
+    node packages/npm/pack.mjs "$built/hstream-server" "$platform" "$version" "$dist"
     ;;
 erlang)
     bindings-erlang/package.sh "$(library hstreamdb_nif)" "" "$dist"
-    install "$built/$server" "$dist/hstream-server"
+    install "$built/hstream-server" "$built/hstream" "$dist"
     ;;
 esac

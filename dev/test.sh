@@ -5,8 +5,6 @@
 # a soak of the Python package, what the pages tell newcomers, and earlier releases beside this one. HSTREAM_TEST_FULL=1 beside it chooses
 # the sizes that take hours.
 #
-# HSTREAM_TEST_SQL=0 leaves out SQL and the library that it stands on. Suites that want `target/debug/hstream-server-sql` read it, too.
-#
 # A suite that ends badly without saying how many tests failed counts as one failure, and so does one that is not done in time.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
@@ -71,13 +69,9 @@ if [ -n "${HSTREAM_TEST_ALL:-}" ]; then
     manual=$!
 fi
 
-sql=(-p hstream-sql)
-[ "${HSTREAM_TEST_SQL:-}" != 0 ] || sql=()
-
 # These share the report of cargo-nextest, and so run one after the other.
 rust_suites() {
     suite rust dev/rust-tests.sh rust
-    [ ${#sql[@]} = 0 ] || suite sql dev/sql.sh
     suite destination dev/rust-tests.sh destination -p hstream-destination
     # Published connectors: one of each direction, all in `make test-all`.
     suite connectors dev/connectors.sh ${HSTREAM_TEST_ALL:+all}
@@ -109,10 +103,10 @@ brief_suites() {
 
 # All is built before the first test: cargo lets one build run at a time. What fails to build fails again below, with its name.
 began=$SECONDS
-dev/build.sh -p hstream-server "${sql[@]}" -p hstream-cli -p hstream-destination -p hstream-conformance \
+dev/build.sh -p hstream-server -p hstream-cli -p hstream-destination -p hstream-conformance \
     -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
 cargo test -q --locked --no-run
-cargo test -q --locked --no-run "${sql[@]}" -p hstream-destination
+cargo test -q --locked --no-run -p hstream-destination
 printf '%6d s  %s\n' "$((SECONDS - began))" "building" >>"$scratch/suites"
 
 all=raw,rust,python,node,erlang

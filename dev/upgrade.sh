@@ -33,7 +33,7 @@ server_of() {
     if [ ! -x "$server" ]; then
         source=$(source_of "$1") || return 1
         target=${CARGO_TARGET_DIR:-$PWD/target}
-        # The program with SQL, if the release has one.
+        # In bcdba41e, the program with SQL belongs to another package.
         [ ! -f "$source/sql/src/main.rs" ] || crate=sql package=hstream-sql
         # Another name, because this workspace's own server is beside it.
         grep -q "$name" "$source/$crate/Cargo.toml" ||
@@ -55,8 +55,6 @@ nodes() {
     HSTREAM_OLD_SERVER=$server cargo test --locked -p hstream-server --test cluster_upgrade -- --nocapture "$@"
 }
 
-# Queries need a server with SQL.
-dev/build.sh -p hstream-sql
 if [ -n "${HSTREAM_OLD_SERVER:-}" ]; then
     nodes "$HSTREAM_OLD_SERVER" "$@"
     exit

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Writes the server as a Python wheel and as packages for npm: packages/pack.sh BINARY PLATFORM FOLDER
+# Writes the server and the command line as a Python wheel and as packages for npm: packages/pack.sh BINARY PLATFORM FOLDER
 #
-# BINARY is a finished hstream-server, PLATFORM a name of bindings-node/npm/platforms.json.
+# BINARY is a finished hstream-server, with hstream beside it. PLATFORM is a name of bindings-node/npm/platforms.json.
 set -euo pipefail
 if [ $# != 3 ]; then
     echo "usage: packages/pack.sh BINARY PLATFORM FOLDER" >&2

@@ -26,8 +26,8 @@ fetch() {
 
 if [[ " $* " = *" --sql "* ]]; then
     fetch flink
-    build_sql_server
-    exec python3 benches/compare/compare.py --sql-server target/release/hstream-server-sql --flink .setup/bench/flink "${programs[@]}" "$@"
+    build_server
+    exec python3 benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
 fetch kafka
 build_server

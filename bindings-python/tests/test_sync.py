@@ -297,14 +297,14 @@ class Interrupt(Sync):
 
 
 class PushQuery(Sync):
-    """What a server without SQL shows of it; the conformance tests have one that runs queries."""
+    """The conformance scenarios cover the rows."""
 
     def test_the_first_row_begins_the_query(self):
-        rows = self.client.query("SELECT * FROM s")
-        with self.assertRaisesRegex(hstreamdb.errors.UnimplementedError, "this server does not have queries"):
+        rows = self.client.query("SELECT * FROM missing")
+        with self.assertRaisesRegex(hstreamdb.errors.NotFoundError, "missing"):
             next(iter(rows))
-        with self.assertRaises(hstreamdb.errors.UnimplementedError):
-            with self.client.query("SELECT * FROM s"):
+        with self.assertRaises(hstreamdb.errors.NotFoundError):
+            with self.client.query("SELECT * FROM missing"):
                 self.fail("it has begun")
 
     def test_other_statements_and_closed_rows_are_refused(self):

@@ -6,21 +6,26 @@ use cluster::{Cluster, parts};
 use hstream_testkit::RpcProxy;
 use serde_json::Value;
 
-const REFUSAL: &str = "this server does not have queries";
+const REFUSAL: &str = "\"missing\"";
 
 #[test]
-fn a_server_without_sql_is_a_failure_that_says_so() {
+fn a_failed_statement_ends_the_run_unless_told_to_keep_going() {
     let cluster = Cluster::start(&[]);
-    let (code, stdout, stderr) = cluster.run(&["sql", "-e", "SHOW STREAMS; SHOW VIEWS"]);
-    assert_eq!((code, stdout.as_str(), stderr.matches(REFUSAL).count()), (Some(1), "", 1), "{stderr}");
+    let (code, stdout, stderr) = cluster.run(&["sql", "-e", "DROP STREAM missing; SHOW VIEWS"]);
+    assert_eq!((code, stdout.as_str(), stderr.lines().count()), (Some(1), "", 1), "{stderr}");
+    assert!(stderr.contains(REFUSAL), "{stderr}");
 
-    let utf16: Vec<u8> = "\u{feff}SHOW STREAMS;\r\nSELECT a\r\nFROM s EMIT CHANGES"
+    let utf16: Vec<u8> = "\u{feff}DROP STREAM missing;\r\nSELECT a\r\nFROM missing EMIT CHANGES"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
     cluster.file("a.sql", &utf16);
     let (code, _, stderr) = cluster.run(&["sql", "-f", "a.sql", "--keep-going"]);
-    assert_eq!((code, stderr.matches(REFUSAL).count()), (Some(1), 2), "{stderr}");
+    assert_eq!(
+        (code, stderr.lines().filter(|line| line.contains(REFUSAL)).count()),
+        (Some(1), 2),
+        "{stderr}"
+    );
     assert!(
         stderr.contains("hstream: a.sql: line 1: ") && stderr.contains("hstream: a.sql: line 2: "),
         "{stderr}"
@@ -28,7 +33,7 @@ fn a_server_without_sql_is_a_failure_that_says_so() {
 
     let (code, _, stderr) = cluster.with_input(&["sql", "--json"], &utf16);
     let error: Value = serde_json::from_str(&stderr).unwrap();
-    assert_eq!((code, &error["error"]["kind"]), (Some(1), &"unimplemented".into()), "{error}");
+    assert_eq!((code, &error["error"]["kind"]), (Some(1), &"not_found".into()), "{error}");
     assert_eq!(cluster.with_input(&["sql"], b"-- nothing\n"), (Some(0), String::new(), String::new()));
 }
 

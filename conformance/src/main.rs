@@ -60,12 +60,6 @@ type Case<'a> = (String, BoxFuture<'a, Result<()>>);
 async fn run(arguments: &Arguments) -> Result<usize> {
     let scenarios = scenario::load(&arguments.folder.join("scenarios"))?;
     let chosen = |name: &str| name.contains(&arguments.only);
-    let has_no_sql = std::env::var("HSTREAM_TEST_SQL").is_ok_and(|wanted| wanted == "0");
-    let (left_out, scenarios): (Vec<_>, Vec<_>) =
-        scenarios.into_iter().partition(|scenario| has_no_sql && scenario.sql);
-    for scenario in left_out.iter().filter(|scenario| chosen(&scenario.name)) {
-        println!("skip  {} (it needs SQL, and HSTREAM_TEST_SQL is 0)", scenario.name);
-    }
     let mut cases: Vec<Case<'_>> = Vec::new();
     for language in &arguments.languages {
         let adapter = language.adapter(arguments.folder.clone())?;

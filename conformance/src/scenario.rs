@@ -23,9 +23,6 @@ pub struct Scenario {
     /// Whether the only node can run the source and the destination `fixture` of the server's tests.
     #[serde(default)]
     pub connectors: bool,
-    /// Whether the only node runs SQL. Without a server that does, `HSTREAM_TEST_SQL=0` leaves the scenario out.
-    #[serde(default)]
-    pub sql: bool,
     /// Shards of the stream.
     #[serde(default = "one")]
     pub shards: u32,

@@ -20,7 +20,6 @@ from __future__ import annotations
 import sys
 
 import clone
-import first_server
 from reader import Reader
 
 PAGES = [
@@ -52,8 +51,6 @@ def main(pages: list[str]) -> int:
     for page in pages:
         clone.clean()
         reader.read(page)
-        if page == PAGES[0]:
-            reader.count("the first server refuses --store", first_server.wrong_refusal())
     print(f"manual: {reader.passed} passed, {reader.failed} failed")
     return 1 if reader.failed or not reader.passed else 0
 

@@ -16,7 +16,7 @@ version=$(python3 dev/release/version.py show)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
 root=$PWD
 dist=$root/dist
-server_crates=(store jetstream records cluster streams task connectors query server-sim sql)
+server_crates=(store jetstream records cluster streams task connectors query sql server-sim)
 scratch=$(mktemp -d)
 trap 'jobs -p | xargs kill 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
@@ -36,7 +36,7 @@ tools() {
 }
 
 compile() (
-    programs=(-p hstream-sql -p hstream-cli -p hstream-destination)
+    programs=(-p hstream-server -p hstream-cli -p hstream-destination)
     libraries=(-p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif)
     case $platform in
     linux-*-gnu) build=(cargo zigbuild --target "$target.2.17") ;;
@@ -66,11 +66,6 @@ archive() {
     tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" -C "$2" -cf - "$3" | gzip -n >"$dist/$1.tar.gz"
 }
 
-# install_server FOLDER: the server, under the name that users know. It is the one that has SQL.
-install_server() {
-    install -D "$built/hstream-server-sql" "$1/hstream-server"
-}
-
 # program NAME MANUAL FILE...: an archive to be unpacked over a prefix such as /usr/local, with the man pages and completions that are
 # in the folder MANUAL, and with FILEs as documentation. Its programs are in its folder bin already.
 program() {
@@ -86,11 +81,11 @@ program() {
 }
 
 make_programs() {
-    local hstream=("$built/hstream") server=("$built/hstream-server-sql") manual=$scratch/manual
+    local hstream=("$built/hstream") server=("$built/hstream-server") manual=$scratch/manual
     # Programs for another machine cannot write their manual here.
     if ! "$built/hstream" --version >/dev/null 2>&1; then
         hstream=(cargo run -q --locked -p hstream-cli --)
-        server=(cargo run -q --locked -p hstream-sql --)
+        server=(cargo run -q --locked -p hstream-server --)
     fi
     "${hstream[@]}" man "$manual/hstream"
     "${hstream[@]}" completions bash >"$manual/hstream/hstream.bash"
@@ -100,16 +95,14 @@ make_programs() {
     program hstream "$manual/hstream" cli/README.md
 
     "${server[@]}" --write-manual "$manual/server"
-    install -D -t "$scratch/hstream-server-$version-$platform/bin" "$built/hstream-destination"
-    install_server "$scratch/hstream-server-$version-$platform/bin"
+    install -D -t "$scratch/hstream-server-$version-$platform/bin" "$built"/hstream-{server,destination}
     program hstream-server "$manual/server" server-sim/README.md server-sim/config.example.yaml
 }
 
 # `docker build - <ARCHIVE`: the image of the chart, from programs that are built already.
 make_container() {
     local name=hstream-container-$version-$platform
-    install -D -t "$scratch/$name/programs" "$built"/hstream{,-destination}
-    install_server "$scratch/$name/programs"
+    install -D -t "$scratch/$name/programs" "$built"/hstream{,-server,-destination}
     sed -n '/^FROM debian/,$ { s|--from=build /programs/|programs/|; p }' deploy/helm/Containerfile >"$scratch/$name/Dockerfile"
     archive "$name" "$scratch/$name" .
 }
@@ -141,7 +134,7 @@ make_erlang() {
 }
 
 make_server() {
-    packages/pack.sh "$built/hstream-server-sql" "$platform" "$dist"
+    packages/pack.sh "$built/hstream-server" "$platform" "$dist"
 }
 
 # The folder dist/crates is what `cargo publish` publishes, and what other projects can name by path until then.

@@ -113,7 +113,7 @@ erlang_archive() {
     PATH=${PATH//.cargo/none} erlang_package from-hex hstreamdb_erl
 }
 
-# first_line COMMAND...: of a server with SQL, `--version` has a second one, which names the library.
+# first_line COMMAND...: `hstream-server --version` has a second line, which names the SQL engine.
 first_line() {
     "$@" | sed -n 1p
 }
@@ -129,12 +129,14 @@ with Server() as server, hstreamdb.sync.connect(server.url) as client:
     client.create_stream("tested")
 '
     [ "$(first_line env/bin/hstream-server --version | cut -d" " -f2)" = "$version" ]
+    [ "$(first_line env/bin/hstream --version | cut -d" " -f1,2)" = "hstream $version" ]
 }
 
 server_from_npm() {
     npm install --offline --no-audit --no-fund "$root"/dist/hstreamdb-{client-linux-x64-gnu-,,server-linux-x64-gnu-,server-}"$version".tgz
     env -u HSTREAM_SERVER_BINARY node -e 'require("hstreamdb/testing").startServer().then((server) => server.stop())'
     [ "$(first_line npx --offline hstream-server --version | cut -d" " -f2)" = "$version" ]
+    [ "$(first_line npx --offline hstream --version | cut -d" " -f1,2)" = "hstream $version" ]
 }
 
 # Every program and library: those of archives, wheels, and packages for npm and Erlang.

@@ -10,40 +10,26 @@
 //! | `meta` | streams, subscriptions, leases: everything but records |
 //! | `log` | the records |
 //! | `backup` | copies of both at one moment |
-//!
-//! Without the feature `client` there are only the options and their errors, and nothing of NATS is compiled.
 #![warn(missing_docs)]
 
-#[cfg(feature = "client")]
 mod account;
-#[cfg(feature = "client")]
 pub mod backup;
-#[cfg(feature = "client")]
 mod checks;
-#[cfg(feature = "client")]
 pub(crate) mod connection;
-#[cfg(feature = "client")]
 mod credentials;
-#[cfg(feature = "client")]
 mod failure;
-#[cfg(feature = "client")]
 mod founding;
-#[cfg(feature = "client")]
 mod inventory;
-#[cfg(feature = "client")]
 pub mod log;
-#[cfg(feature = "client")]
 mod meta;
 mod open_error;
-#[cfg(feature = "client")]
 mod opening;
 mod options;
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;
 mod url;
 
 pub use open_error::OpenError;
-#[cfg(feature = "client")]
 pub use opening::JetStreamStore;
 pub use options::{JetStreamOptions, REPLICAS};
 pub use url::StoreUrl;

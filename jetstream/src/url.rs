@@ -47,7 +47,6 @@ impl StoreUrl {
         self.login.is_some()
     }
 
-    #[cfg(any(test, feature = "client"))]
     pub(super) fn login(&self) -> Option<&Login> {
         self.login.as_ref()
     }

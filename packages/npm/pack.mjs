@@ -1,5 +1,6 @@
 // Writes what is published on npm: a package with the server of one platform, and @hstreamdb/server, which names the platforms whose
 // packages are in the folder. node packages/npm/pack.mjs BINARY PLATFORM VERSION FOLDER
+// BINARY is hstream-server, with hstream beside it. The command `server` in package.json is the one that `npx @hstreamdb/server` picks.
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -20,9 +21,9 @@ const { os, cpu, libc } = platforms[platform]
 const manifest = {
   name: nameOf(platform),
   version,
-  description: `The program hstream-server for ${platform}`,
+  description: `The programs hstream-server and hstream for ${platform}`,
   license: source.license,
-  files: ['hstream-server'],
+  files: ['hstream', 'hstream-server'],
   // A package manager that keeps packages in archives has to unpack this one, as archives have no programs that run.
   preferUnplugged: true,
   os: [os],
@@ -30,7 +31,8 @@ const manifest = {
   ...(libc && { libc: [libc] }),
 }
 const text = `# ${manifest.name}\n\n${manifest.description}. npm installs it with \`${source.name}\`; programs do not name it.\n`
-console.log(packOne(folder, manifest, { 'hstream-server': binary }, { 'README.md': text }).tarball)
+const programs = { 'hstream-server': binary, hstream: path.join(path.dirname(binary), 'hstream') }
+console.log(packOne(folder, manifest, programs, { 'README.md': text }).tarball)
 
 // `npm ci` fails where the registry lacks a package.
 const packed = Object.keys(platforms).filter((name) =>

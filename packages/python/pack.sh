@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Packs a finished hstream-server as a wheel: packages/python/pack.sh BINARY TAG FOLDER
+# Packs a finished hstream-server and the hstream beside it as a wheel: packages/python/pack.sh BINARY TAG FOLDER
 #
 # TAG says for which systems it is, as in the names of wheels.
 set -euo pipefail
@@ -8,6 +8,10 @@ if [ $# != 3 ]; then
     exit 2
 fi
 binary=$(realpath "$1")
+if [ ! -x "${binary%/*}/hstream" ]; then
+    echo "packages/python/pack.sh: there is no hstream beside $binary; build it with cargo build -p hstream-cli" >&2
+    exit 1
+fi
 mkdir -p "$3"
 folder=$(realpath "$3")
 cd "$(dirname "$0")"

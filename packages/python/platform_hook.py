@@ -1,4 +1,4 @@
-"""Puts a finished program into the wheel. HSTREAM_SERVER_BINARY is its path, HSTREAMDB_PLATFORM the platform's tag."""
+"""Puts the server that HSTREAM_SERVER_BINARY names, and `hstream` beside it, into a wheel for HSTREAMDB_PLATFORM."""
 
 import os
 from typing import Any, Dict
@@ -10,5 +10,7 @@ class PlatformHook(BuildHookInterface):
     def initialize(self, version: str, build_data: Dict[str, Any]) -> None:
         build_data["pure_python"] = False
         build_data["tag"] = "py3-none-" + os.environ["HSTREAMDB_PLATFORM"]
-        build_data["force_include"][os.environ["HSTREAM_SERVER_BINARY"]] = "hstreamdb_server/hstream-server"
+        server = os.environ["HSTREAM_SERVER_BINARY"]
+        build_data["force_include"][server] = "hstreamdb_server/hstream-server"
+        build_data["force_include"][os.path.join(os.path.dirname(server), "hstream")] = "hstreamdb_server/hstream"
         build_data["force_include"][os.path.join(self.root, "..", "..", "LICENSE")] = "hstreamdb_server/LICENSE"

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// A language for queries.
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
-    /// Its name and version, such as `DataFusion 54.2`, for `--version` and the log.
+    /// Its name and version, such as `hstream-sql 0.6.0`, for `--version` and the log.
     fn version(&self) -> String;
 
     /// Reads one statement. Costs little, whatever the text is.

@@ -7,6 +7,7 @@ pub mod config;
 pub mod http;
 pub mod local_cluster;
 pub mod log_output;
+mod manual;
 pub mod node;
 pub mod program;
 mod query;

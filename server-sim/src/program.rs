@@ -5,10 +5,11 @@ use crate::local_cluster::TestCluster;
 use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
 use crate::signals::Signals;
-use crate::{backup, log_output, test_server};
+use crate::{backup, log_output, manual, test_server};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,21 @@ use std::time::Duration;
 /// How long running calls may take to finish after a signal.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Does what the command line of this process asks for. With an `engine` the server knows SQL.
+/// The program `hstream-server`.
+///
+/// `--write-manual FOLDER` writes the man page and the shell completions for a release, and is not in `--help`.
+pub fn main() -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    match &arguments[..] {
+        [flag, folder] if flag == "--write-manual" => match manual::write(Path::new(folder)) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => fail(&format!("cannot write the manual to {}: {error}", folder.display())),
+        },
+        _ => run(NodeConfig::default().sql),
+    }
+}
+
+/// Does what the command line of this process asks for, with `engine` for queries. Without one, their calls answer `UNIMPLEMENTED`.
 pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     forbid_core_dumps();
     let arguments = match Arguments::read() {

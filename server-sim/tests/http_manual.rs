@@ -23,17 +23,13 @@ set -x
 
 #[test]
 fn examples_of_the_http_manual_work_one_after_another() {
-    let with_sql = queries::program();
-    let manual = include_str!("../../docs/http.md");
-    let sections =
-        manual.split("\n## ").filter(|section| with_sql.is_some() || !section.starts_with("SQL\n"));
-    let examples = sections.flat_map(|section| section.split("```sh\n").skip(1));
+    let examples = include_str!("../../docs/http.md").split("```sh\n").skip(1);
     let examples: Vec<&str> = examples.map(|rest| rest.split("```").next().unwrap()).collect();
     assert!(examples.len() > 4);
     let dir = tempfile::tempdir().unwrap();
     let output = Command::new("bash")
         .args(["-c", &format!("{SURROUNDINGS}{}", examples.join("\n"))])
-        .env("BINARY", with_sql.unwrap_or_else(|| env!("CARGO_BIN_EXE_hstream-server").into()))
+        .env("BINARY", env!("CARGO_BIN_EXE_hstream-server"))
         .current_dir(dir.path())
         .output()
         .unwrap();

@@ -114,7 +114,7 @@ async fn malformed_requests_are_refused_with_published_statuses_and_codes() {
     let tail = GetTailRecordIdRequest { stream_name: "none".into(), shard_id: 5 };
     let (code, text) = refusal(client.get_tail_record_id(tail).await);
     assert_eq!((code, text.unwrap().1.as_str()), (Code::NotFound, "ShardNotFound"));
-    let (code, _) = refusal(client.pause_query(PauseQueryRequest { id: "q".into() }).await);
+    let (code, _) = refusal(client.get_schema(GetSchemaRequest { owner: "s".into() }).await);
     assert_eq!(code, Code::Unimplemented);
     node.stop().await;
 }

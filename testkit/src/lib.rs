@@ -26,5 +26,5 @@ pub use poll::eventually;
 pub use port::{Port, free_port};
 pub use postgres::Postgres;
 pub use rpc_proxy::RpcProxy;
-pub use server::{ServerOptions, ServerProcess, announce_ready, server_binary, sql_server_binary};
+pub use server::{ServerOptions, ServerProcess, announce_ready, server_binary};
 pub use store::Store;

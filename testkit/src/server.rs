@@ -82,11 +82,6 @@ pub fn server_binary() -> PathBuf {
         .unwrap_or_else(|| Path::new("target/debug/hstream-server").to_owned())
 }
 
-/// Path of the server that runs SQL, which lies beside the other one and takes the same flags.
-pub fn sql_server_binary() -> PathBuf {
-    server_binary().with_file_name("hstream-server-sql")
-}
-
 impl ServerProcess {
     /// Starts a server and waits until it is ready.
     ///

@@ -67,22 +67,14 @@ queries(Client) ->
     [Stream, View] = ["q" ++ integer_to_list(erlang:unique_integer([positive])) || _ <- [1, 2]],
     ok = hstreamdb:create_stream(Client, Stream),
     Sql = ["CREATE VIEW ", View, " AS SELECT word, COUNT(*) AS c FROM ", Stream, " GROUP BY word;"],
-    case hstreamdb:create_query(Client, View ++ "q", Sql) of
-        {ok, #{state := State, sources := [Source]}} ->
-            ?assert(is_atom(State)),
-            ?assertEqual(list_to_binary(Stream), Source),
-            {ok, _} = hstreamdb:append_many(Client, Stream, [{"k", #{word => <<"a">>, n => 9007199254740993}}]),
-            Rows = fun() -> hstreamdb:execute_view_query(Client, ["SELECT * FROM ", View, ";"]) end,
-            hstreamdb_server:eventually(fun() -> {ok, []} =/= Rows() end),
-            {ok, [Row]} = Rows(),
-            ?assert(is_map(Row)),
-            ?assert(lists:all(fun is_binary/1, maps:keys(Row))),
-            {ok, [_ | _]} = hstreamdb:list_queries(Client),
-            {ok, [_ | _]} = hstreamdb:list_views(Client);
-        %% A server that was built without them.
-        {error, #{kind := Kind}} ->
-            ?assertEqual(unimplemented, Kind)
-    end.
+    {ok, #{state := State, sources := [Source]}} = hstreamdb:create_query(Client, View ++ "q", Sql),
+    ?assert(is_atom(State)),
+    ?assertEqual(list_to_binary(Stream), Source),
+    {ok, _} = hstreamdb:append_many(Client, Stream, [{"k", #{word => <<"a">>, n => 9007199254740993}}]),
+    {ok, [Row]} = hstreamdb:execute_view_query(Client, ["SELECT * FROM ", View, ";"]),
+    ?assertEqual([<<"c">>, <<"word">>], lists:sort(maps:keys(Row))),
+    {ok, [_ | _]} = hstreamdb:list_queries(Client),
+    {ok, [_ | _]} = hstreamdb:list_views(Client).
 
 statistics(Client) ->
     {ok, #{nodes := [#{address := Node, state := running}]}} = hstreamdb:describe_cluster(Client),

@@ -6,7 +6,7 @@ use hstream_server::{
     local_cluster::{NodeStatus, TestCluster},
     store::jetstream::JetStreamOptions,
 };
-use hstream_testkit::{Fault, RpcProxy, ServerOptions, ServerProcess, Store, sql_server_binary};
+use hstream_testkit::{Fault, RpcProxy, ServerOptions, ServerProcess, Store};
 use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient};
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -44,7 +44,6 @@ impl Place {
         broken: Option<Fault>,
     ) -> Result<Place> {
         if scenario.nodes > 1 {
-            ensure!(!scenario.sql, "nodes in this process have no SQL");
             let folder = tempfile::tempdir()?;
             let mut builder = TestCluster::builder().nodes(scenario.nodes);
             if let Some(url) = Store::Chosen.url(folder.path())? {
@@ -62,14 +61,6 @@ impl Place {
         let mut options = ServerOptions::new(folder.path().join("data"));
         if let Some(fixtures) = fixtures {
             options.flags = connectors(&fixtures.canonicalize()?, folder.path());
-        }
-        if scenario.sql {
-            options.binary = sql_server_binary();
-            ensure!(
-                options.binary.is_file(),
-                "there is no {}: build it with `cargo build -p hstream-sql`, or leave its scenarios out with HSTREAM_TEST_SQL=0",
-                options.binary.display()
-            );
         }
         let server = ServerProcess::start(&options)?;
         let proxy = RpcProxy::start_broken(server.port(), broken.unwrap_or(Fault::None)).await?;

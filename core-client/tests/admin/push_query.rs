@@ -143,7 +143,7 @@ async fn a_query_that_ends_on_the_server_says_so_behind_its_last_row() {
 
 #[tokio::test]
 async fn a_server_without_queries_says_so_and_other_statements_are_not_sent() {
-    let node = TestNode::start().await;
+    let node = TestNode::start_without_sql().await;
     let client = node.client().await;
     let error = soon(client.query(SQL)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unimplemented);

@@ -1,4 +1,4 @@
-//! Our server has no queries, views and schemas, and the client says so at once.
+//! The client says at once what a server does not have. Release 0.6 has no queries and views, and no release has schemas.
 
 use crate::node_under_test::{TestNode, soon};
 use hstreamdb::{ConnectorKind, Error, ErrorKind, Result, Schema};
@@ -9,7 +9,7 @@ fn unimplemented<T: std::fmt::Debug>(answers: &mut Vec<Error>, answer: Result<T>
 
 #[tokio::test]
 async fn what_the_server_does_not_have_is_said_with_the_name_of_the_call() {
-    let node = TestNode::start().await;
+    let node = TestNode::start_without_sql().await;
     let client = node.client().await;
     let schema = Schema { owner: "s".into(), columns: Vec::new() };
     let mut errors = Vec::new();

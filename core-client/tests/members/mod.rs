@@ -232,7 +232,7 @@ impl Service<http::Request<Body>> for Gateway {
             if method == "DescribeCluster" && gateway.script.0.lock().unwrap().silent_about_the_cluster {
                 return std::future::pending().await;
             }
-            let is_ours = ["AppendBatches", "ReadShards"].contains(&method.as_str());
+            let is_ours = ["AppendBatches", "ReadShards", "PushQuery"].contains(&method.as_str());
             if is_ours && gateway.script.0.lock().unwrap().known_calls_only {
                 return Ok(tonic::Status::unimplemented(method).into_http());
             }

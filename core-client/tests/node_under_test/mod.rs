@@ -31,9 +31,18 @@ impl TestNode {
 
     /// Starts one with these limits.
     pub async fn start_with(limits: Limits) -> Self {
+        Self::start_configured(NodeConfig { limits, ..NodeConfig::default() }).await
+    }
+
+    /// Starts one that answers the calls of queries as release 0.6 does.
+    pub async fn start_without_sql() -> Self {
+        Self::start_configured(NodeConfig { sql: None, ..NodeConfig::default() }).await
+    }
+
+    async fn start_configured(config: NodeConfig) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let port = Port::keep();
-        let node = start(&directory, port.number(), limits).await;
+        let node = start(&directory, port.number(), config).await;
         let channel = Channel::from_shared(format!("http://{}", node.address())).unwrap().connect_lazy();
         TestNode { node: Some(node), port, directory, wire: HStreamApiClient::new(channel) }
     }
@@ -61,7 +70,7 @@ impl TestNode {
     /// Starts it again on the same data and port.
     pub async fn start_again(&mut self) {
         assert!(self.node.is_none());
-        self.node = Some(start(&self.directory, self.port.number(), Limits::default()).await);
+        self.node = Some(start(&self.directory, self.port.number(), NodeConfig::default()).await);
     }
 
     /// Starts it again on a log in which a batch that contains these bytes was damaged meanwhile.
@@ -159,10 +168,10 @@ impl TestNode {
     }
 }
 
-async fn start(directory: &tempfile::TempDir, port: u16, limits: Limits) -> Node {
+async fn start(directory: &tempfile::TempDir, port: u16, config: NodeConfig) -> Node {
     let data_dir = directory.path().join("data");
     // No test cuts the power of this machine.
-    let config = NodeConfig { port, data_dir, sync: false, limits, ..NodeConfig::default() };
+    let config = NodeConfig { port, data_dir, sync: false, ..config };
     Node::start(config).await.unwrap()
 }
 

@@ -1,6 +1,5 @@
 //! `hstream-server backup FOLDER` and `hstream-server restore FOLDER`.
 
-#[cfg(feature = "nats")]
 mod nats;
 
 use crate::store::jetstream::JetStreamOptions;
@@ -26,11 +25,4 @@ pub fn run(command: Command, folder: &Path, store: Option<JetStreamOptions>) -> 
             .to_owned());
     };
     nats::run(command, folder, &store)
-}
-
-#[cfg(not(feature = "nats"))]
-mod nats {
-    pub(super) fn run(_: super::Command, _: &super::Path, _: &super::JetStreamOptions) -> Result<(), String> {
-        Err(crate::node::StartError::WithoutNats.to_string())
-    }
 }

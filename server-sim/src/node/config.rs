@@ -71,7 +71,7 @@ pub struct NodeConfig {
     pub http_hosts: Vec<String>,
     /// The programs that may be run as connectors; default none.
     pub connectors: Registry,
-    /// What knows SQL; default none.
+    /// The engine for queries; default [`hstream_sql::Sql`]. Without one, the calls of queries answer `UNIMPLEMENTED`.
     pub sql: Option<Arc<dyn Engine>>,
 }
 
@@ -111,7 +111,7 @@ impl Default for NodeConfig {
             http: None,
             http_hosts: Vec::new(),
             connectors: Registry::default(),
-            sql: None,
+            sql: Some(Arc::new(hstream_sql::Sql)),
         }
     }
 }

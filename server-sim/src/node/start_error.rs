@@ -73,11 +73,9 @@ pub enum StartError {
     /// The store that nodes share cannot be used.
     #[error("--store: {0}")]
     SharedStore(#[from] OpenError),
-    /// The server was built without the feature `nats`.
-    #[error(
-        "--store: this server was built without the store on NATS; releases have it, and so have the server of \
-         `make python NATS=1` and that of `cargo build --release -p hstream-server`"
-    )]
+    /// No longer returned: every server has the store on NATS.
+    #[doc(hidden)]
+    #[error("--store: this server was built without the store on NATS")]
     WithoutNats,
     /// Another node uses the store, and this one knows nobody.
     #[error(

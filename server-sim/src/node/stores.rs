@@ -5,7 +5,6 @@ use super::start_error::StartError;
 use crate::cluster::ownership::end_sessions;
 use crate::store::disk::{Disk, LocalDisk};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
-#[cfg(feature = "nats")]
 use crate::store::jetstream::{JetStreamOptions, JetStreamStore};
 use crate::store::{LogStore, MetaStore, StoreError};
 use std::path::Path;
@@ -33,7 +32,6 @@ pub(crate) enum OwnStore {
     /// In its data directory: nobody else can use it.
     Embedded(EmbeddedStore),
     /// Others may use it at the same time.
-    #[cfg(feature = "nats")]
     Shared(JetStreamStore),
 }
 
@@ -42,7 +40,6 @@ impl OwnStore {
     pub(crate) fn stores(&self) -> Stores {
         match self {
             OwnStore::Embedded(store) => Stores::of(store),
-            #[cfg(feature = "nats")]
             OwnStore::Shared(store) => Stores { log: store.log(), meta: store.meta() },
         }
     }
@@ -56,7 +53,6 @@ impl OwnStore {
     pub(crate) async fn close(&self) {
         match self {
             OwnStore::Embedded(store) => store.close().await,
-            #[cfg(feature = "nats")]
             OwnStore::Shared(store) => store.close().await,
         }
     }
@@ -80,14 +76,11 @@ pub(crate) async fn open_own(config: &NodeConfig) -> Result<OwnStore, StartError
             };
             Ok(OwnStore::Embedded(open_embedded(config, open).await?))
         }
-        #[cfg(feature = "nats")]
         Some(options) => {
             let max_batch_bytes = usize::try_from(config.max_record_size).unwrap_or(usize::MAX);
             let options = JetStreamOptions { max_batch_bytes, ..options.clone() };
             Ok(OwnStore::Shared(JetStreamStore::open(options).await?))
         }
-        #[cfg(not(feature = "nats"))]
-        Some(_) => Err(StartError::WithoutNats),
     }
 }
 

@@ -48,12 +48,11 @@ impl QueriesStart {
     /// What knows SQL.
     ///
     /// # Errors
-    /// Nothing does, and how to get a server that does.
+    /// `UNIMPLEMENTED` if the node has no engine.
     pub fn engine(&self) -> Result<&Arc<dyn Engine>> {
         self.engine.as_ref().ok_or_else(|| {
-            let text = "this server does not have queries, as it was built without SQL; releases have SQL, and so have \
-                        the server of `make python SQL=1` and hstream-server-sql, which `cargo build --release -p hstream-sql` \
-                        builds";
+            let text =
+                "this server does not have queries, as it was started with `NodeConfig::sql` set to `None`";
             ServerError::plain(Code::Unimplemented, text)
         })
     }

@@ -30,7 +30,6 @@ mod report;
 mod rights;
 mod runs;
 mod served;
-#[cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only backups ask for a standstill"))]
 mod standstill;
 mod statement;
 mod supervision;
@@ -44,6 +43,5 @@ pub(crate) use definition::Definition;
 pub(crate) use foundation::QueriesStart;
 pub(crate) use push::{PushId, PushResults};
 pub(crate) use queries::{Queries, Shown};
-#[cfg(feature = "nats")]
 pub(crate) use standstill::{Requested, journals};
 pub(crate) use statement::wrong_sql;

@@ -176,10 +176,6 @@ async fn a_wrong_request_is_told_what_is_wrong_with_it() {
         (&get, "/v1/streams/s/records?limit=0", "", 400, 400, "limit"),
         (&get, "/v1/cluster/stats?category=stream&metrics=x", "", 404, 404, "x"),
         (&get, "/v1/connectors/none", "", 404, 600, "none"),
-        // A server that was built without SQL says where one is that has it.
-        (&get, "/v1/queries", "", 501, 501, "hstream-server-sql"),
-        (&post, "/v1/queries", "{\"sql\":\"\"}", 501, 501, "hstream-server-sql"),
-        (&post, "/v1/sql", "SHOW STREAMS;", 501, 501, "hstream-server-sql"),
         (&post, "/v1/sql", "{\"sqls\":\"\"}", 400, 400, "did you mean `sql`?"),
         (&get, "/v1/nothing", "", 404, 404, "/v1/nothing"),
         (&Method::PUT, "/v1/streams", "", 405, 405, "PUT"),

@@ -1,4 +1,4 @@
-//! Queries at the HTTP port of the server program that has SQL: REST calls, metrics and the console.
+//! Queries at the HTTP port of the server program: REST calls, metrics and the console.
 
 #[path = "../http/request.rs"]
 mod request;
@@ -9,22 +9,8 @@ use hstream_testkit::{ServerOptions, ServerProcess};
 use request::{Answer, Blocks, ask};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 
 const LATE: &str = "CREATE STREAM late AS SELECT line, delay FROM rides WHERE delay > 300;";
-
-/// The server program that has SQL; `None` where the tests have to do without.
-pub fn program() -> Option<PathBuf> {
-    if std::env::var_os("HSTREAM_TEST_SQL").is_some_and(|value| value == "0") {
-        eprintln!("left out, as HSTREAM_TEST_SQL=0 says: this needs a server with SQL");
-        return None;
-    }
-    let program = Path::new(env!("CARGO_BIN_EXE_hstream-server")).with_file_name("hstream-server-sql");
-    let missing =
-        "is missing: `dev/build.sh -p hstream-sql` builds it, and HSTREAM_TEST_SQL=0 leaves SQL out";
-    assert!(program.is_file(), "{} {missing}", program.display());
-    Some(program)
-}
 
 struct Server {
     process: ServerProcess,
@@ -34,8 +20,8 @@ struct Server {
 
 impl Server {
     /// With a stream `rides`.
-    async fn start() -> Option<Server> {
-        let binary = program()?;
+    async fn start() -> Server {
+        let binary = env!("CARGO_BIN_EXE_hstream-server").into();
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         let options = ServerOptions {
@@ -56,7 +42,7 @@ impl Server {
         .await;
         let server = Server { process, http: http.unwrap(), _dir: dir };
         server.sql("CREATE STREAM rides;").await;
-        Some(server)
+        server
     }
 
     async fn ask(&self, method: Method, path: &str, body: &str) -> (u16, Value) {
@@ -97,7 +83,7 @@ impl Server {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_gives_plain_rows() {
-    let Some(server) = Server::start().await else { return };
+    let server = Server::start().await;
     server.sql("CREATE VIEW worst AS SELECT line, MAX(delay) AS top FROM rides GROUP BY line;").await;
     server.ride(&[100, 410]).await;
     assert_eq!(server.sql("SELECT * FROM worst;").await, json!([{"line": "U2", "top": 410}]));
@@ -105,7 +91,7 @@ async fn a_view_gives_plain_rows() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_is_made_paused_resumed_terminated_and_deleted() {
-    let Some(server) = Server::start().await else { return };
+    let server = Server::start().await;
     let (post, delete) = (Method::POST, Method::DELETE);
     let made = server.done(post.clone(), "/v1/queries", &json!({"sql": LATE}).to_string()).await;
     let expected = json!({"name": "late", "sql": LATE, "sources": ["rides"], "result": "late", "status": "RUNNING",
@@ -147,7 +133,7 @@ async fn a_query_is_made_paused_resumed_terminated_and_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_are_taken_as_tools_send_them_and_refusals_name_the_place() {
-    let Some(server) = Server::start().await else { return };
+    let server = Server::start().await;
     let statement = "INSERT INTO rides (line, delay) VALUES ('U2', 410);";
     let form = ("content-type", "application/x-www-form-urlencoded");
     let json = json!({"sql": statement}).to_string();
@@ -186,7 +172,7 @@ async fn statements_are_taken_as_tools_send_them_and_refusals_name_the_place() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_come_on_lines_until_the_client_goes_or_the_node_stops() {
-    let Some(server) = Server::start().await else { return };
+    let server = Server::start().await;
     let reads = async || {
         let metrics = ask(server.http, Method::GET, "/metrics", &[], "").await.body;
         value(&metrics, r#"hstream_limit_used{limit="long_calls"}"#)
@@ -226,7 +212,7 @@ fn value(metrics: &str, sample: &str) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_and_console_tell_how_far_queries_are_and_what_they_dropped() {
-    let Some(server) = Server::start().await else { return };
+    let server = Server::start().await;
     server.sql(LATE).await;
     server.ride(&[100, 400]).await;
     server.done(Method::POST, "/v1/streams/rides/records", r#"{"data":"no ride"}"#).await;

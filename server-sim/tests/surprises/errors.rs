@@ -81,13 +81,13 @@ async fn surprise_35_deleting_an_unknown_reader_is_a_failed_precondition_without
 }
 
 #[tokio::test]
-async fn surprise_30_pausing_queries_and_the_schema_calls_are_unimplemented() {
+async fn surprise_30_the_schema_calls_are_unimplemented_but_queries_can_be_paused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
     let unimplemented = Code::Unimplemented;
     let id = || "x".to_owned();
-    assert_eq!(client.pause_query(PauseQueryRequest { id: id() }).await.unwrap_err().code(), unimplemented);
+    assert_eq!(client.pause_query(PauseQueryRequest { id: id() }).await.unwrap_err().code(), Code::NotFound);
     assert_eq!(client.register_schema(Schema::default()).await.unwrap_err().code(), unimplemented);
     assert_eq!(client.get_schema(GetSchemaRequest { owner: id() }).await.unwrap_err().code(), unimplemented);
     let unregister = UnregisterSchemaRequest { owner: id() };

@@ -10,11 +10,6 @@ use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// This tree's server with SQL; `cargo build -p hstream-sql` makes it.
-fn new_server() -> PathBuf {
-    server_binary().with_file_name("hstream-server-sql")
-}
-
 /// The older server, if there is one and it has SQL or lacks it as wanted.
 async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
     let (old, dir) = (old_server()?, tempfile::tempdir().unwrap());
@@ -32,7 +27,7 @@ async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_are_created_once_all_nodes_have_them() {
     let Some(old) = old_server_where_sql_is(false).await else { return };
-    let new = new_server();
+    let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| {
@@ -160,7 +155,7 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     append_rides(&admin, 20..30).await;
     server.kill().unwrap();
 
-    let server = start(&new_server());
+    let server = start(&server_binary());
     append_rides(&admin, 30..50).await;
     check_results(&admin, 50).await;
     expect_rows(&mut rows, 0..50).await;
@@ -211,9 +206,12 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
     }
     let mut throughout = client.query("SELECT n FROM rides").await.unwrap();
     let mut count = 0;
-    for (at, release, all_are_new) in
-        [(0, new_server(), false), (1, new_server(), false), (2, new_server(), true), (1, old, false)]
-    {
+    for (at, release, all_are_new) in [
+        (0, server_binary(), false),
+        (1, server_binary(), false),
+        (2, server_binary(), true),
+        (1, old, false),
+    ] {
         append_rides(&client, count..count + 10).await;
         tokio::task::block_in_place(|| seats[at].replace(&release));
         until_all_run(&seats).await;

@@ -7,10 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 const root = new URL('../../../../', import.meta.url).pathname
-/** Whether the nodes have SQL. */
-export const hasSql = process.env.HSTREAM_TEST_SQL !== '0'
-const program = hasSql ? 'hstream-server-sql' : 'hstream-server'
-const server = process.env.HSTREAM_SERVER_BINARY ?? join(root, 'target/debug', program)
+const server = process.env.HSTREAM_SERVER_BINARY ?? join(root, 'target/debug/hstream-server')
 const nats = join(root, '.setup/py/bin/nats-server')
 
 /** Ports that are free now. */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { chromium } from 'playwright-core'
-import { Cluster, hasSql, until } from './cluster.mjs'
+import { Cluster, until } from './cluster.mjs'
 
 /** Nothing of it speaks to anything but the cluster. */
 const QUIET = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync']
@@ -86,7 +86,7 @@ test('the keyboard leads from the list to a record and keeps its place while the
   await page.locator('pre').getByText('a new one').waitFor()
 })
 
-test('a query leads to its streams and to the last record that it dropped', { skip: !hasSql }, async () => {
+test('a query leads to its streams and to the last record that it dropped', async () => {
   const sql = `CREATE STREAM late AS SELECT "${MARKUP.replaceAll('"', "'")}" AS line FROM orders;`
   await cluster.call(2, 'POST', 'v1/queries', { sql })
   await append('orders', 'no object')

@@ -1,12 +1,12 @@
-//! What comes with the archive of `hstream-server`: its man page and its completions for shells.
+//! The man page and the shell completions that come with the archive of `hstream-server`.
 
+use crate::config::Arguments;
 use clap::CommandFactory as _;
 use clap_complete::Shell;
-use hstream_server::config::Arguments;
 use std::path::Path;
 
 /// Writes them into a folder.
-pub fn write(folder: &Path) -> std::io::Result<()> {
+pub(crate) fn write(folder: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(folder)?;
     clap_mangen::generate_to(Arguments::command(), folder)?;
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 /// A token with all rights, which every token file has.
 pub const ADMIN: &str = "admin-token";
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../server-sim/tests/connectors/fixtures");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connectors/fixtures");
 
 pub struct Server {
     process: ServerProcess,
@@ -33,7 +33,7 @@ impl Server {
             ["--io-connector".into(), format!("source fixture {} -S -E {FIXTURES}/source.py", python())],
             ["--io-connector".into(), format!("sink fixture {} -S -E {FIXTURES}/destination.py", python())],
         ];
-        let binary = env!("CARGO_BIN_EXE_hstream-server-sql").into();
+        let binary = env!("CARGO_BIN_EXE_hstream-server").into();
         let options = ServerOptions { binary, flags: flags.concat(), ..ServerOptions::new(path("data")) };
         Server {
             process: ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}")),

@@ -1,4 +1,4 @@
-//! The server program with SQL, as its users have it: real processes that are killed.
+//! SQL against real server processes, some of which are killed.
 
 mod push_queries;
 mod revocation;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 const SOON: Duration = Duration::from_secs(60);
 
 fn start(folder: &Path, port: u16) -> ServerProcess {
-    let binary = env!("CARGO_BIN_EXE_hstream-server-sql").into();
+    let binary = env!("CARGO_BIN_EXE_hstream-server").into();
     let flags = vec!["--http-port".into(), "none".into()];
     let options = ServerOptions { binary, port, flags, ..ServerOptions::new(folder) };
     ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}"))
@@ -167,4 +167,13 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
     assert_eq!(rows.into_iter().map(|row| Value::Object(plain_row(row))).collect::<Vec<_>>(), [expected]);
     client.close(Duration::from_secs(10)).await.unwrap();
     server.stop().unwrap();
+}
+
+#[test]
+fn both_names_of_the_program_have_sql() {
+    let [server, alias] = [env!("CARGO_BIN_EXE_hstream-server"), env!("CARGO_BIN_EXE_hstream-server-sql")]
+        .map(|program| std::process::Command::new(program).arg("--version").output().unwrap().stdout)
+        .map(|version| String::from_utf8(version).unwrap());
+    assert!(server.contains("\nSQL: hstream-sql "), "{server}");
+    assert_eq!(alias, server);
 }

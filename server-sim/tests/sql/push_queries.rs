@@ -89,7 +89,7 @@ async fn closing_the_client_removes_queries_that_were_dropped_or_cancelled_while
 async fn rows_continue_through_kills(store: Store) {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let options = ServerOptions {
-        binary: env!("CARGO_BIN_EXE_hstream-server-sql").into(),
+        binary: env!("CARGO_BIN_EXE_hstream-server").into(),
         port: port.number(),
         store,
         flags: vec!["--http-port".into(), "none".into()],
