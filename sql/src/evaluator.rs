@@ -34,6 +34,18 @@ impl<'v> Chunk<'v> {
         self.rows += 1;
     }
 
+    /// Adds a row of NULLs, which `fill` replaces with values. If that fails, the row is removed again.
+    pub(crate) fn push_with<E>(
+        &mut self,
+        fill: impl FnOnce(&mut [Value<'v>]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let start = self.values.len();
+        self.values.resize_with(start + self.columns, || Value::Null);
+        fill(&mut self.values[start..]).inspect_err(|_| self.values.truncate(start))?;
+        self.rows += 1;
+        Ok(())
+    }
+
     fn row(&self, row: usize) -> &[Value<'v>] {
         &self.values[row * self.columns..][..self.columns]
     }
@@ -98,15 +110,14 @@ impl Evaluator {
         chunk: &'a Chunk<'_>,
         mut failed: impl FnMut(Failure),
     ) -> Result<Evaluated<'a>, String> {
-        let mut holds =
-            |row: &usize| match self.filter.as_ref().map(|filter| filter.evaluate(chunk.row(*row))) {
-                None => true,
-                Some(Ok(value)) => matches!(value, Value::Boolean(true)),
-                Some(Err(why)) => {
-                    failed(Failure { row: *row, is_filter: true, why });
-                    false
-                }
-            };
+        let mut holds = |row: &usize| match self.filter.as_ref().map(|filter| filter.holds(chunk.row(*row))) {
+            None => true,
+            Some(Ok(holds)) => holds,
+            Some(Err(why)) => {
+                failed(Failure { row: *row, is_filter: true, why });
+                false
+            }
+        };
         let mut rows = Vec::with_capacity(chunk.rows);
         rows.extend((0..chunk.rows).filter(&mut holds));
         let (mut results, mut bytes) = (Vec::with_capacity(rows.len() * self.results.len()), 0);

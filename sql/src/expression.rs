@@ -75,13 +75,14 @@ impl Expression {
                 operation: operation @ (Operation::And | Operation::Or), arguments, ..
             } => {
                 // What stands behind the one that decides is not looked at: `x <> 0 AND 1 / x > 2`.
-                let decides = Value::Boolean(*operation == Operation::Or);
-                let mut result = Value::Boolean(*operation == Operation::And);
+                let decides = *operation == Operation::Or;
+                let mut result = Value::Boolean(!decides);
                 for argument in arguments {
-                    match operation.apply(&[argument.evaluate(row)?])? {
+                    match argument.evaluate(row)? {
+                        Value::Boolean(value) if value == decides => return Ok(Value::Boolean(decides)),
+                        Value::Boolean(_) => {}
                         Value::Null => result = Value::Null,
-                        value if value == decides => return Ok(decides),
-                        _ => {}
+                        other => return Err(other.is_no("a BOOLEAN")),
                     }
                 }
                 Ok(result)
@@ -92,7 +93,9 @@ impl Expression {
             }
             Expression::Call { operation, arguments, .. } => match (operation, &arguments[..]) {
                 (Operation::Compare(comparison), [left, right]) => {
-                    Expression::binary(left, right, row, |left, right| comparison.apply(left, right))
+                    Expression::binary(left, right, row, |left, right| {
+                        comparison.holds(left, right).map(Value::Boolean)
+                    })
                 }
                 (Operation::Arithmetic(arithmetic), [left, right]) => {
                     Expression::binary(left, right, row, |left, right| arithmetic.apply(left, right))
@@ -100,6 +103,21 @@ impl Expression {
                 _ => Expression::call(*operation, arguments, row),
             },
         }
+    }
+
+    /// Whether the expression is TRUE for a row. The commonest condition, a comparison of columns and constants, builds no value.
+    #[inline]
+    pub(crate) fn holds(&self, row: &[Value<'_>]) -> Result<bool, String> {
+        if let Expression::Call { operation: Operation::Compare(comparison), arguments, .. } = self
+            && let [left, right] = &arguments[..]
+            && let (Some(left), Some(right)) = (left.stored(row), right.stored(row))
+        {
+            return match (left, right) {
+                (Value::Null, _) | (_, Value::Null) => Ok(false),
+                _ => comparison.holds(left, right),
+            };
+        }
+        Ok(matches!(self.evaluate(row)?, Value::Boolean(true)))
     }
 
     /// The value of a column or a constant, which needs no evaluation.
@@ -192,9 +210,8 @@ impl Operation {
             return Ok(Value::Null);
         }
         let result = match (self, arguments) {
-            (Operation::And | Operation::Or, [Value::Boolean(value)]) => Ok(Value::Boolean(*value)),
             (Operation::Not, [Value::Boolean(value)]) => Ok(Value::Boolean(!value)),
-            (Operation::And | Operation::Or | Operation::Not, [other]) => Err(other.is_no("a BOOLEAN")),
+            (Operation::Not, [other]) => Err(other.is_no("a BOOLEAN")),
             (Operation::Cast(target), [value]) => target.cast(value),
             (Operation::Function(function), arguments) => {
                 (function.run)(arguments).map_err(|error| format!("{}: {error}", function.name))
@@ -213,16 +230,15 @@ impl Operation {
 }
 
 impl Comparison {
-    fn apply<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
-        let holds = match self {
+    fn holds(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, String> {
+        Ok(match self {
             Comparison::Equal => left.is(right)?,
             Comparison::NotEqual => !left.is(right)?,
             Comparison::Less => left.order(right)?.is_lt(),
             Comparison::LessOrEqual => left.order(right)?.is_le(),
             Comparison::Greater => left.order(right)?.is_gt(),
             Comparison::GreaterOrEqual => left.order(right)?.is_ge(),
-        };
-        Ok(Value::Boolean(holds))
+        })
     }
 }
 

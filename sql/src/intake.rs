@@ -69,14 +69,10 @@ impl Intake {
         take: &mut impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let mut chunk = Chunk::new(self.columns, rows.len());
-        let mut values = Vec::new();
         let mut whole = Vec::with_capacity(rows.len());
         for row in rows {
-            match records.columns(row, &self.needed, &mut values) {
-                Ok(()) => {
-                    chunk.push(&mut values);
-                    whole.push(row);
-                }
+            match chunk.push_with(|values| records.fill_columns(row, &self.needed, values)) {
+                Ok(()) => whole.push(row),
                 Err(why) => results.leave_out(NO_ROW, records.place(row), why),
             }
         }

@@ -139,6 +139,16 @@ impl<'a> Records<'a> {
     ) -> Result<(), String> {
         values.clear();
         values.resize_with(columns.count, || Value::Null);
+        self.fill_columns(row, columns, values)
+    }
+
+    /// The same into a slice that has a NULL for each column.
+    pub(crate) fn fill_columns<'v>(
+        &'v self,
+        row: usize,
+        columns: &Columns,
+        values: &mut [Value<'v>],
+    ) -> Result<(), String> {
         for member in wire::entries(self.fields(row)) {
             let (name, value) = member.ok_or(DAMAGED)?;
             match columns.member(name) {
