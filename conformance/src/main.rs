@@ -86,8 +86,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
         ensure!(covered, "no broken server is known that {:?} notices", scenario.name);
     }
     if arguments.broken {
-        let runs = |name: &str| chosen(name) && left_out.iter().all(|scenario| scenario.name != name);
-        for (fault, name) in BROKEN.iter().filter(|(_, name)| runs(name)) {
+        for (fault, name) in BROKEN.iter().filter(|(_, name)| chosen(name)) {
             let scenario = scenarios.iter().find(|scenario| scenario.name == *name);
             let scenario = scenario.with_context(|| format!("no scenario is called {name:?}"))?;
             let adapter = |language: Language| language.adapter(arguments.folder.clone());
