@@ -14,7 +14,7 @@ use std::fmt;
 /// Prefix of all definitions.
 pub(super) const DEFINITIONS: &str = "io/connector/";
 /// Prefix of all that the tasks of connectors keep.
-pub(super) const TASKS: &str = "io/task/";
+pub const TASKS: &str = "io/task/";
 /// How definitions are written. A release that reads a higher number leaves the connector alone.
 const FORMAT: u32 = 1;
 

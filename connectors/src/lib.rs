@@ -30,9 +30,12 @@
 //! | `airbyte` | the protocol that programs speak: messages, catalogs, states, short commands |
 //! | `process` | programs: how they are started, read, written and ended |
 //! | `task_log` | the log of one connector |
+//!
+//! The hidden modules are public only because `hstream_server::io` exported them in release 0.6.
 #![warn(missing_docs)]
 
-mod airbyte;
+#[doc(hidden)]
+pub mod airbyte;
 mod bench;
 mod catalogue;
 mod configuring;
@@ -42,30 +45,40 @@ mod definition;
 mod foundation;
 pub mod measure;
 mod near;
-mod notes;
+#[doc(hidden)]
+pub mod notes;
 mod placement;
-mod process;
+#[doc(hidden)]
+pub mod process;
 mod programs;
 mod reach;
 pub mod registry;
 mod remains;
 mod rights;
-mod run;
+#[doc(hidden)]
+pub mod run;
 mod runs;
 mod schedule;
-mod secrets;
-mod settings;
-mod sink;
-mod source;
+#[doc(hidden)]
+pub mod secrets;
+#[doc(hidden)]
+pub mod settings;
+#[doc(hidden)]
+pub mod sink;
+#[doc(hidden)]
+pub mod source;
 mod specs;
 mod status;
 mod supervision;
-mod task_log;
+#[doc(hidden)]
+pub mod task_log;
 #[cfg(test)]
 mod tests;
 mod turns;
 
 pub use connectors::{Connectors, Counted, Shown};
+#[doc(hidden)]
+pub use definition::{Definition, TASKS};
 pub use foundation::ConnectorsStart;
 pub use registry::{ConnectorKind, Program, Registry};
 pub use status::ConnectorStatus;

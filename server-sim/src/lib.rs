@@ -5,6 +5,7 @@ pub mod api;
 pub mod backup;
 pub mod config;
 pub mod http;
+pub mod io;
 pub mod local_cluster;
 pub mod log_output;
 mod manual;
@@ -17,7 +18,6 @@ pub mod test_server;
 pub mod tls;
 
 pub use hstream_cluster::{self as cluster, listener, net};
-pub use hstream_connectors as io;
 use hstream_records as records;
 pub use hstream_streams::{auth, connection, error, limits, reader, stats, stream, subscription};
 use hstream_task as task;

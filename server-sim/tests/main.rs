@@ -24,6 +24,7 @@ mod push_queries;
 mod queries;
 mod reader_faults;
 mod reads;
+mod released_paths;
 mod rights;
 mod stats;
 mod streams;

@@ -24,7 +24,7 @@ mod status;
 mod supervision;
 
 pub use intent::{Intent, Wanted};
-pub use status::{Activity, Position, Status, Waiting};
+pub use status::{Activity, Position, Positions, Status, Waiting};
 
 pub use definition::{decode_definition, new_task, producer};
 pub use pause::growing_pause;

@@ -15,37 +15,39 @@
 //! | `command` | `spec`, `check` and `discover` |
 //! | `stream_name`, `object`, `numbers` | names of streams; reading an object member by member, and its numbers |
 
-mod catalog;
-mod command;
-mod configured;
-mod damaged;
-mod message;
+pub mod catalog;
+pub mod command;
+pub mod configured;
+pub mod damaged;
+pub mod message;
 mod numbers;
 mod object;
-mod offered;
-mod primary_key;
-mod record;
+pub mod offered;
+pub mod primary_key;
+pub mod record;
 pub mod rejected;
-mod spec;
-mod state;
-mod states;
-mod stream_name;
-mod tally;
+pub mod spec;
+pub mod state;
+pub mod states;
+pub mod stream_name;
+pub mod tally;
 #[cfg(test)]
 mod tests;
-mod trace;
+pub mod trace;
 pub mod write;
 
 pub use catalog::Catalog;
-pub use command::{check, discover, spec};
-pub use configured::{ConfiguredCatalog, ConfiguredStream, SyncMode};
-pub use message::{Cut, Message};
+pub use command::{Answer, check, discover, spec};
+pub use configured::{ConfiguredCatalog, ConfiguredStream, DestinationSyncMode, SyncMode};
+pub use damaged::Damaged;
+pub use message::{ConnectionStatus, Control, Cut, Log, Message};
+pub use offered::AirbyteStream;
 pub use primary_key::PrimaryKey;
 pub use record::Record;
 pub use rejected::Rejected;
 pub use spec::Spec;
-pub use state::{Scope, State, StreamState, Worth};
+pub use state::{Scope, State, StateKind, StreamState, Worth};
 pub use states::{Changes, States};
 pub use stream_name::{StreamName, StreamRef};
 pub use tally::Tally;
-pub use trace::{Cause, Status, Trace, TraceError};
+pub use trace::{Cause, Status, StreamStatus, Trace, TraceError};

@@ -88,7 +88,9 @@ pub(super) fn registry(
     }
     for program in registry.programs() {
         let here = registry.program(program.kind, &program.target);
-        if let Err(error @ NoProgram::Missing { .. }) = here {
+        if let Err(error) = here
+            && (matches!(error, NoProgram::Missing { .. }) || cfg!(not(target_os = "linux")))
+        {
             notices.warnings.push(format!("{error}: such connectors cannot be created here"));
         }
     }
