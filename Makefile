@@ -5,7 +5,7 @@ help:
 	@echo "make python  the client for Python, the server and the command line, for this machine, in dist/"
 	@echo "make node    the same for Node.js"
 	@echo "make erlang  the same for Erlang and Elixir"
-	@echo "make demo   real rows through every language and back, with a SIGKILL in between"
+	@echo "make demo   real rows through every language and a view, with a SIGKILL of the server in between"
 	@echo "make test   the tests of all languages"
 	@echo "make test-sql  those of SQL alone"
 	@echo "make test-all  the same with nothing sampled, and what takes minutes: kills, a soak, the pages for newcomers, earlier releases"
