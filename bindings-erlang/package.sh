@@ -35,8 +35,8 @@ cp "$library" "$staging/priv/libhstreamdb_nif.so"
 (
     cd "$staging/priv"
     # One for another machine is stripped already, and unknown to the tools of this one.
-    strip libhstreamdb_nif.so 2>/dev/null || [ -n "${2:-}" ]
-    sha256sum libhstreamdb_nif.so >libhstreamdb_nif.so.sha256
+    strip -x libhstreamdb_nif.so 2>/dev/null || [ -n "${2:-}" ]
+    { sha256sum libhstreamdb_nif.so 2>/dev/null || shasum -a 256 libhstreamdb_nif.so; } >libhstreamdb_nif.so.sha256
     echo "$machine" >machine
 )
 name=hstreamdb_erl-$version

@@ -2,7 +2,7 @@
 # Builds packages of the workspace in one cargo call: `dev/build.sh -p hstream-server -p hstreamdb-python`.
 #
 # One call compiles what they share once and keeps every processor at work. maturin, build.mjs and rebar3, which call cargo
-# themselves, then find their part done. Cargo shows a bar on a terminal; elsewhere its state is printed twice a minute.
+# themselves, then find their part done.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -12,14 +12,4 @@ PYO3_ENVIRONMENT_SIGNATURE=$("$PYO3_PYTHON" -c 'import struct, sys
 print("cpython-%d.%d-%dbit" % (sys.version_info[:2] + (8 * struct.calcsize("P"),)))')
 export PYO3_PYTHON PYO3_ENVIRONMENT_SIGNATURE PYO3_BUILD_EXTENSION_MODULE=1 PYTHON_SYS_EXECUTABLE=$PYO3_PYTHON
 
-if [ -t 2 ]; then
-    exec cargo build --locked "$@"
-fi
-CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=100 cargo build --locked "$@" 2>&1 |
-    awk -v 'RS=[\r\n]' '
-        BEGIN { last = systime() }
-        { sub(/^(\033\[K)+/, "") }
-        /^ *(Compiling|Downloaded) / || /^$/ { next }
-        /^ *Building / { if (systime() < last + 30) next; last = systime() }
-        { print; fflush() }
-    ' >&2
+exec cargo build --locked "$@"

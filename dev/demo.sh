@@ -9,7 +9,7 @@ packages=(-p hstream-server -p hstream-demo)
 case $languages in *python*) packages+=(-p hstreamdb-python) ;; esac
 case $languages in *node*) packages+=(-p hstreamdb-node) ;; esac
 case $languages in *erlang*) packages+=(-p hstreamdb-nif) ;; esac
-echo "demo: building the server and the clients ($languages); this takes about six minutes the first time on two cores, and seconds later"
+echo "demo: building the server and the clients ($languages); this takes several minutes the first time"
 dev/build.sh "${packages[@]}"
 
 case $languages in

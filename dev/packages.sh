@@ -29,7 +29,7 @@ platform() {
 }
 
 need cargo "Rust 1.91 or later with rustup"
-need cc "a C compiler, on Debian and Ubuntu with: apt-get install build-essential"
+need cc "a C compiler, on Debian and Ubuntu with: apt-get install build-essential; on macOS with: xcode-select --install"
 need python3 "Python 3"
 version=$(python3 dev/release/version.py show)
 packages=(-p hstream-server -p hstream-cli)
@@ -67,6 +67,8 @@ python)
     # Those of a release would be preferred, as they say that they run on more systems.
     rm -f "$dist"/hstreamdb{,_server}-"$version"-*.whl
     tag=$(python3 -c 'import re, sysconfig; print(re.sub("[-.]", "_", sysconfig.get_platform()))')
+    # Python on macOS names a minor version that pip refuses, or two architectures.
+    [ "$(uname -s)" != Darwin ] || tag=macosx_11_0_$(uname -m)
     bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
     packages/python/pack.sh "$built/hstream-server" "$tag" "$dist"
     ;;

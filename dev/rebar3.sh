@@ -5,6 +5,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 ! PATH=$PATH:.setup/bin command -v rebar3 >/dev/null || exit 0
+if ! command -v apt-get >/dev/null; then
+    echo "rebar3 is missing; install it, on macOS with: brew install rebar3" >&2
+    exit 1
+fi
 rm -rf .setup/rebar3
 mkdir -p .setup/rebar3 .setup/bin
 if ! (cd .setup/rebar3 && apt-get download -q rebar3 && dpkg-deb -x rebar3_*.deb .); then

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what building and testing need, below .setup/ where possible; running it again is cheap.
-# `setup.sh lint` adds what only the linters need.
+# `setup.sh lint` adds what only the linters need. It has to run with bash 3.2 and the BSD tools of macOS.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 mkdir -p .setup
@@ -11,59 +11,73 @@ fail() {
 }
 
 at_least() { # at_least HAVE WANT
-    [ "$(printf '%s\n%s\n' "$2" "$1" | sort -V | head -n 1)" = "$2" ]
+    [ "$(printf '%s\n%s\n' "$2" "$1" | sort -t. -k1,1n -k2,2n | head -n 1)" = "$2" ]
 }
 
 command -v cargo >/dev/null || fail "cargo is missing; install Rust 1.91 or newer with rustup"
 rust=$(rustc --version | cut -d' ' -f2)
 at_least "$rust" 1.91 || fail "Rust $rust is too old; 1.91 or newer is needed"
-command -v python3 >/dev/null || fail "python3 is missing; install the Debian package python3"
+command -v python3 >/dev/null || fail "python3 is missing; install Python 3"
 command -v node >/dev/null || fail "node is missing; install Node.js 20.17 or newer"
 node=$(node --version | tr -d v)
 at_least "$node" 20.17 || fail "Node.js $node is too old; 20.17 or newer is needed"
 
-# A C compiler for ring and zstd, venv for the Python tests, what Erlang/OTP needs to build and test the NIF.
-packages=""
-command -v cc >/dev/null || packages="$packages build-essential"
-python3 -c 'import ensurepip, venv' 2>/dev/null || packages="$packages python3-venv"
-# Debian has a package for each application of Erlang/OTP. These have a module that the tests use.
-declare -A erlang=([ct]=common-test [edoc]=edoc [erl_syntax]=syntax-tools [eunit]=eunit [httpc]=inets [xmerl]=xmerl [xref]=tools [yecc]=parsetools)
-[ -z "${HSTREAM_TEST_ALL:-}" ] || erlang[dialyzer]=dialyzer
-tell_missing='[io:put_chars(M ++ "\n") || M <- init:get_plain_arguments(), code:which(list_to_atom(M)) =:= non_existing], halt().'
-command -v erl >/dev/null || packages="$packages erlang-base"
-for module in $(erl -noshell -eval "$tell_missing" -extra "${!erlang[@]}" 2>/dev/null || echo "${!erlang[@]}"); do
-    packages="$packages erlang-dev erlang-${erlang[$module]}"
+# What the system has to install, by the names of Debian and of Homebrew.
+debian="" homebrew=""
+missing() { # missing DEBIAN-PACKAGES HOMEBREW-FORMULA
+    debian="$debian $1"
+    case "$homebrew " in *" $2 "*) ;; *) homebrew="$homebrew $2" ;; esac
+}
+
+if ! command -v cc >/dev/null; then
+    [ "$(uname -s)" != Darwin ] || fail "a C compiler is missing; install it with: xcode-select --install"
+    missing build-essential gcc
+fi
+python3 -c 'import ensurepip, venv' 2>/dev/null || missing python3-venv python
+# Debian has a package for each application of Erlang/OTP. Each pair is a module that the tests use, and its package.
+erlang="ct:common-test edoc:edoc erl_syntax:syntax-tools eunit:eunit httpc:inets xmerl:xmerl xref:tools yecc:parsetools"
+[ -z "${HSTREAM_TEST_ALL:-}" ] || erlang="$erlang dialyzer:dialyzer"
+tell_missing='[io:put_chars(P ++ "\n") || P <- init:get_plain_arguments(), code:which(list_to_atom(hd(string:split(P, ":")))) =:= non_existing], halt().'
+command -v erl >/dev/null || missing erlang-base erlang
+# shellcheck disable=SC2086
+for pair in $(erl -noshell -eval "$tell_missing" -extra $erlang 2>/dev/null || echo "$erlang"); do
+    missing "erlang-dev erlang-${pair#*:}" erlang
 done
-# Certificates for the tests with TLS.
-command -v openssl >/dev/null || packages="$packages openssl"
-# The examples of the REST calls.
-command -v curl >/dev/null || packages="$packages curl"
-# A browser for the test of the console page.
-[ -z "${HSTREAM_TEST_ALL:-}" ] || command -v chromium >/dev/null || packages="$packages chromium"
-# Network namespaces for the tests of gossip between processes.
-command -v ip >/dev/null || packages="$packages iproute2"
-# A database for the tests of the destination, which start servers of their own.
-if ! command -v postgres >/dev/null && ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then
-    packages="$packages postgresql"
+# The tests run on Linux only.
+if [ "$(uname -s)" = Linux ]; then
+    # Certificates for the tests with TLS.
+    command -v openssl >/dev/null || missing openssl openssl
+    # The examples of the REST calls.
+    command -v curl >/dev/null || missing curl curl
+    # A browser for the test of the console page.
+    [ -z "${HSTREAM_TEST_ALL:-}" ] || command -v chromium >/dev/null || missing chromium chromium
+    # Network namespaces for the tests of gossip between processes.
+    command -v ip >/dev/null || missing iproute2 iproute2
+    # A database for the tests of the destination, which start servers of their own.
+    command -v postgres >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing postgresql postgresql
 fi
 if [ "${1:-}" = lint ]; then
-    command -v shellcheck >/dev/null || packages="$packages shellcheck"
-    command -v shfmt >/dev/null || packages="$packages shfmt"
+    command -v shellcheck >/dev/null || missing shellcheck shellcheck
+    command -v shfmt >/dev/null || missing shfmt shfmt
 fi
-if [ -n "$packages" ]; then
+if [ -n "$debian" ]; then
+    if ! command -v apt-get >/dev/null; then
+        [ "$(uname -s)" != Darwin ] || fail "programs are missing; install them with: brew install$homebrew"
+        fail "programs are missing, and there is no apt-get; install these with your package manager:$homebrew"
+    fi
     sudo=""
     [ "$(id -u)" = 0 ] || sudo=sudo
     $sudo apt-get update -q
     # Debian's package would create a database, too, and start a server for it at every boot.
     no_database=/etc/postgresql-common/createcluster.d/hstream-setup.conf
-    case $packages in
+    case $debian in
     *postgresql*)
         $sudo mkdir -p "${no_database%/*}"
         echo 'create_main_cluster = off' | $sudo tee "$no_database" >/dev/null
         ;;
     esac
     # shellcheck disable=SC2086
-    $sudo apt-get install -q -y --no-install-recommends $packages
+    $sudo apt-get install -q -y --no-install-recommends $debian
     $sudo rm -f "$no_database"
 fi
 
@@ -74,6 +88,15 @@ if [ ! -x .setup/py/bin/maturin ] || [ ! -x .setup/py/bin/ruff ]; then
     python3 -m venv .setup/py
     .setup/py/bin/pip install -q 'maturin>=1.7,<2' 'ruff>=0.17,<0.18'
 fi
+
+ready() {
+    cargo fetch -q --locked
+    echo "setup: ready (Rust $rust, Node.js $node, $(python3 --version))"
+    exit
+}
+
+# The rest is for the tests.
+[ "$(uname -s)" = Linux ] || ready
 
 # The NATS server that the replicated store is tested on.
 nats=2.15.1
@@ -105,5 +128,4 @@ fi
 # The published Python client, to be run against our server.
 compat/python/environment.sh >/dev/null
 
-cargo fetch -q --locked
-echo "setup: ready (Rust $rust, Node.js $node, $(python3 --version))"
+ready

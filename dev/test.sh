@@ -8,6 +8,10 @@
 # A suite that ends badly without saying how many tests failed counts as one failure, and so does one that is not done in time.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
+if [ "$(uname -s)" != Linux ]; then
+    echo "dev/test.sh: the tests need Linux; on this system, make demo checks the server and all clients" >&2
+    exit 2
+fi
 scratch=$(mktemp -d)
 # `timeout` passes the signal on to all that it has started.
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch"' EXIT
@@ -136,6 +140,8 @@ else
     suite openapi dev/openapi.sh
     # The chart's upgrade checks and its CronJob, against a real Kubernetes API server.
     suite helm-api dev/helm-api.sh
+    # Compiles for macOS and Windows.
+    suite cross dev/cross.sh
     suite console server-sim/tests/http/browser/test.sh
     suite "large clusters" dev/rust-tests.sh swim -p hstream-cluster --lib --run-ignored only \
         -E "test(/^swim::/) $(size '- test(/128_nodes/)' '')"
