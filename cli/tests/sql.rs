@@ -6,7 +6,7 @@ use cluster::{Cluster, parts};
 use hstream_testkit::RpcProxy;
 use serde_json::Value;
 
-const REFUSAL: &str = "\"missing\"";
+const REFUSAL: &str = "StreamNotFound (missing)";
 
 #[test]
 fn a_failed_statement_ends_the_run_unless_told_to_keep_going() {

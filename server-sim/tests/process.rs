@@ -354,7 +354,12 @@ mod command_line {
             let output = run(&[flag], dir.path());
             assert!(output.status.success(), "{flag}");
             let text = String::from_utf8(output.stdout).unwrap();
-            assert_eq!(text.trim(), format!("hstream-server {}", hstream_server::RELEASE), "{flag}");
+            let expected = format!(
+                "hstream-server {}\nSQL: hstream-sql {}\n",
+                hstream_server::RELEASE,
+                env!("CARGO_PKG_VERSION")
+            );
+            assert_eq!(text, expected, "{flag}");
         }
     }
 

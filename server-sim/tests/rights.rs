@@ -30,8 +30,8 @@ const GUEST: &str = "Basic guest";
 /// In all names that the guest has no business with.
 const PRIVATE: &str = "private";
 /// Calls whose answers repeat what was asked and tell nothing else.
-const REPEAT: [&str; 5] =
-    ["Echo", "LookupShard", "LookupSubscription", "LookupShardReader", "CheckSubscriptionExist"];
+const REPEAT: [&str; 6] =
+    ["Echo", "LookupShard", "LookupSubscription", "LookupShardReader", "CheckSubscriptionExist", "ParseSql"];
 
 /// Messages as bytes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -127,6 +127,12 @@ fn value(field: &FieldDescriptor, shard: u64, depth: usize) -> Field {
             Field::String(format!("{shard}-1-0"))
         }
         Kind::String if name == "type" => Field::String("SINK".into()),
+        Kind::String if name == "stmt_text" => Field::String(r#"DROP STREAM "private-stream";"#.into()),
+        Kind::String if name == "sql" => {
+            let creates = field.parent_message().name().starts_with("CreateQuery");
+            let head = if creates { "CREATE STREAM copy AS" } else { "" };
+            Field::String(format!(r#"{head} SELECT * FROM "private-stream";"#))
+        }
         // A time series.
         Kind::String if name == "method" => Field::String("appends".into()),
         Kind::String if name.contains("sub") => Field::String("private-sub".into()),
