@@ -214,30 +214,39 @@ class Resources(unittest.TestCase):
 
 
 class Managing(ServerTestCase):
-    def test_what_the_server_does_not_have_says_so(self):
+    def test_calls_of_queries_and_views_raise_the_error_of_their_cause(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
-                schema = hstreamdb.Schema("s", [hstreamdb.Column(0, "a", "INTEGER", True, False)])
-                calls = [
+                self.assertEqual((await client.list_queries(), await client.list_views()), ([], []))
+                invalid = [
                     client.create_query("q", "select"),
                     client.create_query("q", "select", namespace="n"),
-                    client.list_queries(),
+                    client.execute_query("select"),
+                    client.parse_sql("select"),
+                    client.execute_view_query("select"),
+                    client.execute_view_query("select", namespace="n"),
+                ]
+                for number, result in enumerate(await asyncio.gather(*invalid, return_exceptions=True)):
+                    self.assertIsInstance(result, hstreamdb.InvalidArgumentError, number)
+                missing = [
                     client.get_query("q"),
                     client.terminate_query("q"),
                     client.pause_query("q"),
                     client.resume_query("q"),
                     client.delete_query("q"),
-                    client.execute_query("select"),
-                    client.parse_sql("select"),
-                    client.list_views(),
                     client.get_view("v"),
                     client.delete_view("v"),
-                    client.execute_view_query("select"),
-                    client.execute_view_query("select", namespace="n"),
-                    client.register_schema(schema),
-                    client.get_schema("s"),
-                    client.unregister_schema("s"),
                 ]
+                for number, result in enumerate(await asyncio.gather(*missing, return_exceptions=True)):
+                    self.assertIsInstance(result, hstreamdb.NotFoundError, number)
+
+        run(main())
+
+    def test_what_the_server_does_not_have_says_so(self):
+        async def main():
+            async with await hstreamdb.connect(self.url) as client:
+                schema = hstreamdb.Schema("s", [hstreamdb.Column(0, "a", "INTEGER", True, False)])
+                calls = [client.register_schema(schema), client.get_schema("s"), client.unregister_schema("s")]
                 for number, result in enumerate(await asyncio.gather(*calls, return_exceptions=True)):
                     self.assertIsInstance(result, hstreamdb.UnimplementedError, number)
                 with self.assertRaises(hstreamdb.InvalidArgumentError):
