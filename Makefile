@@ -54,7 +54,7 @@ bench: setup
 	cargo bench -p hstreamdb --bench routing --bench append
 
 compare: setup
-	@benches/compare/run.sh $(ARGS)
+	@dev/benches/compare/run.sh $(ARGS)
 
 docs:
 	cargo doc --no-deps

@@ -47,7 +47,7 @@ if [ ! -s "$rows" ]; then
     npm install --silent --no-audit --no-fund --prefix .setup/demo vega-datasets@3.2.1 || true
 fi
 if [ ! -s "$rows" ]; then
-    echo "demo: the npm package vega-datasets could not be installed; using the slice in demo/data" >&2
-    rows=demo/data/flights-500.json
+    echo "demo: the npm package vega-datasets could not be installed; using the slice in examples/demo/data" >&2
+    rows=examples/demo/data/flights-500.json
 fi
 exec target/debug/hstream-demo --rows "$rows" --repeat 10 --languages "$languages"

@@ -38,7 +38,7 @@ fi
 export HSTREAM_SERVER_BINARY="${HSTREAM_SERVER_BINARY:-$PWD/target/debug/hstream-server}"
 export HSTREAM_CLI_BINARY="${HSTREAM_CLI_BINARY:-$PWD/target/debug/hstream}"
 export HSTREAM_NATS_SERVER="${HSTREAM_NATS_SERVER:-$PWD/.setup/py/bin/nats-server}"
-HSTREAM_PUBLISHED_PYTHON=$(compat/python/environment.sh)
+HSTREAM_PUBLISHED_PYTHON=$(tests/compat/python/environment.sh)
 export HSTREAM_PUBLISHED_PYTHON
 
 # No network but their own, and nothing that is mounted or started outlives them.

@@ -70,7 +70,7 @@ python)
     # Python on macOS names a minor version that pip refuses, or two architectures.
     [ "$(uname -s)" != Darwin ] || tag=macosx_11_0_$(uname -m)
     bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
-    packages/python/pack.sh "$built/hstream-server" "$tag" "$dist"
+    server-sim/packages/python/pack.sh "$built/hstream-server" "$tag" "$dist"
     ;;
 node)
     platform=$(platform)
@@ -79,7 +79,7 @@ node)
     install -m 644 "$(library hstreamdb_node)" "bindings-node/npm/$platform/hstreamdb.node"
     [ -x bindings-node/node_modules/.bin/tsc ] || (cd bindings-node && npm ci --no-audit --no-fund --loglevel=error)
     node bindings-node/npm/pack.mjs "$dist"
-    node packages/npm/pack.mjs "$built/hstream-server" "$platform" "$version" "$dist"
+    node server-sim/packages/npm/pack.mjs "$built/hstream-server" "$platform" "$version" "$dist"
     ;;
 erlang)
     bindings-erlang/package.sh "$(library hstreamdb_nif)" "" "$dist"

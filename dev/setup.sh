@@ -126,6 +126,6 @@ if [ ! -s .setup/published/hstreamdb-api-0.6.1.bin ]; then
 fi
 
 # The published Python client, to be run against our server.
-compat/python/environment.sh >/dev/null
+tests/compat/python/environment.sh >/dev/null
 
 ready

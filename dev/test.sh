@@ -93,7 +93,7 @@ language_suites() {
     HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
     export HSTREAM_CONFORMANCE_PYTHON
     # The published Python client, unmodified, and mixed with ours.
-    suite published compat/python/test.sh
+    suite published tests/compat/python/test.sh
 }
 
 # Every language against the same scenarios, and kills under load, briefly.

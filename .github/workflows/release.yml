@@ -104,7 +104,7 @@ jobs:
           (cd bindings-node && npm ci)
           node bindings-node/npm/pack.mjs dist
           tar -xf dist/hstreamdb-server-linux-x64-gnu-*.tgz package/hstream-server package/hstream
-          node packages/npm/pack.mjs package/hstream-server linux-x64-gnu "$(dev/release/version.py show)" dist
+          node server-sim/packages/npm/pack.mjs package/hstream-server linux-x64-gnu "$(dev/release/version.py show)" dist
       # Last, as it writes checksums and the list of all files.
       - run: |
           python3 -m venv .setup/py && .setup/py/bin/pip install 'maturin>=1.7,<2'

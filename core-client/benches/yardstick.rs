@@ -16,7 +16,7 @@ use std::{
 mod work;
 use work::{CALL, Clock, Received};
 
-/// Groups of as many receipts that are awaited at a time, as in `benches/node/work.mjs`.
+/// Groups of as many receipts that are awaited at a time, as in `dev/benches/node/work.mjs`.
 const WINDOW: usize = 20;
 
 #[tokio::main]

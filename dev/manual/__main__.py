@@ -35,9 +35,9 @@ PAGES = [
     "bindings-node/README.md",
     "bindings-erlang/README.md",
     "core-client/README.md",
-    "packages/README.md",
-    "packages/python/README.md",
-    "packages/npm/README.md",
+    "server-sim/packages/README.md",
+    "server-sim/packages/python/README.md",
+    "server-sim/packages/npm/README.md",
     "docs/releasing.md",
 ]
 

@@ -16,7 +16,7 @@ version=$(python3 dev/release/version.py show)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
 root=$PWD
 dist=$root/dist
-server_crates=(store jetstream records cluster streams task connectors query sql server-sim)
+server_crates=(server-sim server-sim/crates/{store,jetstream,records,cluster,streams,task,connectors,query,sql})
 scratch=$(mktemp -d)
 trap 'jobs -p | xargs kill 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
@@ -50,7 +50,7 @@ compile() (
     # The module of Python works with every version, so none is asked; otherwise it is compiled again when PATH is another one.
     export PYO3_NO_PYTHON=1
     # What `hstream-server --version` names: the last commit that changed what is compiled. HEAD would compile it again after every commit.
-    commit=$(git log -1 --abbrev=7 --format=%h -- Cargo.toml Cargo.lock proto core-client/src "${server_crates[@]}" cli/src destination/src)
+    commit=$(git log -1 --abbrev=7 --format=%h -- Cargo.toml Cargo.lock proto core-client/src server-sim/src server-sim/crates cli/src)
     export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$commit}
     if [[ $platform = *-musl ]]; then
         "${build[@]}" "${programs[@]}"
@@ -134,7 +134,7 @@ make_erlang() {
 }
 
 make_server() {
-    packages/pack.sh "$built/hstream-server" "$platform" "$dist"
+    server-sim/packages/pack.sh "$built/hstream-server" "$platform" "$dist"
 }
 
 # The folder dist/crates is what `cargo publish` publishes, and what other projects can name by path until then.

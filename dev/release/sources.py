@@ -12,7 +12,8 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-NOT_SHIPPED = re.compile(r"[^/]+/((tests|benches|examples)/|[^/]*\.sh$)")
+# Relative to a crate.
+NOT_SHIPPED = re.compile(r"(tests|benches|examples|crates|packages)/|[^/]*\.sh$")
 
 
 def main(folder, *crates):
@@ -34,7 +35,7 @@ def files(crate):
     """What git has of a crate, and new files that it does not ignore."""
     listed = ["git", "ls-files", "--cached", "--others", "--exclude-standard", crate]
     names = subprocess.run(listed, cwd=ROOT, check=True, capture_output=True, text=True).stdout.splitlines()
-    return [name for name in names if not NOT_SHIPPED.match(name) and (ROOT / name).exists()]
+    return [name for name in names if not NOT_SHIPPED.match(name[len(crate) + 1 :]) and (ROOT / name).exists()]
 
 
 def crate_manifest(text):

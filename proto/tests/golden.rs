@@ -12,7 +12,7 @@ use prost::Message as _;
 use serde_json::Value;
 
 fn vectors(name: &str) -> Value {
-    let path = format!("{}/../conformance/vectors/{name}.json", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../tests/conformance/vectors/{name}.json", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     serde_json::from_str(&text).unwrap()
 }

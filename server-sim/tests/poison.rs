@@ -21,7 +21,7 @@ struct Poison {
 
 /// What other implementations wrote.
 fn golden(name: &str) -> Bytes {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/vectors/codec.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/conformance/vectors/codec.json");
     let vectors: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let found = vectors["decode"].as_array().unwrap().iter().find(|vector| vector["name"] == name).unwrap();
     assert_eq!((found["records"].as_u64(), found["key"].as_str()), (Some(20), Some("k")));

@@ -1,5 +1,5 @@
 //! Records at a fixed rate: when each is due, how long it takes, and the longest time in which none came.
-//! `benches/compare/peers` uses it, too, so it needs no crate.
+//! `dev/benches/compare/peers` uses it, too, so it needs no crate.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};

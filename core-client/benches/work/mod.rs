@@ -1,4 +1,4 @@
-//! Records that can be checked, and the clock. `benches/compare/peers` uses it, too, so it needs no crate.
+//! Records that can be checked, and the clock. `dev/benches/compare/peers` uses it, too, so it needs no crate.
 
 use std::time::Instant;
 

@@ -169,7 +169,7 @@ fn columnar_input_encodes_like_single_records() {
 #[test]
 fn golden_batches_are_written_byte_for_byte() {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/vectors/codec.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/conformance/vectors/codec.json");
     let vectors: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let cases = vectors["encode"].as_array().unwrap();
     assert!(cases.len() >= 6);

@@ -1,0 +1,321 @@
+"""Appends and consumes the same records with HStreamDB and with other systems, each with a server of this run.
+
+Every program fails unless all records come back unchanged. Rates are records a second, CPU is microseconds a record.
+"""
+
+import argparse
+import json
+import os
+import platform
+import statistics
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack, contextmanager
+from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional
+
+import clusters
+import engines
+import servers
+from plot import draw
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+ROOT = os.path.normpath(os.path.join(HERE, "..", "..", ".."))
+CORE = "HStreamDB, Rust"
+LIMITS = "limits of the machine"
+#: What `--shards` is held against, and the records it takes.
+FEW_SHARDS = 10
+MANY_KEYS = 1_000_000
+#: Records of each size in a full run and in a quick one. Sizes beside these get as many bytes as the largest.
+RECORDS = {10: (2_000_000, 400_000), 100: (2_000_000, 400_000), 1024: (400_000, 100_000)}
+
+
+class Contender(NamedTuple):
+    """A client program and its server. The program is given the records and their size as its last arguments."""
+
+    name: str
+    server: str
+    command: Callable[[str], List[str]]
+    #: A slow one gets a part of the records only: it would take most of the time.
+    part: float = 1
+
+
+class Figure(NamedTuple):
+    """What the rounds of one contender gave for one kind of work."""
+
+    rate: List[float]
+    cpu: List[float]
+
+
+Figures = Dict[str, Dict[str, Figure]]
+
+
+def contenders(settings: argparse.Namespace) -> List[Contender]:
+    benches = os.path.join(ROOT, "dev", "benches")
+    node = [os.path.join(benches, "node", "ours.mjs"), os.path.join(ROOT, "bindings-node", "dist", "index.js")]
+    erlang = [os.path.join(benches, "erlang", "work.escript")]
+    python = [os.path.join(benches, "python", "new_api.py")]
+    published = [os.path.join(benches, "python", "published_api.py")]
+    found = [
+        Contender(CORE, "hstream", lambda url: [settings.yardstick, url]),
+        Contender("HStreamDB, Python", "hstream", lambda url: [settings.python, *python, url.rpartition(":")[2]]),
+        Contender("HStreamDB, Node", "hstream", lambda url: ["node", *node, url]),
+        Contender("HStreamDB, Erlang", "hstream", lambda url: ["escript", *erlang, url]),
+        Contender("Kafka, synced", "kafka synced", lambda address: [settings.peers, "kafka", address]),
+        Contender("Kafka", "kafka", lambda address: [settings.peers, "kafka", address]),
+        Contender("NATS JetStream, synced", "nats synced", lambda address: [settings.peers, "nats", address], 0.01),
+        Contender("NATS JetStream", "nats", lambda address: [settings.peers, "nats", address], 0.2),
+    ]
+    if settings.published:
+        command = [settings.published, *published]
+        found.append(Contender("published Python client", "hstream", lambda url: [*command, url.rpartition(":")[2]]))
+    if settings.kafka_node:
+        kafka_node = ["node", os.path.join(benches, "node", "kafka.mjs"), settings.kafka_node]
+        found.append(Contender("Kafka, Node", "kafka", lambda address: [*kafka_node, address], 0.1))
+    if servers.has_redis():
+        found.append(
+            Contender("Redis Streams, synced", "redis synced", lambda url: [settings.peers, "redis", url], 0.2)
+        )
+        found.append(Contender("Redis Streams", "redis", lambda url: [settings.peers, "redis", url], 0.2))
+    return [each for each in found if any(part.lower() in each.name.lower() for part in settings.only)]
+
+
+def start(name: str, settings: argparse.Namespace, folder: str) -> servers.Server:
+    os.mkdir(folder)
+    kind, synced = name.split(" ")[0], name.endswith("synced")
+    if kind == "hstream":
+        return servers.hstream(settings.server, folder)
+    if kind == "kafka":
+        return servers.kafka(settings.kafka, folder, synced)[0]
+    if kind == "nats":
+        return servers.nats(settings.nats, folder, "always" if synced else None)
+    return servers.redis(folder, synced)
+
+
+def run(command: List[str], count: int, size: int) -> Dict[str, List[float]]:
+    done = subprocess.run(
+        [*command, str(count), str(size)], stdout=subprocess.PIPE, check=False, universal_newlines=True
+    )
+    if done.returncode != 0:
+        raise SystemExit("compare: %s failed" % " ".join(command))
+    found: Dict[str, List[float]] = json.loads(done.stdout)
+    # Programs of ours have the call for many records beside one with a receipt for each.
+    if "append_buffered" in found:
+        found["append with receipts"] = found.pop("append", [])
+        found["append"] = found.pop("append_buffered")
+    return {name: figure for name, figure in found.items() if figure}
+
+
+def measure(size: int, running: Dict[str, servers.Server], settings: argparse.Namespace, folder: str) -> Figures:
+    """All contenders in turns. Each server stands idle while others work, as two at once would measure each other."""
+    most, few = RECORDS.get(size, (max(1, 200 << 20) // size, max(1, 100 << 20) // size))
+    count = settings.records or (few if settings.quick else most)
+    figures: Figures = {}
+    taking_part = contenders(settings)
+    # Not counted: a server that has just started is slower, above all one that runs on a Java VM.
+    for each in {each.server: each for each in taking_part}.values():
+        run(each.command(running[each.server].address), round(count * each.part), size)
+    for turn in range(settings.rounds):
+        # Forth and back, so that nobody always follows the same one.
+        for each in taking_part if turn % 2 == 0 else reversed(taking_part):
+            server = running[each.server]
+            before = server.cpu()
+            records = round(count * each.part)
+            found = run(each.command(server.address), records, size)
+            found["server"] = [0, (server.cpu() - before) * 1e6 / records]
+            add(figures, each.name, found)
+        add(figures, LIMITS, run([settings.peers, "limits", folder], count, size))
+    return figures
+
+
+def add(figures: Figures, name: str, found: Dict[str, List[float]]) -> None:
+    for work, (rate, cpu) in found.items():
+        figure = figures.setdefault(name, {}).setdefault(work, Figure([], []))
+        figure.rate.append(rate)
+        figure.cpu.append(cpu)
+
+
+def show(size: int, figures: Figures) -> None:
+    print(
+        "\nRecords of %d bytes: thousands a second (lowest to highest); CPU of the client, and of the server for both"
+        % size
+    )
+    print("%-26s%26s%26s%16s%9s" % ("", "append", "consume with acks", "client", "server"))
+    for name, works in figures.items():
+        if "append" not in works:
+            continue
+        cells = ["%s %15s" % thousands(works[work]) for work in ("append", "consume")]
+        cpu = " / ".join("%.2f" % statistics.median(works[work].cpu) for work in ("append", "consume"))
+        server = "%.2f" % statistics.median(works["server"].cpu)
+        print("%-26s%26s%26s%16s%9s" % (name, *cells, cpu, server))
+    for name, works in figures.items():
+        if "read" in works:
+            print("%-26s%26s" % (name + ", reading", "%s %15s" % thousands(works["read"])))
+    for work, figure in figures[LIMITS].items():
+        print("%-26s%26s" % (work.replace("_", " "), "%s %15s" % thousands(figure)))
+    for line in ratios(figures):
+        print(line)
+
+
+def show_latency(size: int, running: Dict[str, servers.Server], settings: argparse.Namespace) -> None:
+    """With all else idle. Every round is shown: one sync that took long decides the highest."""
+    if "hstream" not in running:
+        return
+    command = [settings.pacer, running["hstream"].address, str(settings.latency), "5", str(size)]
+    print("%d records a second, milliseconds: median, 99 of 100" % settings.latency)
+    for _ in range(settings.rounds):
+        found = json.loads(subprocess.check_output(command).splitlines()[-1])
+        cells = (*found["append"][:2], *found["delivery"][:2])
+        print("  until stored %.1f, %.1f; until delivered %.1f, %.1f" % cells)
+
+
+@contextmanager
+def alone(settings: argparse.Namespace) -> Iterator[servers.Server]:
+    """A server of ours that has held nothing before."""
+    with tempfile.TemporaryDirectory(dir=os.path.join(ROOT, ".setup"), prefix="compare-") as folder:
+        server = servers.hstream(settings.server, folder)
+        try:
+            yield server
+        finally:
+            server.stop()
+
+
+def show_shards(size: int, settings: argparse.Namespace) -> None:
+    """The same records, each with a key of its own, in a stream of few shards and in one of many."""
+    figures: Figures = {}
+    for _ in range(settings.rounds):
+        for shards in (FEW_SHARDS, settings.shards):
+            with alone(settings) as server:
+                arguments = [settings.yardstick, server.address, str(MANY_KEYS), str(size), str(shards)]
+                add(figures, "%d shards" % shards, json.loads(subprocess.check_output(arguments)))
+    print("%d records with a key each, thousands a second: append, consume, read" % MANY_KEYS)
+    for name, works in figures.items():
+        cells = ["%s %15s" % thousands(works[work]) for work in ("append_buffered", "consume", "read")]
+        print("%-26s%26s%26s%26s" % (name, *cells))
+
+
+def show_idle(settings: argparse.Namespace) -> None:
+    """What the server holds for clients that do nothing."""
+    pipe = subprocess.PIPE
+    with alone(settings) as server, subprocess.Popen(
+        [settings.idler, server.address, str(settings.idle)], stdin=pipe, stdout=pipe, universal_newlines=True
+    ) as clients:
+        assert clients.stdin and clients.stdout
+        before = 0
+        for step in clients.stdout:
+            held = server.memory()
+            if before:
+                print("memory of the server per %s: %.1f KiB" % (step.strip(), (held - before) / settings.idle / 1024))
+            before = held
+            clients.stdin.write("\n")
+            clients.stdin.flush()
+    if clients.returncode != 0:
+        raise SystemExit("compare: the idle clients failed")
+
+
+def thousands(figure: Figure) -> "tuple[str, str]":
+    low, high = min(figure.rate), max(figure.rate)
+    return "%.0f" % (statistics.median(figure.rate) / 1000), "(%.0f to %.0f)" % (low / 1000, high / 1000)
+
+
+def ratios(figures: Figures) -> List[str]:
+    """What counts: how many times as fast as each of the others, and what other languages add to the core."""
+
+    def median(name: str, work: str, what: str = "rate") -> Optional[float]:
+        figure = figures.get(name, {}).get(work)
+        return statistics.median(getattr(figure, what)) if figure else None
+
+    lines = []
+    for work in ("append", "consume"):
+        core = median(CORE, work)
+        others = [name for name in figures if not name.startswith("HStreamDB") and median(name, work)]
+        if core and others:
+            parts = ["%.1f x %s" % (core / (median(name, work) or 1), name) for name in others]
+            lines.append("%s: %s" % (work, ", ".join(parts)))
+    limit = median(LIMITS, "write_and_sync")
+    appended = median(CORE, "append")
+    if limit and appended:
+        lines.append("append: %.2f of writing and syncing the same bytes" % (appended / limit))
+    for language in ("Python", "Node", "Erlang"):
+        name = "HStreamDB, " + language
+        both = [(work, median(name, work, "cpu"), median(CORE, work, "cpu")) for work in ("append", "consume")]
+        told = ["%s %.1f x" % (work, cpu / core) for work, cpu, core in both if cpu and core]
+        if told:
+            lines.append("CPU of %s, as multiples of the core: %s" % (language, ", ".join(told)))
+    return lines
+
+
+def plain(works: Dict[str, Figure]) -> Dict[str, Dict[str, List[float]]]:
+    return {work: figure._asdict() for work, figure in works.items()}
+
+
+def machine() -> Dict[str, object]:
+    with open("/proc/cpuinfo") as info:
+        models = {line.partition(":")[2].strip() for line in info if line.startswith("model name")}
+    return {"system": platform.platform(), "processor": ", ".join(sorted(models)), "processors": os.cpu_count()}
+
+
+def save(path: Optional[str], name: str, figures: Dict[Any, Any]) -> None:
+    if path:
+        with open(path, "w") as file:
+            json.dump({"machine": machine(), name: figures}, file, indent=1)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="make compare", description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="fewer records, one round: under two minutes")
+    parser.add_argument("--sizes", default="100,1024", help="bytes of a record (%(default)s)")
+    parser.add_argument("--records", type=int, help="of each size (default: what takes some seconds)")
+    parser.add_argument("--rounds", type=int, help="(5, SQL and cluster: 3, quick: 1)")
+    parser.add_argument("--only", default="", help="contenders whose names have one of these parts: rust,kafka")
+    parser.add_argument("--all", action="store_true", help="also the published Python client and Kafka's for Node")
+    parser.add_argument("--latency", type=int, metavar="RATE", help="also what records take at this many a second")
+    parser.add_argument("--shards", type=int, metavar="NUMBER", help="also a stream of so many shards beside one of 10")
+    parser.add_argument("--idle", type=int, metavar="NUMBER", help="also the memory of so many idle consumers")
+    parser.add_argument("--sql", action="store_true", help="SQL beside Flink, and nothing else")
+    parser.add_argument(
+        "--cluster", action="store_true", help="three copies beside three Kafka brokers, and nothing else"
+    )
+    parser.add_argument("--json", help="write all figures to this file")
+    parser.add_argument("--plot", help="draw the medians to this SVG file")
+    programs = "server yardstick pacer idler python peers kafka kafka-node nats published sql-server flink"
+    for program in programs.split():
+        parser.add_argument("--" + program, default="", help=argparse.SUPPRESS)
+    settings = parser.parse_args()
+    settings.rounds = settings.rounds or (1 if settings.quick else 3 if settings.sql or settings.cluster else 5)
+    settings.only = settings.only.split(",")
+    if settings.sql or settings.cluster:
+        with tempfile.TemporaryDirectory(dir=os.path.join(ROOT, ".setup"), prefix="compare-") as folder:
+            name, comparison = ("sql", engines.compare) if settings.sql else ("cluster", clusters.compare)
+            save(settings.json, name, comparison(settings, folder))
+        return
+    found = {}
+    # On the disk of the repository: a folder in memory would sync in no time.
+    with tempfile.TemporaryDirectory(
+        dir=os.path.join(ROOT, ".setup"), prefix="compare-"
+    ) as folder, ExitStack() as stack:
+        running: Dict[str, servers.Server] = {}
+        for name in sorted({each.server for each in contenders(settings)}):
+            running[name] = start(name, settings, os.path.join(folder, name.replace(" ", "-")))
+            stack.callback(running[name].stop)
+        for size in (int(size) for size in settings.sizes.split(",")):
+            found[size] = measure(size, running, settings, folder)
+            show(size, found[size])
+            if settings.latency:
+                show_latency(size, running, settings)
+            if settings.shards:
+                show_shards(size, settings)
+            sys.stdout.flush()
+        if settings.idle:
+            show_idle(settings)
+    bytes_of_records = {
+        size: {name: plain(works) for name, works in figures.items()} for size, figures in found.items()
+    }
+    save(settings.json, "bytes", bytes_of_records)
+    if settings.plot:
+        with open(settings.plot, "w") as file:
+            file.write(draw(found, CORE))
+
+
+if __name__ == "__main__":
+    main()

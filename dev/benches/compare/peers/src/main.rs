@@ -1,0 +1,54 @@
+//! `peers SYSTEM ADDRESS RECORDS SIZE` appends so many records of so many bytes, consumes and acknowledges them, and prints for both the
+//! records per second and the microseconds of CPU per record of this process, as JSON. It fails unless every record comes back unchanged.
+//! SYSTEM is `kafka`, `nats` or `redis`. `peers limits FOLDER RECORDS SIZE` prints what the machine can do with the same bytes.
+//! `peers kafka-latency ADDRESS RATE SECONDS SIZE` prints how long records take at a fixed rate.
+
+mod kafka;
+mod latency;
+mod limits;
+mod nats;
+#[path = "../../../../../core-client/benches/pace/mod.rs"]
+mod pace;
+mod redis;
+#[path = "../../../../../core-client/benches/work/mod.rs"]
+mod work;
+
+use std::error::Error;
+
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Rates and CPU, as JSON.
+struct Figures {
+    append: String,
+    consume: String,
+}
+
+fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if let [system, address, rate, seconds, size] = arguments.as_slice()
+        && system == "kafka-latency"
+    {
+        return latency::run(address, rate.parse()?, seconds.parse()?, size.parse()?);
+    }
+    let [system, address, count, size] = arguments.as_slice() else {
+        return Err("peers: give it SYSTEM ADDRESS RECORDS SIZE".into());
+    };
+    let (count, size): (usize, usize) = (count.parse()?, size.parse()?);
+    if system == "limits" {
+        println!("{}", limits::measure(address, count, size)?);
+        return Ok(());
+    }
+    let payloads = work::payloads(count, size);
+    let figures = match system.as_str() {
+        "kafka" => kafka::run(address, &payloads)?,
+        "nats" => nats::run(address, &payloads)?,
+        "redis" => redis::run(address, &payloads)?,
+        _ => {
+            return Err(
+                format!("peers: there is no {system}; kafka, nats, redis and limits are known").into()
+            );
+        }
+    };
+    println!("{{\"append\": {}, \"consume\": {}}}", figures.append, figures.consume);
+    Ok(())
+}

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# `make compare`: builds releases, fetches the other systems to .setup/bench/, and runs compare.py with the arguments.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+. dev/benches/parts.sh
+case " $* " in *" --help "* | *" -h "*) exec python3 dev/benches/compare/compare.py --help ;; esac
+mkdir -p .setup/bench
+programs=(--nats "${HSTREAM_NATS_SERVER:-.setup/py/bin/nats-server}")
+
+# fetch NAME: the libraries of a program that runs on Java, to .setup/bench/NAME.
+fetch() {
+    local libraries=.setup/bench/$1 list=dev/benches/compare/$1/pom.xml
+    command -v java >/dev/null || {
+        echo "compare: Kafka and Flink need Java 17 or later; install the Debian package default-jdk-headless" >&2
+        exit 1
+    }
+    if [ ! "$list" -ot "$libraries" ]; then
+        command -v mvn >/dev/null || {
+            echo "compare: Maven fetches Kafka and Flink; install the Debian package maven" >&2
+            exit 1
+        }
+        rm -rf "$libraries"
+        mvn -q -B -f "$list" dependency:copy-dependencies -DoutputDirectory="$PWD/$libraries" >&2
+    fi
+}
+
+if [[ " $* " = *" --sql "* ]]; then
+    fetch flink
+    build_server
+    exec python3 dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
+fi
+fetch kafka
+build_server
+cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers
+programs+=(--server target/release/hstream-server --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
+--peers target/peers/release/peers --kafka .setup/bench/kafka)
+if [[ " $* " = *" --cluster "* ]]; then
+    exec python3 dev/benches/compare/compare.py "${programs[@]}" "$@"
+fi
+build_node_package
+build_erlang_package
+python=$(python_package)
+export ERL_LIBS=$PWD/bindings-erlang/_build/default/lib
+if [[ " $* " = *" --all "* ]]; then
+    programs+=(--published "$(tests/compat/python/environment.sh)")
+    kafka_node=$PWD/.setup/bench/kafka-node
+    if [ -d "$kafka_node/node_modules" ] || npm install --silent --prefix "$kafka_node" @confluentinc/kafka-javascript@^1 >&2; then
+        programs+=(--kafka-node "$kafka_node")
+    else
+        echo "compare: Kafka's client for Node could not be installed and is left out" >&2
+    fi
+fi
+exec python3 dev/benches/compare/compare.py --idler "$(program_of_core idle)" --python "$python" "${programs[@]}" "$@"

@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# Compares this package with the published one, and with the core. Arguments go to compare.py: records, size, records one by one.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+. dev/benches/parts.sh
+build_server
+exec python3 dev/benches/python/compare.py target/release/hstream-server "$(yardstick)" "$(tests/compat/python/environment.sh)" "$(python_package)" "$@"

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Packs a finished hstream-server and the hstream beside it as a wheel: server-sim/packages/python/pack.sh BINARY TAG FOLDER
+#
+# TAG says for which systems it is, as in the names of wheels.
+set -euo pipefail
+if [ $# != 3 ]; then
+    echo "usage: server-sim/packages/python/pack.sh BINARY TAG FOLDER" >&2
+    exit 2
+fi
+binary=$(realpath "$1")
+if [ ! -x "${binary%/*}/hstream" ]; then
+    echo "server-sim/packages/python/pack.sh: there is no hstream beside $binary; build it with cargo build -p hstream-cli" >&2
+    exit 1
+fi
+mkdir -p "$3"
+folder=$(realpath "$3")
+cd "$(dirname "$0")"
+tools=$PWD/../../../.setup/py
+if ! "$tools/bin/python" -c 'import hatchling' 2>/dev/null; then
+    [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
+    "$tools/bin/pip" install -q --disable-pip-version-check 'hatchling>=1.24,<2' >&2
+fi
+HSTREAM_SERVER_BINARY=$binary HSTREAMDB_PLATFORM=$2 HSTREAMDB_VERSION=$(python3 ../../../dev/release/version.py show) \
+    "$tools/bin/python" -m hatchling build -t wheel -d "$folder"

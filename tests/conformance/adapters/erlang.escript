@@ -1,0 +1,331 @@
+#!/usr/bin/env escript
+%% The Erlang adapter: the application's public API behind JSON lines.
+-mode(compile).
+-export([init/1, handle_records/2]).
+
+-define(CLOSE_MS, 20000).
+%% Longest wait of one question to a reader that the server keeps.
+-define(WAIT_MS, 100).
+
+main(_) ->
+    true = code:add_path("../../bindings-erlang/_build/default/lib/hstreamdb_erl/ebin"),
+    ok = io:setopts(standard_io, [binary, {encoding, latin1}]),
+    loop(#{}).
+
+loop(State) ->
+    %% Bytes, not characters: io:get_line would encode them once more.
+    case file:read_line(standard_io) of
+        eof ->
+            ok;
+        {ok, Line} ->
+            {Command, _} = decode(skip(Line)),
+            {Answer, Next} = run(maps:get(<<"do">>, Command), Command, State),
+            ok = file:write(standard_io, [encode(answer(Answer)), $\n]),
+            loop(Next)
+    end.
+
+answer(ok) ->
+    #{<<"ok">> => #{}};
+answer({ok, Ok}) ->
+    #{<<"ok">> => Ok};
+answer({error, #{kind := Kind, code := Code, may_have_been_applied := Applied, message := Message}}) ->
+    #{
+        <<"error">> => #{
+            <<"kind">> => atom_to_binary(Kind),
+            <<"code">> => Code,
+            <<"may_have_been_applied">> => Applied,
+            <<"message">> => Message
+        }
+    }.
+
+run(<<"connect">>, #{<<"url">> := Url}, State) ->
+    keep(client, hstreamdb:connect(Url), State#{url => Url});
+run(<<"together">>, #{<<"connections">> := Connections, <<"command">> := Command}, #{url := Url} = State) ->
+    {{ok, #{<<"answers">> => together(Url, Connections, Command)}}, State};
+run(<<"producer">>, #{<<"stream">> := Stream, <<"options">> := Options}, State) ->
+    keep(producer, hstreamdb:producer(client(State), Stream, Options), State);
+run(<<"append">>, #{<<"records">> := Records}, #{producer := Producer} = State) ->
+    {with(hstreamdb:append_many(Producer, pairs(Records)), fun(Ids) -> #{<<"ids">> => ids(Ids)} end), State};
+run(<<"integer">>, #{<<"stream">> := Stream, <<"number">> := Number}, #{producer := Producer} = State) ->
+    case hstreamdb:append(Producer, <<>>, #{n => binary_to_integer(Number)}) of
+        {ok, Id} ->
+            {ok, Reader} = hstreamdb:single_shard_reader(client(State), Stream, #{from => hstreamdb:record_id_to_binary(Id)}),
+            {ok, [#{payload := Payload} | _]} = hstreamdb:read(Reader, ?CLOSE_MS),
+            ok = hstreamdb:close_reader(Reader),
+            {ok, #{<<"n">> := Read}} = hstreamdb:hrecord_decode(Payload),
+            %% Beyond 2^53 it is text.
+            Digits = if is_integer(Read) -> integer_to_binary(Read); true -> Read end,
+            {{ok, #{<<"number">> => Digits}}, State};
+        {error, _} = Error ->
+            {Error, State}
+    end;
+run(<<"close_producer">>, #{<<"records">> := Records, <<"timeout_ms">> := TimeoutMs}, #{producer := Producer} = State) ->
+    {ok, Receipt} = hstreamdb:append_async(Producer, pairs(Records)),
+    {ok, Report} = hstreamdb:close_producer(Producer, TimeoutMs),
+    Shown = shown([acknowledged, failed, unresolved], Report),
+    case hstreamdb:await(Receipt) of
+        {ok, Ids} ->
+            {{ok, Shown#{<<"ids">> => ids(Ids)}}, State};
+        {error, _} = Error ->
+            #{<<"error">> := Failure} = answer(Error),
+            {{ok, Shown#{<<"failure">> => Failure}}, State}
+    end;
+run(<<"attach">>, #{<<"subscription">> := Id, <<"consumer">> := Name, <<"options">> := Options}, State) ->
+    keep({consumer, Name}, hstreamdb:subscribe(client(State), Id, Options), State#{{asked, Name} => false});
+run(<<"receive">>, #{<<"consumer">> := Name, <<"timeout_ms">> := TimeoutMs, <<"ack">> := Ack}, State) ->
+    Consumer = maps:get({consumer, Name}, State),
+    %% What an earlier command asked for and did not get is still on its way.
+    maps:get({asked, Name}, State) orelse (ok = hstreamdb:set_active(Consumer, 1)),
+    receive
+        {hstreamdb_records, Consumer, #{records := Records} = Batch} ->
+            ok = acknowledge(Ack, Batch),
+            {{ok, received(Records)}, State#{{asked, Name} => false}};
+        {hstreamdb_closed, Consumer, Reason} ->
+            {{error, Reason}, State}
+    after TimeoutMs -> {{ok, #{<<"records">> => []}}, State#{{asked, Name} => true}}
+    end;
+run(<<"ack">>, #{<<"consumer">> := Name, <<"ids">> := Ids}, State) ->
+    {hstreamdb:ack(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids]), State};
+run(<<"leave_in_handler">>, #{<<"subscription">> := Id, <<"close">> := Close}, State) ->
+    Client = client(State),
+    Leave = fun(#{consumer := Consumer}) ->
+        case Close of
+            true -> hstreamdb:close(Client);
+            false -> {ok, _} = hstreamdb:unsubscribe(Consumer)
+        end
+    end,
+    {ok, Process} = hstreamdb_consumer:start_link(#{
+        client => Client, subscription => Id, module => ?MODULE, argument => {self(), Leave}
+    }),
+    Monitor = monitor(process, Process),
+    receive
+        {handled, Records} ->
+            receive
+                {'DOWN', Monitor, process, Process, normal} -> {{ok, received(Records)}, State}
+            end
+    end;
+run(<<"detach">>, #{<<"consumer">> := Name}, State) ->
+    Report = hstreamdb:unsubscribe(maps:get({consumer, Name}, State), ?CLOSE_MS),
+    {with(Report, fun(#{clean := Clean}) -> #{<<"clean">> => Clean} end), maps:remove({consumer, Name}, State)};
+run(<<"open_reader">>, #{<<"kind">> := Kind, <<"stream">> := Stream, <<"options">> := Options} = Command, State) ->
+    Client = client(State),
+    Shard = integer(maps:get(<<"shard_id">>, Command, 0)),
+    Opened =
+        case Kind of
+            <<"shard">> -> hstreamdb:shard_reader(Client, Stream, Shard, Options);
+            <<"stream">> -> hstreamdb:stream_reader(Client, Stream, Options);
+            <<"single">> -> hstreamdb:single_shard_reader(Client, Stream, Options);
+            <<"key">> -> hstreamdb:key_reader(Client, Stream, maps:get(<<"key">>, Command), Options);
+            <<"polled">> -> hstreamdb:polled_reader(Client, Stream, Shard, Options#{timeout_ms => ?WAIT_MS});
+            <<"by_id">> -> by_id(hstreamdb:create_shard_reader(Client, Stream, Shard, Options))
+        end,
+    keep(reader, Opened, State#{kind => Kind});
+run(<<"read">>, _, #{reader := Reader, kind := <<"polled">>} = State) ->
+    {polled(hstreamdb:read_polled(Reader, 10)), State};
+run(<<"read">>, _, #{reader := {by_id, Id}} = State) ->
+    {polled(hstreamdb:read_shard_reader(client(State), Id, 10, ?WAIT_MS)), State};
+run(<<"read">>, #{<<"timeout_ms">> := TimeoutMs}, #{reader := Reader} = State) ->
+    case hstreamdb:read(Reader, TimeoutMs) of
+        {ok, Records} -> {{ok, (received(Records))#{<<"end">> => false}}, State};
+        eof -> {{ok, #{<<"records">> => [], <<"end">> => true}}, State};
+        {error, #{kind := timeout}} -> {{ok, #{<<"records">> => [], <<"end">> => false}}, State};
+        {error, _} = Error -> {Error, State}
+    end;
+run(<<"close_reader">>, _, #{reader := {by_id, Id}} = State) ->
+    {hstreamdb:delete_shard_reader(client(State), Id), State};
+run(<<"close_reader">>, _, #{reader := Reader} = State) ->
+    {hstreamdb:close_reader(Reader), State};
+run(<<"query">>, #{<<"sql">> := Sql}, State) ->
+    keep(rows, hstreamdb:query(client(State), Sql), State);
+run(<<"rows">>, #{<<"count">> := Count, <<"timeout_ms">> := TimeoutMs}, #{rows := Rows} = State) ->
+    {with(rows(Rows, Count, TimeoutMs, []), fun(Read) -> #{<<"rows">> => plain(Read)} end), State};
+run(<<"close_query">>, _, #{rows := Rows} = State) ->
+    {hstreamdb:close_query(Rows), State};
+run(<<"close">>, _, State) ->
+    {hstreamdb:close(client(State), ?CLOSE_MS), State};
+run(<<"call">>, Command, State) ->
+    {manage(client(State), Command), State}.
+
+%% A handler that tells what it was given and leaves.
+init(Argument) -> {ok, Argument}.
+
+handle_records(#{records := Records} = Batch, {Adapter, Leave} = State) ->
+    Adapter ! {handled, Records},
+    _ = Leave(Batch),
+    {ok, State}.
+
+%% A call of the core's table, by the function of its name: `placed' arguments in their order, the others in a map.
+manage(Client, #{<<"name">> := Name, <<"arguments">> := Given, <<"placed">> := Placed}) ->
+    Taken = [argument(maps:get(Each, Given, undefined)) || Each <- Placed],
+    Named = maps:without([<<"options">> | Placed], Given),
+    Options = maps:map(fun(_, Value) -> argument(Value) end, maps:merge(Named, maps:get(<<"options">>, Given, #{}))),
+    Function = binary_to_existing_atom(Name),
+    case apply(hstreamdb, Function, [Client | Taken] ++ [Options]) of
+        ok -> {ok, result(Function, undefined)};
+        {ok, Result} -> {ok, result(Function, Result)};
+        {error, _} = Error -> Error
+    end.
+
+%% Functions that are older than the table give less than it says.
+result(Function, _) when Function =:= create_stream; Function =:= create_subscription ->
+    #{<<"answer">> => undefined, <<"short">> => true};
+result(list_streams, Names) ->
+    #{<<"answer">> => [#{name => Name} || Name <- Names], <<"short">> => true};
+result(list_subscriptions, Ids) ->
+    #{<<"answer">> => [#{id => Id} || Id <- Ids], <<"short">> => true};
+result(_, Result) ->
+    #{<<"answer">> => plain(Result)}.
+
+%% A result as JSON has it: record ids, errors and numbers that a double cannot hold are text.
+plain({record_id, _, _, _} = Id) -> hstreamdb:record_id_to_binary(Id);
+plain(#{kind := _, message := Message, may_have_been_applied := _}) -> Message;
+plain(Map) when is_map(Map) -> maps:from_list([{name(Name), plain(Value)} || {Name, Value} <- maps:to_list(Map)]);
+plain(List) when is_list(List) -> [plain(Value) || Value <- List];
+plain(Number) when is_integer(Number), abs(Number) > 1 bsl 53 -> integer_to_binary(Number);
+plain(Value) -> Value.
+
+name(Id) when is_integer(Id) -> integer_to_binary(Id);
+name(Name) -> Name.
+
+%% An argument of JSON: the other way round.
+argument(List) when is_list(List) -> [argument(Value) || Value <- List];
+argument(Text) when is_binary(Text) ->
+    case re:run(Text, "^([0-9]{16,}|[0-9]+-[0-9]+-[0-9]+)$", [{capture, none}]) of
+        nomatch -> Text;
+        match ->
+            case binary:match(Text, <<"-">>) of
+                nomatch -> binary_to_integer(Text);
+                _ -> id(Text)
+            end
+    end;
+argument(Value) ->
+    Value.
+
+%% The same command over several connections at once, each in a process of its own.
+together(Url, Connections, Command) ->
+    Clients = [element(2, {ok, _} = hstreamdb:connect(Url)) || _ <- lists:seq(1, Connections)],
+    Self = self(),
+    Run = fun(Client) -> spawn_link(fun() -> Self ! {self(), answer(manage(Client, Command))} end) end,
+    Answers = [
+        receive
+            {Process, Answer} -> Answer
+        end
+     || Process <- lists:map(Run, Clients)
+    ],
+    [ok = hstreamdb:close(Client, ?CLOSE_MS) || Client <- Clients],
+    Answers.
+
+rows(_, Count, _, Read) when length(Read) >= Count ->
+    {ok, Read};
+rows(Rows, Count, TimeoutMs, Read) ->
+    case hstreamdb:read_rows(Rows, TimeoutMs) of
+        {ok, More} -> rows(Rows, Count, TimeoutMs, Read ++ More);
+        {error, #{kind := timeout}} -> {ok, Read};
+        {error, _} = Error -> Error
+    end.
+
+client(#{client := Client}) -> Client.
+
+keep(Name, {ok, Handle}, State) -> {ok, State#{Name => Handle}};
+keep(_, {error, _} = Error, State) -> {Error, State}.
+
+with({ok, Value}, Show) -> {ok, Show(Value)};
+with({error, _} = Error, _) -> Error.
+
+acknowledge(true, Batch) -> hstreamdb:ack_batch(Batch);
+acknowledge(false, _) -> ok.
+
+by_id({ok, Id}) -> {ok, {by_id, Id}};
+by_id({error, _} = Error) -> Error.
+
+polled(Read) ->
+    with(Read, fun(Batches) ->
+        #{<<"records">> => lists:append([Shown || #{<<"records">> := Shown} <- lists:map(fun received/1, Batches)]), <<"end">> => false}
+    end).
+
+shown(Keys, Map) -> maps:from_list([{atom_to_binary(Key), maps:get(Key, Map)} || Key <- Keys]).
+
+integer(Text) when is_binary(Text) -> binary_to_integer(Text);
+integer(Number) -> Number.
+
+pairs(Records) -> [{Key, base64:decode(Payload)} || [Key, Payload] <- Records].
+
+ids(Ids) -> [hstreamdb:record_id_to_binary(Id) || Id <- Ids].
+
+id(Text) ->
+    [Shard, Batch, Index] = [binary_to_integer(Part) || Part <- binary:split(Text, <<"-">>, [global])],
+    {record_id, Shard, Batch, Index}.
+
+received({error, Error}) ->
+    #{<<"error">> := Shown} = answer({error, Error}),
+    #{<<"records">> => [], <<"unreadable">> => Shown};
+received(Records) ->
+    Show = fun(#{id := Id, key := Key, payload := Payload}) ->
+        #{
+            <<"id">> => hstreamdb:record_id_to_binary(Id),
+            <<"key">> => Key,
+            <<"payload">> => base64:encode(Payload)
+        }
+    end,
+    #{<<"records">> => lists:map(Show, Records)}.
+
+%% JSON as far as the runner speaks it; OTP has none of its own before 27.
+
+decode(<<"{", Rest/binary>>) -> members(skip(Rest), #{});
+decode(<<"[", Rest/binary>>) -> items(skip(Rest), []);
+decode(<<"\"", Rest/binary>>) -> string(Rest, []);
+decode(<<"true", Rest/binary>>) -> {true, Rest};
+decode(<<"false", Rest/binary>>) -> {false, Rest};
+decode(<<"null", Rest/binary>>) -> {undefined, Rest};
+decode(Text) ->
+    {match, [{0, Length}]} = re:run(Text, "^[-0-9.]+"),
+    <<Digits:Length/binary, Rest/binary>> = Text,
+    case binary:match(Digits, <<".">>) of
+        nomatch -> {binary_to_integer(Digits), Rest};
+        _ -> {binary_to_float(Digits), Rest}
+    end.
+
+members(<<"}", Rest/binary>>, Map) ->
+    {Map, Rest};
+members(<<",", Rest/binary>>, Map) ->
+    members(skip(Rest), Map);
+members(Text, Map) ->
+    {Name, Colon} = decode(Text),
+    <<":", Rest/binary>> = skip(Colon),
+    {Value, More} = decode(skip(Rest)),
+    members(skip(More), Map#{Name => Value}).
+
+items(<<"]", Rest/binary>>, Items) ->
+    {lists:reverse(Items), Rest};
+items(<<",", Rest/binary>>, Items) ->
+    items(skip(Rest), Items);
+items(Text, Items) ->
+    {Item, Rest} = decode(Text),
+    items(skip(Rest), [Item | Items]).
+
+string(<<"\"", Rest/binary>>, Parts) -> {iolist_to_binary(lists:reverse(Parts)), Rest};
+string(<<"\\n", Rest/binary>>, Parts) -> string(Rest, [$\n | Parts]);
+string(<<"\\t", Rest/binary>>, Parts) -> string(Rest, [$\t | Parts]);
+string(<<"\\", Byte, Rest/binary>>, Parts) -> string(Rest, [Byte | Parts]);
+string(<<Byte, Rest/binary>>, Parts) -> string(Rest, [Byte | Parts]).
+
+skip(<<Byte, Rest/binary>>) when Byte =< $\s -> skip(Rest);
+skip(Text) -> Text.
+
+encode(Map) when is_map(Map) ->
+    Members = [[encode(Name), $:, encode(Value)] || {Name, Value} <- maps:to_list(Map)],
+    [${, lists:join($,, Members), $}];
+encode(List) when is_list(List) -> [$[, lists:join($,, [encode(Item) || Item <- List]), $]];
+encode(undefined) ->
+    <<"null">>;
+encode(Flag) when is_boolean(Flag) -> atom_to_binary(Flag);
+encode(Word) when is_atom(Word) -> encode(atom_to_binary(Word));
+encode(Number) when is_integer(Number) -> integer_to_binary(Number);
+encode(Number) when is_float(Number) -> float_to_binary(Number, [short]);
+encode(Text) when is_binary(Text) ->
+    [$", [escape(Byte) || <<Byte>> <= Text], $"].
+
+escape($") -> <<"\\\"">>;
+escape($\\) -> <<"\\\\">>;
+escape(Byte) when Byte < $\s -> io_lib:format("\\u~4.16.0b", [Byte]);
+escape(Byte) -> Byte.
