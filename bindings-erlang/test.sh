@@ -5,7 +5,7 @@ set -uo pipefail
 cd "$(dirname "$0")" || exit 1
 root=$(cd .. && pwd)
 if [ -z "${HSTREAM_SERVER_BINARY:-}" ]; then
-    (cd "$root" && cargo build -q --locked -p hstream-server) || exit 1
+    "$root/dev/build.sh" -q -p hstream-server || exit 1
     export HSTREAM_SERVER_BINARY="$root/target/debug/hstream-server"
 fi
 export PATH="$PATH:$root/.setup/bin" HSTREAMDB_PROFILE=${HSTREAMDB_PROFILE:-dev}

@@ -1,5 +1,5 @@
 // Builds the package in this checkout: the native half with cargo, its file next to package.json, TypeScript to dist/.
-// --release optimises, and leaves out what only other packages of the repository need.
+// --release optimises it. A development build shares compiled dependencies with the other packages of the repository.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { renameSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -12,7 +12,7 @@ const here = path.dirname(fileURLToPath(import.meta.url))
 const require = createRequire(import.meta.url)
 
 const library = path.join(here, `hstreamdb.${process.platform}-${process.arch}.node`)
-buildLibrary(library, 'build', process.argv.includes('--release') ? ['--release', '--no-default-features'] : [])
+buildLibrary(library, 'build', process.argv.includes('--release') ? ['--release'] : ['--features=workspace-hack'])
 
 // The version stands in Cargo.toml of the workspace; package.json and its lock file follow.
 const version = require(library).coreVersion()

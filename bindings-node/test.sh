@@ -15,7 +15,7 @@ if [ -n "$(find package-lock.json -newer node_modules/.package-lock.json 2>&1)" 
     npm ci --no-audit --no-fund --loglevel=error || fail "npm ci failed"
 fi
 node build.mjs || fail "the build failed"
-[ -n "${HSTREAM_SERVER_BINARY:-}" ] || cargo build -p hstream-server || fail "the server does not build"
+[ -n "${HSTREAM_SERVER_BINARY:-}" ] || ../dev/build.sh -p hstream-server || fail "the server does not build"
 timeout=120000
 if [ -n "${HSTREAM_TEST_ALL:-}" ]; then
     timeout=600000

@@ -15,7 +15,7 @@ broken() {
     exit 1
 }
 
-cargo build -q --locked -p hstream-server || broken "the server does not build"
+dev/build.sh -q -p hstream-server || broken "the server does not build"
 bindings-python/wheel.sh || broken "the wheel does not build"
 export HSTREAM_SERVER_BINARY="$PWD/target/debug/hstream-server"
 

@@ -8,4 +8,4 @@ if ! .setup/py/bin/maturin build --help 2>/dev/null | grep compression-method >/
 fi
 rm -rf .setup/wheel
 # Not compressed: it is installed at once, and a debug build is large.
-.setup/py/bin/maturin build -q --profile dev --features default --locked --compression-method stored -m bindings-python/Cargo.toml -o .setup/wheel
+.setup/py/bin/maturin build -q --profile dev --features workspace-hack --locked --compression-method stored -m bindings-python/Cargo.toml -o .setup/wheel

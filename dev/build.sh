@@ -12,4 +12,12 @@ PYO3_ENVIRONMENT_SIGNATURE=$("$PYO3_PYTHON" -c 'import struct, sys
 print("cpython-%d.%d-%dbit" % (sys.version_info[:2] + (8 * struct.calcsize("P"),)))')
 export PYO3_PYTHON PYO3_ENVIRONMENT_SIGNATURE PYO3_BUILD_EXTENSION_MODULE=1 PYTHON_SYS_EXECUTABLE=$PYO3_PYTHON
 
-exec cargo build --locked "$@"
+# The same features of shared dependencies as in `cargo test`: see dev/workspace-hack.
+shared=(-p workspace-hack)
+for argument in "$@"; do
+    case $argument in
+    hstreamdb-python | hstreamdb-node | hstreamdb-nif) shared+=(--features "$argument/workspace-hack") ;;
+    esac
+done
+
+exec cargo build --locked "$@" "${shared[@]}"

@@ -9,12 +9,12 @@ cd "$(dirname "$0")/.."
 PATH=$PATH:$PWD/.setup/bin
 
 if [ "${STORE:-}" = nats ]; then
-    cargo build -q --locked -p hstream-conformance -p hstream-server
+    dev/build.sh -q -p hstream-conformance -p hstream-server
     exec target/debug/failover-jetstream --rounds "${FAILOVER_ROUNDS:-30}" --sync-interval "${FAILOVER_SYNC:-always}" \
         ${FAILOVER_SEED:+--seed "$FAILOVER_SEED"}
 fi
 
-cargo build -q --locked -p hstream-conformance
+dev/build.sh -q -p hstream-conformance
 HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
 export HSTREAM_CONFORMANCE_PYTHON
 (cd bindings-node && npm ci --no-audit --no-fund --loglevel=error && node build.mjs)

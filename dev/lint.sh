@@ -6,9 +6,10 @@ PATH=$PATH:$PWD/.setup/bin
 cargo fmt --all --check
 cargo clippy --locked --all-targets -- -D warnings
 # What the languages offer is written from the tables of the core.
-cargo run --locked -q -p hstreamdb-surface -- --check
+dev/build.sh -q -p hstreamdb-surface
+"${CARGO_TARGET_DIR:-target}/debug/hstreamdb-surface" --check
 # The bindings are loaded by their languages and tested from there; as Rust test targets they would be empty.
-cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -- -D warnings
+cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -p workspace-hack -- -D warnings
 
 # Python.
 .setup/py/bin/ruff format -q --check bindings-python deploy dev examples server-sim tests

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Writes a client, the server and the command line for this machine to dist/: dev/packages.sh python|node|erlang
 #
-# `make dist` writes what is published: for older systems, too, and optimised further.
+# `make dist` writes what is published: packages that also run on older systems.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dist=$PWD/dist
-built=${CARGO_TARGET_DIR:-$PWD/target}/quick
+built=${CARGO_TARGET_DIR:-$PWD/target}/release
 
 fail() {
     printf 'packages.sh: %s\n' "$*" >&2
@@ -56,10 +56,8 @@ erlang)
 esac
 # What `hstream-server --version` names.
 export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
-# zstd compiles sooner without its forced inlining.
-export CFLAGS="${CFLAGS:-} -DZSTD_NO_INLINE"
-# The module of Python works with every version, so none is asked. dev/workspace-hack tells of `single_build`.
-RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build" PYO3_NO_PYTHON=1 cargo build --locked --profile quick "${packages[@]}"
+# The Python module works with every version of Python, so the build needs no interpreter.
+PYO3_NO_PYTHON=1 cargo build --locked --release "${packages[@]}"
 mkdir -p "$dist"
 
 case $1 in

@@ -33,13 +33,13 @@ priv=$PWD/priv
 cd ../native
 profile=${HSTREAMDB_PROFILE:-release}
 folder=$profile
-# Without what only other packages of the repository need; with it, they share what is compiled.
-features=--no-default-features
+features=
 if [ "$profile" = dev ]; then
     folder=debug
-    features=--features=default
+    # Shares compiled dependencies with the other packages of the repository.
+    features=workspace-hack
 fi
-cargo build --quiet --profile "$profile" "$features" -p hstreamdb-nif
+cargo build --quiet --profile "$profile" --features "$features" -p hstreamdb-nif
 target=$(cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')
 mkdir -p "$priv"
 # Erlang looks for .so on macOS, too.

@@ -22,18 +22,15 @@ _BUILT = ["/.setup", "/dist", "/target", "/bindings-node/node_modules", "/bindin
 _KEPT = re.compile(r"HSTREAM_TEST_FULL|\w+_PROXY|PIP_\w+|NPM_CONFIG_\w+|\w*(SSL|CA)_\w+|LANG|TERM", re.IGNORECASE)
 #: The same commands, whose programs are not optimised and done sooner.
 _QUICK_BUILDS = {
-    "CARGO_PROFILE_DEV_DEBUG": "0",
-    **{
-        f"CARGO_PROFILE_{profile}_{name}": value
-        for profile in ("QUICK", "RELEASE")
-        for name, value in {"LTO": "off", "OPT_LEVEL": "0", "CODEGEN_UNITS": "256"}.items()
-    },
+    "CARGO_PROFILE_RELEASE_LTO": "off",
+    "CARGO_PROFILE_RELEASE_OPT_LEVEL": "0",
+    "CARGO_PROFILE_RELEASE_CODEGEN_UNITS": "256",
 }
 
 
 def prepare(*, anew: bool) -> None:
     """Clones what is committed, or brings the clone of an earlier run up to date."""
-    if anew or not (CLONE / "dist").exists():
+    if anew or not CLONE.exists():
         shutil.rmtree(SCRATCH, ignore_errors=True)
         _git("clone", "--quiet", "--no-local", ROOT, CLONE)
         TARGET.mkdir(exist_ok=True)

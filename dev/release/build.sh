@@ -44,8 +44,6 @@ compile() (
     *) build=(cargo build --target "$target") ;;
     esac
     build+=(--locked --release)
-    # dev/workspace-hack tells of `single_build`.
-    export RUSTFLAGS="${RUSTFLAGS:-} --cfg single_build"
     PATH=$(dev/zig.sh):$PATH
     # The module of Python works with every version, so none is asked; otherwise it is compiled again when PATH is another one.
     export PYO3_NO_PYTHON=1
@@ -55,7 +53,7 @@ compile() (
     if [[ $platform = *-musl ]]; then
         "${build[@]}" "${programs[@]}"
         # Rust links musl into everything unless told otherwise, and a library like that cannot be loaded.
-        RUSTFLAGS+=" -C target-feature=-crt-static"
+        export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=-crt-static"
         programs=()
     fi
     "${build[@]}" "${programs[@]}" "${libraries[@]}"

@@ -41,7 +41,6 @@ def files(crate):
 def crate_manifest(text):
     dropped = ("[dev-dependencies]", "[[test]]", "[[bench]]")
     kept = "".join(section for section in sections(text) if not section.startswith(dropped))
-    kept = kept.replace('[features]\ndefault = ["workspace-hack"]\n\n', "")
     return re.sub(r"^(# .*\n)?(autotests|publish|workspace-hack)\b.*\n", "", kept, flags=re.M)
 
 

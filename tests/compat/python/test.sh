@@ -11,7 +11,7 @@ broken() {
 }
 
 python=$(tests/compat/python/environment.sh) || broken "the published client could not be installed from the package registry"
-cargo build -q --locked -p hstream-server -p hstream-conformance || broken "the server does not build"
+dev/build.sh -q -p hstream-server -p hstream-conformance || broken "the server does not build"
 export HSTREAM_SERVER_BINARY="$PWD/target/debug/hstream-server" HSTREAM_RUST_ADAPTER="$PWD/target/debug/conformance-rust"
 ours=$(tests/compat/python/environment-ours.sh) || broken "our package could not be installed in its place"
 status=0
