@@ -9,6 +9,7 @@ help:
 	@echo "make test   the tests of all languages"
 	@echo "make test-sql  those of SQL alone"
 	@echo "make test-all  the same with nothing sampled, and what takes minutes: kills, a soak, the pages for newcomers, earlier releases"
+	@echo "make test-all PARTS='python upgrade'  some parts of it; CONTRIBUTING.md lists them"
 	@echo "make failover  five minutes of load from every language on a cluster whose nodes are killed all the time"
 	@echo "make failover STORE=nats  thirty rounds of kills and pauses among three NATS peers and three nodes over them"
 	@echo "make test-connectors  published Airbyte connectors, from a source through a stream to a destination"
@@ -35,8 +36,9 @@ test: setup
 test-sql: setup
 	@dev/sql.sh
 
-test-all: setup
-	@HSTREAM_TEST_ALL=1 dev/test.sh
+test-all:
+	@HSTREAM_TEST_ALL=1 dev/setup.sh
+	@dev/test.sh $(or $(PARTS),all)
 
 test-connectors: setup
 	@dev/connectors.sh all

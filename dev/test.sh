@@ -1,17 +1,30 @@
 #!/usr/bin/env bash
-# Runs the tests of all languages, tells what took longest and ends with one line `N passed, N failed`.
+# Runs the tests of all languages, lists the slowest ones and ends with the line `N passed, N failed`.
 #
-# With HSTREAM_TEST_ALL=1 (`make test-all`) nothing is sampled, and what takes minutes runs, too: kills and pauses, many more histories,
-# a soak of the Python package, what the pages tell newcomers, and earlier releases beside this one. HSTREAM_TEST_FULL=1 beside it chooses
-# the sizes that take hours.
+#   dev/test.sh            `make test`: exhaustive tests take a sample
+#   dev/test.sh all        `make test-all`: every part below, without sampling
+#   dev/test.sh PART...    `make test-all PARTS="..."`: some of these parts
 #
-# A suite that ends badly without saying how many tests failed counts as one failure, and so does one that is not done in time.
+# HSTREAM_TEST_FULL=1 gives the parts sizes that take hours. A suite that crashes or times out counts as one failure.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 if [ "$(uname -s)" != Linux ]; then
     echo "dev/test.sh: the tests need Linux; on this system, make demo checks the server and all clients" >&2
     exit 2
 fi
+
+# Each part is a function part_NAME below. It can run alone, and takes at most 20 minutes on two cores.
+all_parts=(client server jetstream connectors gossip python node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
+parts=("$@")
+[ "${1:-}" != all ] || parts=("${all_parts[@]}")
+for part in "${parts[@]}"; do
+    if [[ " ${all_parts[*]} " != *" $part "* ]]; then
+        echo "dev/test.sh: unknown part '$part'; the parts are: ${all_parts[*]}" >&2
+        exit 2
+    fi
+done
+if [ $# -gt 0 ]; then export HSTREAM_TEST_ALL=1; else unset HSTREAM_TEST_ALL; fi
+
 scratch=$(mktemp -d)
 # `timeout` passes the signal on to all that it has started.
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch"' EXIT
@@ -35,7 +48,7 @@ export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # An Erlang VM that has nothing to do would spin on a processor that another suite needs.
 export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 # Packages are built as for a release, but not optimised, which takes a third of the time.
-[ -n "$full" ] || export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
+[ -n "$full" ] || export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
 
 # size FEW MANY: how much of something there is.
 size() {
@@ -67,91 +80,160 @@ suite() {
     printf '%6d s  %s\n' "$((SECONDS - began))" "$name" >>"$scratch/suites"
 }
 
-# What the pages tell newcomers is tried on a clone of its own, in the time that the other suites leave.
-if [ -n "${HSTREAM_TEST_ALL:-}" ]; then
-    nice -n 19 timeout --kill-after=30 5h python3 dev/manual >"$scratch/manual" 2>&1 &
-    manual=$!
-fi
+all_languages=raw,rust,python,node,erlang
 
-# These share the report of cargo-nextest, and so run one after the other.
-rust_suites() {
+# Builds everything before the first test, since cargo runs one build at a time. A suite whose code does not compile fails later, by name.
+build() {
+    local began=$SECONDS
+    [ -z "${is_built:-}" ] || return 0
+    dev/build.sh -p hstream-server -p hstream-cli -p hstream-destination -p hstream-conformance \
+        -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
+    cargo test -q --locked --no-run
+    is_built=1
+    printf '%6d s  %s\n' "$((SECONDS - began))" "building" >>"$scratch/suites"
+}
+
+# Installs the Python package for the suites that drive it from another program.
+install_python() {
+    HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
+    export HSTREAM_CONFORMANCE_PYTHON
+}
+
+# `make test` runs two of these at a time, since one alone leaves the processors partly idle.
+sampled_rust_suites() {
     suite rust dev/rust-tests.sh rust
-    suite destination dev/rust-tests.sh destination -p hstream-destination
-    # Published connectors: one of each direction, all in `make test-all`.
-    suite connectors dev/connectors.sh ${HSTREAM_TEST_ALL:+all}
-    suite "examples in the documentation" cargo test -q --locked --doc
-    # The same server on a replicated store.
+    suite connectors dev/connectors.sh
+    suite doctests cargo test -q --locked --doc
     suite jetstream dev/jetstream.sh
     suite helm dev/helm.sh
 }
 
-# These share the packages that they build.
-language_suites() {
+sampled_language_suites() {
     for language in python node erlang; do
         suite "$language" bash "bindings-$language/test.sh"
     done
-    HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
-    export HSTREAM_CONFORMANCE_PYTHON
-    # The published Python client, unmodified, and mixed with ours.
+    install_python
     suite published tests/compat/python/test.sh
-}
-
-# Every language against the same scenarios, and kills under load, briefly.
-brief_suites() {
-    suite conformance target/debug/conformance --languages "$all"
-    # The store is the server's business: the wire and the core see all of it.
+    suite conformance target/debug/conformance --languages "$all_languages"
+    # Bindings cannot see the store, so the wire and the core are enough.
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages raw,rust
     suite failover target/debug/failover --languages rust,python,node,erlang --seconds 25 --faults kill
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
 }
 
-# All is built before the first test: cargo lets one build run at a time. What fails to build fails again below, with its name.
-began=$SECONDS
-dev/build.sh -p hstream-server -p hstream-cli -p hstream-destination -p hstream-conformance \
-    -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
-cargo test -q --locked --no-run
-cargo test -q --locked --no-run -p hstream-destination
-printf '%6d s  %s\n' "$((SECONDS - began))" "building" >>"$scratch/suites"
-
-all=raw,rust,python,node,erlang
-if [ -z "${HSTREAM_TEST_ALL:-}" ]; then
-    # Two suites at a time, since each leaves a part of the processors idle. The output of the second kind is shown after the first.
-    : >"$scratch/beside"
+sampled() {
+    local languages
+    build
+    : >"$scratch/languages"
     (
         trap 'kill $(jobs -p) 2>/dev/null; exit 130' TERM
-        language_suites
-        brief_suites
-    ) >>"$scratch/beside" 2>&1 &
-    beside=$!
-    rust_suites
-    tail -n +1 -s 0.2 -f --pid="$beside" "$scratch/beside" &
+        sampled_language_suites
+    ) >>"$scratch/languages" 2>&1 &
+    languages=$!
+    sampled_rust_suites
+    tail -n +1 -s 0.2 -f --pid="$languages" "$scratch/languages" &
     wait "$!"
-    # What it had not come to would otherwise go uncounted.
-    wait "$beside" || echo "0 1" >>"$scratch/counts"
-else
-    rust_suites
-    language_suites
-    suite conformance target/debug/conformance --broken --languages "$all"
-    suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages "$(size raw,rust "$all")"
-    suite failover env FAILOVER_SECONDS="$(size 60 300)" dev/failover.sh
-    suite failover-jetstream env STORE=nats FAILOVER_ROUNDS="$(size 8 30)" dev/failover.sh
-    suite histories env HSTREAM_HISTORY_ROUNDS="$(size 10 50)" dev/rust-tests.sh histories -p hstreamdb --test histories
-    # The REST calls against their OpenAPI document.
-    suite openapi dev/openapi.sh
-    # The chart's upgrade checks and its CronJob, against a real Kubernetes API server.
-    suite helm-api dev/helm-api.sh
-    # Compiles for macOS and Windows.
-    suite cross dev/cross.sh
-    suite console server-sim/tests/http/browser/test.sh
-    suite "large clusters" dev/rust-tests.sh swim -p hstream-cluster --lib --run-ignored only \
-        -E "test(/^swim::/) $(size '- test(/128_nodes/)' '')"
-    suite soak "$HSTREAM_CONFORMANCE_PYTHON" bindings-python/tests/soak.py --cycles "$(size 5000 100000)"
-    # Builds other versions of the same programs in the same target directory.
-    suite upgrade dev/upgrade.sh
-    # Its lines say how many commands failed.
-    suite manual tail -n +1 -f --pid="$manual" "$scratch/manual"
-fi
+    # The suites that it did not reach would otherwise go uncounted.
+    wait "$languages" || echo "0 1" >>"$scratch/counts"
+}
 
+client_packages='package(/^hstreamdb/) | package(hstream-cli)'
+
+part_client() {
+    build
+    suite client env HSTREAM_HISTORY_ROUNDS="$(size 10 50)" dev/rust-tests.sh client -E "$client_packages"
+    suite doctests cargo test -q --locked --doc
+}
+
+part_server() {
+    build
+    suite server dev/rust-tests.sh server -E "not ($client_packages | package(hstream-jetstream))"
+}
+
+part_jetstream() {
+    build
+    suite jetstream-store dev/rust-tests.sh jetstream-store -E 'package(hstream-jetstream)'
+    suite jetstream dev/jetstream.sh
+    suite failover-jetstream env STORE=nats FAILOVER_ROUNDS="$(size 8 30)" dev/failover.sh
+}
+
+part_connectors() {
+    build
+    suite connectors dev/connectors.sh all
+}
+
+part_gossip() {
+    suite gossip dev/rust-tests.sh gossip -p hstream-cluster --lib --run-ignored only -E "test(/^swim::/) $(size '- test(/128_nodes/)' '')"
+}
+
+part_python() {
+    suite python bash bindings-python/test.sh
+    suite published tests/compat/python/test.sh
+    install_python
+    suite soak "$HSTREAM_CONFORMANCE_PYTHON" bindings-python/tests/soak.py --cycles "$(size 5000 100000)"
+}
+
+part_node() {
+    suite node bash bindings-node/test.sh
+}
+
+part_erlang() {
+    suite erlang bash bindings-erlang/test.sh
+}
+
+part_conformance() {
+    build
+    # Also builds the packages of the languages.
+    suite failover env FAILOVER_SECONDS="$(size 60 300)" dev/failover.sh
+    install_python
+    suite conformance target/debug/conformance --broken --languages "$all_languages"
+    suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages "$(size raw,rust "$all_languages")"
+}
+
+part_http() {
+    suite openapi dev/openapi.sh
+    suite console server-sim/tests/http/browser/test.sh
+}
+
+part_kubernetes() {
+    suite helm dev/helm.sh
+    suite helm-api dev/helm-api.sh
+}
+
+part_platforms() {
+    suite cross dev/cross.sh
+}
+
+part_api() {
+    suite released-api dev/released-api.sh
+    suite workspace-hack sh -c 'dev/hakari.sh --diff && echo "workspace-hack: 1 passed, 0 failed"'
+}
+
+part_upgrade() {
+    suite upgrade dev/upgrade.sh
+}
+
+# These three follow the manual in a new clone, which writes to this target directory.
+manual() {
+    suite "$1" python3 dev/manual "$1"
+    is_built=""
+}
+
+part_quickstarts() { manual quickstarts; }
+part_installs() { manual installs; }
+part_release() { manual release; }
+
+[ $# -gt 0 ] || sampled
+for part in "${parts[@]}"; do
+    began=$SECONDS
+    "part_$part"
+    printf '%6d s  %s\n' "$((SECONDS - began))" "$part" >>"$scratch/parts"
+done
+
+if [ $# -gt 0 ]; then
+    printf '\nTime per part\n'
+    cat "$scratch/parts"
+fi
 printf '\nTime per suite\n'
 sort -rn "$scratch/suites"
 printf '\nThe slowest tests\n'

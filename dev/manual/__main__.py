@@ -1,4 +1,4 @@
-"""Does what the pages for newcomers tell them, on a new clone: python3 dev/manual [PAGE...]
+"""Does what the pages for newcomers tell them, on a new clone: python3 dev/manual [GROUP | PAGE]...
 
 Commands and programs are those of the pages, which are written so that this works:
 
@@ -22,31 +22,34 @@ import sys
 import clone
 from reader import Reader
 
-PAGES = [
-    # First, as it writes dist/.
-    "README.md",
-    "docs/quickstart/python.md",
-    "docs/quickstart/node.md",
-    "docs/quickstart/rust.md",
-    "docs/quickstart/erlang.md",
-    "docs/quickstart/sql.md",
-    "docs/testing.md",
-    "bindings-python/README.md",
-    "bindings-node/README.md",
-    "bindings-erlang/README.md",
-    "core-client/README.md",
-    "server-sim/packages/README.md",
-    "server-sim/packages/python/README.md",
-    "server-sim/packages/npm/README.md",
-    "docs/releasing.md",
-]
+#: Each group is a part of `make test-all`.
+GROUPS = {
+    "quickstarts": [
+        "README.md",
+        "docs/quickstart/python.md",
+        "docs/quickstart/node.md",
+        "docs/quickstart/rust.md",
+        "docs/quickstart/erlang.md",
+        "docs/quickstart/sql.md",
+        "docs/testing.md",
+    ],
+    "installs": [
+        "bindings-python/README.md",
+        "bindings-node/README.md",
+        "bindings-erlang/README.md",
+        "core-client/README.md",
+        "server-sim/packages/README.md",
+        "server-sim/packages/python/README.md",
+        "server-sim/packages/npm/README.md",
+    ],
+    "release": ["docs/releasing.md"],
+}
 
 
-def main(pages: list[str]) -> int:
-    clone.prepare(anew=not pages)
-    pages = pages or PAGES
-    if not (clone.CLONE / "dist").exists() and PAGES[0] not in pages:
-        pages = [PAGES[0], *pages]
+def main(names: list[str]) -> int:
+    names = names or list(GROUPS)
+    clone.prepare(anew=any(name in GROUPS for name in names))
+    pages = [page for name in names for page in GROUPS.get(name, [name])]
     reader = Reader()
     for page in pages:
         clone.clean()
