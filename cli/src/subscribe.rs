@@ -17,7 +17,7 @@ use std::time::Duration;
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 /// Records that a fast reader has read before they are acknowledged together.
-const MOST_DONE: usize = 100;
+const MAX_DONE: usize = 100;
 
 /// What is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -97,7 +97,7 @@ impl Subscribe {
                                 }
                             }
                             done.ids.push(record.id);
-                            if done.ids.len() == MOST_DONE {
+                            if done.ids.len() == MAX_DONE {
                                 done.acknowledge()?;
                             }
                         }

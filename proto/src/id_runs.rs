@@ -5,7 +5,10 @@
 use crate::api::RecordId;
 
 /// Most records that a message may name in short: what it takes to go through them grows with what it claims.
-pub const MOST_RECORDS: u32 = 1 << 20;
+pub const MAX_RECORDS: u32 = 1 << 20;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_RECORDS`")]
+pub const MOST_RECORDS: u32 = MAX_RECORDS;
 
 /// Neighbours in one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,10 +37,10 @@ pub fn push(ids: &mut Vec<RecordId>, run: Run) {
     }
 }
 
-/// The runs of these ids, be they in short or not. Those behind [`MOST_RECORDS`] are left out.
+/// The runs of these ids, be they in short or not. Those behind [`MAX_RECORDS`] are left out.
 pub fn runs(ids: &[RecordId]) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
-    let mut left = MOST_RECORDS;
+    let mut left = MAX_RECORDS;
     for id in ids {
         let more = following(id).unwrap_or(1);
         let Some(rest) = left.checked_sub(more) else { break };
@@ -67,7 +70,7 @@ pub fn count(ids: &[RecordId]) -> usize {
     ids.iter().map(|id| following(id).map_or(1, |more| more as usize)).sum()
 }
 
-/// The same ids one by one. Those behind [`MOST_RECORDS`] are left out.
+/// The same ids one by one. Those behind [`MAX_RECORDS`] are left out.
 pub fn expanded(ids: Vec<RecordId>) -> Vec<RecordId> {
     if ids.iter().all(|id| following(id).is_none()) {
         return ids;
@@ -100,11 +103,10 @@ mod tests {
 
     #[test]
     fn what_is_claimed_does_not_grow_without_end() {
-        let bold =
-            vec![id(1, 1, 0), id(0, 0, MOST_RECORDS - 2), id(1, 2, 0), id(0, 0, u32::MAX), id(1, 3, 0)];
-        let whole = Run { shard_id: 1, batch_id: 1, first: 0, last: MOST_RECORDS - 2 };
+        let bold = vec![id(1, 1, 0), id(0, 0, MAX_RECORDS - 2), id(1, 2, 0), id(0, 0, u32::MAX), id(1, 3, 0)];
+        let whole = Run { shard_id: 1, batch_id: 1, first: 0, last: MAX_RECORDS - 2 };
         assert_eq!(runs(&bold), [whole, Run { shard_id: 1, batch_id: 2, first: 0, last: 0 }]);
-        assert_eq!(expanded(bold).len(), MOST_RECORDS as usize);
+        assert_eq!(expanded(bold).len(), MAX_RECORDS as usize);
         assert_eq!(runs(&[id(0, 0, 7)]), []);
         let at_the_end = [id(1, 1, u32::MAX), id(0, 0, 5)];
         assert_eq!(runs(&at_the_end)[0].last, u32::MAX);

@@ -34,12 +34,18 @@ pub mod extension {
     /// Path of the call that appends batches to several shards.
     pub const APPEND_BATCHES: &str = "/hstream.server.HStreamApi/AppendBatches";
     /// Most batches of one such call.
-    pub const MOST_BATCHES: usize = 1024;
+    pub const MAX_BATCHES: usize = 1024;
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_BATCHES`")]
+    pub const MOST_BATCHES: usize = MAX_BATCHES;
 
     /// Path of the call that reads several shards.
     pub const READ_SHARDS: &str = "/hstream.server.HStreamApi/ReadShards";
     /// Most shards of one such call.
-    pub const MOST_READS: usize = 128;
+    pub const MAX_READS: usize = 128;
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_READS`")]
+    pub const MOST_READS: usize = MAX_READS;
 
     /// Path of the call that starts, reads, resumes and closes a push query.
     pub const PUSH_QUERY: &str = "/hstream.server.HStreamApi/PushQuery";

@@ -4,7 +4,7 @@ use crate::support::*;
 use bytes::Bytes;
 use hstreamdb_proto::api::BatchedRecord;
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MOST_BATCHES, ShardBatch,
+    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MAX_BATCHES, ShardBatch,
 };
 use prost::Message as _;
 use tonic::{Code, Status, Streaming};
@@ -84,11 +84,11 @@ async fn a_call_takes_so_many_batches_and_no_more() {
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
     let small = batch(vec![record("", "x")]);
-    let most: Vec<_> = (0..MOST_BATCHES as u64).map(|at| one(shard, Some(at), &small)).collect();
+    let most: Vec<_> = (0..MAX_BATCHES as u64).map(|at| one(shard, Some(at), &small)).collect();
     let all = outcomes(call(&node, most.clone()).await.unwrap()).await;
-    assert_eq!(all.iter().filter(|outcome| outcome.code == 0).count(), MOST_BATCHES);
+    assert_eq!(all.iter().filter(|outcome| outcome.code == 0).count(), MAX_BATCHES);
     let more = most.into_iter().chain([one(shard, None, &small)]).collect();
     assert_eq!(call(&node, more).await.unwrap_err().code(), Code::InvalidArgument);
-    assert_eq!(read_all(&mut node.client, shard).await.len(), MOST_BATCHES);
+    assert_eq!(read_all(&mut node.client, shard).await.len(), MAX_BATCHES);
     node.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use hstreamdb_proto::api::*;
-use hstreamdb_proto::extension::{MOST_READS, READ_SHARDS, ReadShardsRequest};
+use hstreamdb_proto::extension::{MAX_READS, READ_SHARDS, ReadShardsRequest};
 use hstreamdb_proto::metadata::EXACT_START;
 use hstreamdb_proto::partition::key_hash;
 use std::time::Duration;
@@ -153,7 +153,7 @@ async fn several_shards_are_read_in_one_call_each_from_its_own_place() {
 
     let unknown = ReadShardStreamRequest { shard_id: 12345, ..read(0, special(SpecialOffset::Earliest)) };
     let limited = ReadShardStreamRequest { max_read_batches: 1, ..read(0, special(SpecialOffset::Earliest)) };
-    let many = vec![read(0, special(SpecialOffset::Earliest)); MOST_READS + 1];
+    let many = vec![read(0, special(SpecialOffset::Earliest)); MAX_READS + 1];
     for (reads, words) in
         [(vec![unknown], "12345"), (vec![limited], "no limit of batches"), (many, "at most 128")]
     {

@@ -14,7 +14,7 @@ use hstream_server::io::run::{Position, Positions, Run, Waiting};
 use hstream_server::io::saved::{Saved, TASKS, forget};
 use hstream_server::io::secrets::{MASK, SecretPlaces, Secrets};
 use hstream_server::io::settings::{Begin, Config, Members, Portion, Schema, Settings, merge};
-use hstream_server::io::sink::{MOST_STREAMS, begin, run as run_sink};
+use hstream_server::io::sink::{MAX_STREAMS, begin, run as run_sink};
 use hstream_server::io::source::run as run_source;
 use hstream_server::io::task_log::{Level, TaskLog};
 use hstream_server::io::{Activity, Definition, End, Failure, Progress, Status, Wanted};

@@ -21,7 +21,7 @@ const BLOCK: usize = 64 << 10;
 /// Columns that are no fields of the record.
 const OWN: [&str; 3] = ["@id", "@time", "@key"];
 /// Fields without a column that are remembered.
-const MOST_NAMES: usize = 100;
+const MAX_NAMES: usize = 100;
 
 /// How records are written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -206,7 +206,7 @@ impl Columns {
                 (None, _) => String::new(),
             });
         }
-        if !self.are_chosen && self.left_out.len() < MOST_NAMES {
+        if !self.are_chosen && self.left_out.len() < MAX_NAMES {
             self.left_out.extend(fields.into_iter().map(|(name, _)| name));
         }
         self.write_row(out, cells)

@@ -4,7 +4,7 @@ use super::token::{Kind, Token, code};
 use std::sync::Arc;
 
 /// Longest text that a statement may have. Servers take less.
-const MOST_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 /// One statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,8 +133,8 @@ impl Splitter {
             column += piece.chars().count();
             rest = behind;
         }
-        if self.text.len() > MOST_BYTES {
-            let (line, most) = (self.place.0, MOST_BYTES >> 20);
+        if self.text.len() > MAX_BYTES {
+            let (line, most) = (self.place.0, MAX_BYTES >> 20);
             return Err(
                 self.told(&format!("the statement that begins in line {line} has no end within {most} MiB"))
             );

@@ -6,7 +6,7 @@ use super::{Admitted, Cluster, NodeAddress, Patience};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MOST_BATCHES, ShardBatch,
+    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MAX_BATCHES, ShardBatch,
 };
 use http::uri::PathAndQuery;
 use std::{
@@ -26,7 +26,7 @@ const CALLS: usize = 4;
 /// Batches gather no longer than this, however long the way to the node is.
 const MOMENT: Duration = Duration::from_millis(2);
 /// Nor do they gather beyond this many bytes.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// A node that did not take the call is asked again after this time: another version may serve there.
 const REFUSED: Duration = Duration::from_secs(60);
 /// Larger batches have a call of their own, which sends them from where they lie.
@@ -100,7 +100,7 @@ impl Gathering {
         let mut gathered = self.gathered.lock();
         gathered.bytes += waiting.batch.records.len();
         gathered.waiting.push(waiting);
-        if gathered.waiting.len() == MOST_BATCHES || gathered.bytes >= MOST_BYTES {
+        if gathered.waiting.len() == MAX_BATCHES || gathered.bytes >= MAX_BYTES {
             return (Some(self.depart(&mut gathered)), false);
         }
         (None, !std::mem::replace(&mut gathered.is_attended, true))
@@ -299,11 +299,11 @@ mod tests {
     fn enough_for_a_call_leaves_at_once_and_counts_as_one() {
         let gathering = Arc::<Gathering>::default();
         let places: Vec<Place> = (0..CALLS).map(|_| gathering.enter().unwrap()).collect();
-        for _ in 1..MOST_BATCHES {
+        for _ in 1..MAX_BATCHES {
             assert!(gathering.add(waiting()).0.is_none());
         }
         let (batches, place) = gathering.add(waiting()).0.unwrap();
-        assert_eq!(batches.len(), MOST_BATCHES);
+        assert_eq!(batches.len(), MAX_BATCHES);
         drop(places);
         let _others: Vec<Place> = (1..CALLS).map(|_| gathering.enter().unwrap()).collect();
         assert!(gathering.enter().is_none());

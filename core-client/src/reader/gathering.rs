@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::lock::Mutex;
 use hstreamdb_proto::api::{ReadShardStreamRequest, ReceivedRecord};
-use hstreamdb_proto::extension::MOST_READS;
+use hstreamdb_proto::extension::MAX_READS;
 use tokio::sync::mpsc;
 
 /// What came for one shard of a shared call.
@@ -54,7 +54,7 @@ impl Gathering {
         let mut waiting = self.0.lock();
         waiting.push(read);
         match waiting.len() {
-            MOST_READS => Added::Full(std::mem::take(&mut waiting)),
+            MAX_READS => Added::Full(std::mem::take(&mut waiting)),
             1 => Added::First,
             _ => Added::Waits,
         }

@@ -9,7 +9,7 @@ use crate::node::append::append;
 use crate::store::ProducerStamp;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use hstreamdb_proto::extension::{
-    AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MOST_BATCHES, ShardBatch,
+    AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MAX_BATCHES, ShardBatch,
 };
 use tonic::{Request, Response, Status};
 
@@ -24,8 +24,8 @@ pub(super) fn append_batches(
     request: Request<AppendBatchesRequest>,
 ) -> Result<Response<Outcomes>> {
     let AppendBatchesRequest { batches } = request.into_inner();
-    if batches.len() > MOST_BATCHES {
-        let text = format!("{} batches in one call; this server takes at most {MOST_BATCHES}", batches.len());
+    if batches.len() > MAX_BATCHES {
+        let text = format!("{} batches in one call; this server takes at most {MAX_BATCHES}", batches.len());
         return Err(ServerError::new(Class::InvalidRequest, text));
     }
     let appended = |(place, batch): (u32, ShardBatch)| {

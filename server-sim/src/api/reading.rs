@@ -10,7 +10,7 @@ use crate::store::{LogStore, ShardId, background};
 use crate::stream::Stream;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
-use hstreamdb_proto::extension::{MOST_READS, ReadShardsRequest};
+use hstreamdb_proto::extension::{MAX_READS, ReadShardsRequest};
 use hstreamdb_proto::{api as wire, metadata};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
@@ -86,8 +86,8 @@ pub(super) async fn shards(
 ) -> Result<Responses<wire::ReadStreamResponse>> {
     let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
     let reads = request.into_inner().reads;
-    if reads.len() > MOST_READS {
-        let text = format!("{} shards in one call; this server takes at most {MOST_READS}", reads.len());
+    if reads.len() > MAX_READS {
+        let text = format!("{} shards in one call; this server takes at most {MAX_READS}", reads.len());
         return Err(ServerError::new(Class::InvalidRequest, text));
     }
     let mut shards = Vec::with_capacity(reads.len());

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Nodes of one cluster; more would only be slow in one process.
-const MOST_NODES: u32 = 64;
+const MAX_NODES: u32 = 64;
 /// Between the ports of one node and the next.
 const PORT_STEP: u16 = 10;
 /// Threads that the store and the control of the cluster run on.
@@ -146,8 +146,8 @@ impl TestClusterBuilder {
 
     /// On the runtime of the cluster.
     async fn open(mut self) -> Result<Inner, TestClusterError> {
-        if !(1..=MOST_NODES).contains(&self.nodes) {
-            let text = format!("a test cluster has 1 to {MOST_NODES} nodes, not {}", self.nodes);
+        if !(1..=MAX_NODES).contains(&self.nodes) {
+            let text = format!("a test cluster has 1 to {MAX_NODES} nodes, not {}", self.nodes);
             return Err(TestClusterError::Settings(text));
         }
         let folder = match &self.data_dir {

@@ -31,7 +31,7 @@ struct Running {
 }
 
 /// Reads of a view that wait for it.
-const MOST_ASKS: usize = 256;
+const MAX_ASKS: usize = 256;
 
 impl ServedTask for ServedQuery {
     fn name(&self) -> &str {
@@ -75,7 +75,7 @@ impl ServedQuery {
     /// Starts its runs after `pause`. None is under way. The caller has its turn.
     pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
         let (progress, figures) = (Arc::new(Progress::after(earlier)), Figures::default());
-        let (asks, asked) = mpsc::channel(MOST_ASKS);
+        let (asks, asked) = mpsc::channel(MAX_ASKS);
         let runs = |halt| {
             let (id, foundation) = (self.id.clone(), self.foundation.clone());
             let (claim, progress, figures) = (claim.clone(), progress.clone(), figures.clone());

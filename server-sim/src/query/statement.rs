@@ -9,7 +9,7 @@ use hstream_query::engine::{Options, Query, SqlError, Statement};
 use std::sync::Arc;
 
 /// Most streams that a query reads.
-const MOST_SOURCES: usize = 16;
+const MAX_SOURCES: usize = 16;
 /// A push query is stored as this text followed by its `SELECT`. The name of the stream is not used.
 pub(super) const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
 
@@ -96,8 +96,8 @@ impl Queries {
         for name in read.query.sources.iter_mut().chain(written) {
             name.insert_str(0, &new.namespace);
         }
-        if read.query.sources.len() > MOST_SOURCES {
-            let text = format!("a query reads at most {MOST_SOURCES} streams");
+        if read.query.sources.len() > MAX_SOURCES {
+            let text = format!("a query reads at most {MAX_SOURCES} streams");
             return Err(wrong_sql(&SqlError { class: "Codegen", at: None, text }));
         }
         Ok(read)

@@ -18,7 +18,7 @@ const WITHIN: Duration = Duration::from_secs(20);
 /// Pause before a view that does not run yet is looked for again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// Most bytes of an answer: what our clients take unless they are told otherwise, with some room.
-const MOST_BYTES: usize = 30 << 20;
+const MAX_BYTES: usize = 30 << 20;
 
 impl Queries {
     /// The query that fills a view; the store is asked before it is said that there is none.
@@ -80,9 +80,9 @@ impl Queries {
 
 fn small_enough(rows: Vec<Bytes>) -> Result<Vec<Bytes>> {
     let bytes: usize = rows.iter().map(Bytes::len).sum();
-    if bytes > MOST_BYTES {
+    if bytes > MAX_BYTES {
         let text = format!(
-            "the answer has {} rows and {bytes} bytes, at most {MOST_BYTES} are sent: ask for fewer with WHERE",
+            "the answer has {} rows and {bytes} bytes, at most {MAX_BYTES} are sent: ask for fewer with WHERE",
             rows.len()
         );
         return Err(ServerError::new(Class::ResourceExhausted, text));

@@ -19,7 +19,7 @@ const NO_READER: &str = "EmptyShardReader";
 /// Owners asked one after another while the reader moves.
 const OWNERS: u32 = 3;
 /// Ids kept for deletion. More can only come together while a server takes creations and refuses deletions.
-const MOST_REMAINS: usize = 100;
+const MAX_REMAINS: usize = 100;
 
 /// Whether the error says that the server has no such reader.
 pub(crate) fn is_gone(error: &Error) -> bool {
@@ -181,7 +181,7 @@ impl Remains {
         if ids.iter().any(|known| known == id) {
             return;
         }
-        if ids.len() >= MOST_REMAINS {
+        if ids.len() >= MAX_REMAINS {
             let id = ids.remove(0);
             tracing::warn!(id, "a polled reader is left on the server: too many could not be deleted");
         }

@@ -11,10 +11,10 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
 /// Most bytes of a record that its note repeats. Written as JSON they take at most six times as much, and published clients receive 4 MiB.
-const MOST_TEXT: usize = 512 << 10;
+const MAX_TEXT: usize = 512 << 10;
 /// Most notes of one batch, and most bytes of their records.
-const MOST_NOTES: u32 = 1000;
-const MOST_BYTES: usize = 1 << 20;
+const MAX_NOTES: u32 = 1000;
+const MAX_BYTES: usize = 1 << 20;
 
 /// The members of a note.
 pub type Note = Map<String, Value>;
@@ -23,11 +23,11 @@ pub type Note = Map<String, Value>;
 pub fn repeat(note: &mut Note, record: &[u8]) {
     let (name, value, is_cut) = match std::str::from_utf8(record) {
         Ok(text) => {
-            let kept = text.get(..text.floor_char_boundary(MOST_TEXT)).unwrap_or_default();
+            let kept = text.get(..text.floor_char_boundary(MAX_TEXT)).unwrap_or_default();
             ("text", kept.to_owned(), kept.len() < text.len())
         }
         Err(_) => {
-            let kept = record.get(..MOST_TEXT).unwrap_or(record);
+            let kept = record.get(..MAX_TEXT).unwrap_or(record);
             ("base64", STANDARD.encode(kept), kept.len() < record.len())
         }
     };
@@ -95,7 +95,7 @@ impl Notes {
             let text = Value::Object(note).to_string();
             let (attributes, key) = ([("", None); 2], self.connector.as_str());
             batch.push(&NewRecord { header: &header, attributes, key, payload: text.as_bytes() });
-            let is_full = batch.records() == MOST_NOTES || batch.content_len() >= MOST_BYTES;
+            let is_full = batch.records() == MAX_NOTES || batch.content_len() >= MAX_BYTES;
             if is_full || notes.peek().is_none() {
                 let appended = self.reach.append_note(shard.id, std::mem::take(&mut batch).finish()).await;
                 appended.map_err(|error| unwritten(error.to_string()))?;
@@ -180,8 +180,8 @@ mod tests {
         };
         assert_eq!(repeated("{\"a\":\"ä\"}".as_bytes()), json!({"text": "{\"a\":\"ä\"}"}));
         assert_eq!(repeated(b"\xff\x00"), json!({"base64": "/wA="}));
-        let long = repeated(format!("x{}", "ä".repeat(MOST_TEXT / 2)).as_bytes());
-        assert_eq!((long["text"].as_str().unwrap().len(), &long["is_cut"]), (MOST_TEXT - 1, &json!(true)));
-        assert_eq!(repeated(&[0xff; MOST_TEXT + 1])["is_cut"], true);
+        let long = repeated(format!("x{}", "ä".repeat(MAX_TEXT / 2)).as_bytes());
+        assert_eq!((long["text"].as_str().unwrap().len(), &long["is_cut"]), (MAX_TEXT - 1, &json!(true)));
+        assert_eq!(repeated(&[0xff; MAX_TEXT + 1])["is_cut"], true);
     }
 }

@@ -1,6 +1,6 @@
 //! Expressions, and their value for one row.
 
-use crate::functions::{self, Function, MOST_BYTES, Outcome, TOO_LONG, cast::Target};
+use crate::functions::{self, Function, MAX_BYTES, Outcome, TOO_LONG, cast::Target};
 use crate::interval::Interval;
 use crate::number::finite;
 use crate::value::Value;
@@ -167,7 +167,7 @@ impl Expression {
             if matches!(argument, Expression::Call { .. }) {
                 bytes += value.text_bytes();
             }
-            if bytes > MOST_BYTES {
+            if bytes > MAX_BYTES {
                 return Err(TOO_LONG.into());
             }
             values.push(value);
@@ -223,7 +223,7 @@ impl Operation {
         };
         match &result {
             // Each quotes what the one inside has quoted: such texts double with every level.
-            Ok(Value::Text(text) | Value::Json(text)) if text.len() > MOST_BYTES => Err(TOO_LONG.into()),
+            Ok(Value::Text(text) | Value::Json(text)) if text.len() > MAX_BYTES => Err(TOO_LONG.into()),
             _ => result,
         }
     }

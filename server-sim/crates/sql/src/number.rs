@@ -1,7 +1,7 @@
 //! Which numbers are INTEGERs, and which are FLOATs.
 
 /// Integers up to this size are floats, too.
-pub(crate) const MOST_EXACT: u64 = 1 << 53;
+pub(crate) const MAX_EXACT: u64 = 1 << 53;
 
 /// The integer that a number is.
 pub(crate) fn whole(number: f64) -> Option<i64> {

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use hstream_query::engine::{Dropped, Output, SqlError, Step};
 
 /// Largest result: what a server takes unless it is told otherwise, with some room for its batch.
-const MOST_RESULT_BYTES: usize = (1 << 20) - 1024;
+const MAX_RESULT_BYTES: usize = (1 << 20) - 1024;
 /// Most bytes of results that one step gives.
-const MOST_STEP_BYTES: usize = 256 << 20;
+const MAX_STEP_BYTES: usize = 256 << 20;
 
 /// Reasons under which rows are counted.
 pub(crate) const NO_ROW: &str = "no JSON object";
@@ -46,7 +46,7 @@ impl Results {
     ) -> Result<(), Refusal> {
         let start = self.out.len();
         let written = record::write(&mut self.out, &key, write).and_then(|()| match self.out.len() - start {
-            ..=MOST_RESULT_BYTES => Ok(()),
+            ..=MAX_RESULT_BYTES => Ok(()),
             bytes => Err((NO_RECORD, format!("it would have {bytes} bytes"))),
         });
         match written {
@@ -70,7 +70,7 @@ impl Results {
     /// There are too many results for one step.
     pub(crate) fn check(&self) -> Result<(), SqlError> {
         match self.out.len() {
-            ..=MOST_STEP_BYTES => Ok(()),
+            ..=MAX_STEP_BYTES => Ok(()),
             _ => Err(refused("the results of one step take too much memory: name fewer columns")),
         }
     }

@@ -1,6 +1,6 @@
 //! Rows as records hold them: the wire form of `google.protobuf.Struct`, read and written without building one.
 
-use crate::number::MOST_EXACT;
+use crate::number::MAX_EXACT;
 use crate::value::{Value, quoted};
 use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -381,7 +381,7 @@ enum Form<'a> {
 impl Form<'_> {
     fn write(self, out: &mut Vec<u8>, value: &Value<'_>) {
         let number = match (self, value) {
-            (Form::Read { .. }, Value::Integer(value)) if value.unsigned_abs() <= MOST_EXACT => *value as f64,
+            (Form::Read { .. }, Value::Integer(value)) if value.unsigned_abs() <= MAX_EXACT => *value as f64,
             (Form::Read { .. }, Value::Float(value)) => *value,
             _ => return write_scalar(out, value),
         };

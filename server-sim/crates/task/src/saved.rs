@@ -15,7 +15,7 @@ const NUMBER: &str = "number";
 /// First byte of a value: how the rest is written. Releases to come may know others.
 const ZSTD: u8 = 1;
 /// Most bytes of a compressed value, whatever the store. Every node that uses the store may hold a copy of it.
-const MOST_STORED: usize = 16 * 1024 * 1024;
+const MAX_STORED: usize = 16 * 1024 * 1024;
 /// Most bytes of a value; what is stored and becomes more is damaged.
 const MOST: usize = 256 * 1024 * 1024;
 /// Values above this size are compressed on a thread of their own.
@@ -154,9 +154,9 @@ async fn pack(key: &str, value: Bytes) -> Result<Bytes, StoreError> {
     })
     .await
     .map_err(|error| StoreError::Io(format!("{key:?} cannot be compressed: {error}")))?;
-    if packed.len() > MOST_STORED || size > MOST {
+    if packed.len() > MAX_STORED || size > MOST {
         return Err(StoreError::Io(format!(
-            "{key:?} has {size} bytes, {} compressed, and at most {MOST_STORED} can be kept",
+            "{key:?} has {size} bytes, {} compressed, and at most {MAX_STORED} can be kept",
             packed.len()
         )));
     }
@@ -264,7 +264,7 @@ mod tests {
     async fn what_cannot_be_kept_is_refused_before_anything_is_written() {
         let meta = store().await;
         let (_, saved) = owner(&meta, 1).await;
-        let mut noise = vec![0; MOST_STORED + 1024];
+        let mut noise = vec![0; MAX_STORED + 1024];
         rand::fill(&mut noise[..]);
         let values = vec![("run".to_owned(), Bytes::from("1")), ("state".to_owned(), noise.into())];
         let refused = saved.put(values).await.unwrap_err().to_string();

@@ -26,7 +26,7 @@ const FRESH: Duration = Duration::from_millis(900);
 /// hangs.
 const WITHIN: Duration = Duration::from_secs(3);
 /// Most bytes of one node's figures: those of half a million streams.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// The figures that were asked for last.
 #[derive(Debug, Default)]
@@ -105,7 +105,7 @@ pub(super) async fn ask(
         return figures::of_node(node, &question).await.map_err(|error| error.to_string());
     }
     let channel = node.peers.channel(member.internal).map_err(|error| error.to_string())?;
-    let mut client = NodeClient::new(channel).max_decoding_message_size(MOST_BYTES);
+    let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_BYTES);
     let mut request = Link::request(caller, question);
     // All readers share the figures, and each is shown a part of them.
     let server = Principal::new("console", Rights::ALL);

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Longest reason of a refusal, in bytes.
-const MOST_SAID: usize = 800;
+const MAX_SAID: usize = 800;
 /// The next part of a body may take so long.
 pub(super) const STALL: Duration = Duration::from_secs(60);
 /// How much a member that does not exist has in common with the one that was meant, between 0 and 1.
@@ -201,11 +201,11 @@ pub(super) fn bad(text: &str) -> Problem {
 
 /// A text without its middle if it is long: it may repeat what a request says.
 fn shortened(text: &str) -> Cow<'_, str> {
-    if text.len() <= MOST_SAID {
+    if text.len() <= MAX_SAID {
         return text.into();
     }
-    let begin = text.get(..text.floor_char_boundary(MOST_SAID / 2)).unwrap_or_default();
-    let end = text.get(text.ceil_char_boundary(text.len() - MOST_SAID / 2)..).unwrap_or_default();
+    let begin = text.get(..text.floor_char_boundary(MAX_SAID / 2)).unwrap_or_default();
+    let end = text.get(text.ceil_char_boundary(text.len() - MAX_SAID / 2)..).unwrap_or_default();
     format!("{begin} … {end}").into()
 }
 
@@ -282,7 +282,7 @@ mod tests {
         }
         let digits = "9".repeat(900_000);
         let problem = parse::<Wanted>(format!(r#"{{"name":"a","most":{digits}}}"#).as_bytes()).unwrap_err();
-        assert!(problem.message.len() < 2 * MOST_SAID, "{}", problem.message.len());
+        assert!(problem.message.len() < 2 * MAX_SAID, "{}", problem.message.len());
         assert!(problem.message.starts_with("the body is wrong at most: "), "{}", problem.message);
         let problem = text(b"{\"name\":\"Z\xfcrich\"}").unwrap_err();
         assert!(problem.message.contains("Windows-1252"), "{}", problem.message);

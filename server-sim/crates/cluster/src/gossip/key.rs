@@ -12,9 +12,9 @@ use std::sync::Arc;
 /// Fewer bytes can be guessed.
 const LEAST_BYTES: usize = 16;
 /// More do not make it stronger, and a file that is larger is none with a key.
-const MOST_BYTES: usize = 1024;
+const MAX_BYTES: usize = 1024;
 /// Text of that many bytes in either notation, also with two bytes a character, and room for line ends.
-const MOST_TEXT: u64 = 8192;
+const MAX_TEXT: u64 = 8192;
 
 /// Base64 as people paste it: with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -23,7 +23,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 /// Keys at a time: an old one, a new one, and room for a mistake.
-const MOST_KEYS: usize = 4;
+const MAX_KEYS: usize = 4;
 
 /// What authenticates gossip: 16 to 1,024 bytes that all nodes of a cluster share. It never shows in logs.
 ///
@@ -41,11 +41,11 @@ pub enum KeyError {
     Notation,
     /// It has too few or too many bytes.
     #[error(
-        "the gossip key has {0} bytes; it needs {LEAST_BYTES} to {MOST_BYTES}, make one with `openssl rand -hex 32`"
+        "the gossip key has {0} bytes; it needs {LEAST_BYTES} to {MAX_BYTES}, make one with `openssl rand -hex 32`"
     )]
     Length(usize),
     /// There are too many keys.
-    #[error("there are {0} gossip keys; an old and a new one are enough, {MOST_KEYS} are the most")]
+    #[error("there are {0} gossip keys; an old and a new one are enough, {MAX_KEYS} are the most")]
     Many(usize),
     /// The file cannot be read.
     #[error("cannot read the gossip key from {}: {source}", path.display())]
@@ -82,7 +82,7 @@ impl GossipKey {
         use std::io::Read as _;
         let mut bytes = Vec::new();
         std::fs::File::open(path)
-            .and_then(|file| file.take(MOST_TEXT).read_to_end(&mut bytes))
+            .and_then(|file| file.take(MAX_TEXT).read_to_end(&mut bytes))
             .map_err(|source| KeyError::File { path: path.to_owned(), source })?;
         let refused = |reason| KeyError::Content { path: path.to_owned(), reason: Box::new(reason) };
         let text = encoding::decode(&bytes).map_err(|_| refused(KeyError::Notation))?;
@@ -108,14 +108,14 @@ impl FromStr for GossipKey {
         let keys = keys.collect::<Result<Arc<[_]>, _>>()?;
         match keys.len() {
             0 => Err(KeyError::Length(0)),
-            1..=MOST_KEYS => Ok(GossipKey(keys)),
+            1..=MAX_KEYS => Ok(GossipKey(keys)),
             many => Err(KeyError::Many(many)),
         }
     }
 }
 
 fn checked(bytes: Vec<u8>) -> Result<Box<[u8]>, KeyError> {
-    if !(LEAST_BYTES..=MOST_BYTES).contains(&bytes.len()) {
+    if !(LEAST_BYTES..=MAX_BYTES).contains(&bytes.len()) {
         return Err(KeyError::Length(bytes.len()));
     }
     Ok(bytes.into())
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn what_is_no_key_is_refused_with_what_to_do_and_without_showing_it() {
-        let long = "ab".repeat(MOST_BYTES + 1);
+        let long = "ab".repeat(MAX_BYTES + 1);
         for (text, reason) in [
             ("", "has 0 bytes"),
             ("c0ffee", "has 3 bytes"),

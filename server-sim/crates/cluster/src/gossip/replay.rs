@@ -12,7 +12,7 @@ const BLOCKS: usize = 32;
 /// packets a second, so a packet may be a minute late.
 const WIDTH: u64 = 64 * (BLOCKS as u64 - 1);
 /// Senders that are remembered. Only holders of the key get in here, if there is a key.
-const MOST_SENDERS: usize = 1024;
+const MAX_SENDERS: usize = 1024;
 /// A sender that was silent for so long makes room for another one when the table is full.
 const SILENCE: Duration = Duration::from_secs(3600);
 
@@ -35,7 +35,7 @@ impl Heard {
     /// # Errors
     /// [`Refusal::Replayed`], [`Refusal::OldRun`] when a later run of that node was heard, [`Refusal::Crowded`].
     pub fn note(&mut self, id: NodeId, generation: u64, counter: u64, now: Instant) -> Result<(), Refusal> {
-        if !self.senders.contains_key(&id) && self.senders.len() >= MOST_SENDERS {
+        if !self.senders.contains_key(&id) && self.senders.len() >= MAX_SENDERS {
             self.make_room(now)?;
         }
         let fresh = || Sender { generation, window: Window::default(), last: now };

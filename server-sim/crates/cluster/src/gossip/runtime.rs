@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Most seeds there may be; every one of them is looked for as long as the node runs.
-const MOST_SEEDS: usize = 64;
+const MAX_SEEDS: usize = 64;
 /// How long leaving may take.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -120,7 +120,7 @@ impl Gossip {
         let GossipStart { me, seeds, settings, cluster_name, store_id, key, net, socket, session, seed } =
             start;
         settings.check().map_err(GossipError::Settings)?;
-        if seeds.len() > MOST_SEEDS {
+        if seeds.len() > MAX_SEEDS {
             return Err(GossipError::Seeds(seeds.len()));
         }
         let mut rng = StdRng::seed_from_u64(seed);

@@ -18,7 +18,7 @@ const LINGER: Duration = Duration::from_secs(2);
 /// Time between SIGTERM and SIGKILL.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Characters of a connector's own message that an error shows.
-const MOST_CHARS: usize = 1000;
+const MAX_CHARS: usize = 1000;
 
 /// An answer, or why there is no good one; the failure is final if the connector refuses its configuration. Secrets that the log knows
 /// are masked. Behind it is the newest configuration if the connector has sent one, whatever it says. That is to be stored at once:
@@ -239,7 +239,7 @@ impl Command<'_> {
     fn sentence(&self, what: &str, why: &str) -> String {
         let Program { kind, target, .. } = self.program;
         let line = why.split_whitespace().collect::<Vec<_>>().join(" ");
-        let end = line.char_indices().nth(MOST_CHARS).map_or(line.len(), |(end, _)| end);
+        let end = line.char_indices().nth(MAX_CHARS).map_or(line.len(), |(end, _)| end);
         let more = if end < line.len() { " …" } else { "" };
         format!("the {kind} {target:?} {what}: {}{more}", line.get(..end).unwrap_or_default())
     }

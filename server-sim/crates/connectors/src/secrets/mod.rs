@@ -26,10 +26,10 @@ use std::collections::BTreeSet;
 pub const MASK: &str = "**********";
 
 /// Secrets that an error names.
-const MOST_NAMES: usize = 10;
+const MAX_NAMES: usize = 10;
 /// Levels and places of a specification that are looked at; it may refer to itself.
 const DEEPEST: usize = 24;
-const MOST_PLACES: usize = 50_000;
+const MAX_PLACES: usize = 50_000;
 /// Stands for every member and every element.
 const ANY: &str = "*";
 /// Members that hold a secret unless the specification says something about them.
@@ -49,7 +49,7 @@ impl SecretPlaces {
     /// The places that a specification, a JSON Schema, marks as secret.
     pub fn of(specification: &Value) -> SecretPlaces {
         let mut places = SecretPlaces::default();
-        let mut budget = MOST_PLACES;
+        let mut budget = MAX_PLACES;
         places.collect(specification, specification, &mut Vec::new(), DEEPEST, &mut budget);
         places
     }
@@ -267,8 +267,8 @@ fn masks(config: &Members) -> Vec<String> {
 }
 
 fn named(places: &[String]) -> String {
-    let named: Vec<String> = places.iter().take(MOST_NAMES).map(|place| format!("{place:?}")).collect();
-    let more = match places.len().saturating_sub(MOST_NAMES) {
+    let named: Vec<String> = places.iter().take(MAX_NAMES).map(|place| format!("{place:?}")).collect();
+    let more = match places.len().saturating_sub(MAX_NAMES) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };

@@ -16,7 +16,7 @@ const SHORTEST_LINE: usize = 8;
 /// Bytes of the shortest secret that is looked for in base64 and hex. Less of them looks like an ordinary word or number.
 const SHORTEST_CHANGED: usize = 5;
 /// Most bytes that are looked for. The newest secrets come first; a service account's key with all its forms has 100 KB.
-const MOST_BYTES: usize = 512 << 10;
+const MAX_BYTES: usize = 512 << 10;
 /// Encodings around each other that are seen through, as of a URL in JSON.
 const LAYERS: usize = 2;
 
@@ -43,7 +43,7 @@ impl fmt::Debug for Secrets {
 
 impl Secrets {
     pub(super) fn new(plain: Vec<String>) -> Secrets {
-        let (mut known, mut left) = (HashSet::new(), MOST_BYTES);
+        let (mut known, mut left) = (HashSet::new(), MAX_BYTES);
         let mut is_new = |form: &Vec<u8>| {
             // What is found in the mask would be masked again and again.
             let is_new = !is_in_mask(form) && form.len() <= left && known.insert(form.clone());

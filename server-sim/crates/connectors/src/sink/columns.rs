@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 
 /// Most members of a record. Beyond it names are data, and no table has so many columns.
-pub(super) const MOST_COLUMNS: usize = 1000;
+pub(super) const MAX_COLUMNS: usize = 1000;
 /// Most members of an object inside a record that are declared one by one.
-const MOST_MEMBERS: usize = 200;
+const MAX_MEMBERS: usize = 200;
 /// Levels of objects and arrays inside a record that are declared member by member.
 const LEVELS: u32 = 6;
 
@@ -163,7 +163,7 @@ impl Type {
             b'{' => {
                 let mut columns = Columns::default();
                 columns.widen(value, None, levels - 1);
-                if columns.len() > MOST_MEMBERS { Type::AnyObject } else { Type::Object(columns) }
+                if columns.len() > MAX_MEMBERS { Type::AnyObject } else { Type::Object(columns) }
             }
             b'[' if levels == 0 => Type::AnyArray,
             b'[' => {
@@ -206,7 +206,7 @@ impl Type {
             }
             (Type::Object(columns), Some(b'{')) => {
                 columns.widen(value, None, levels.saturating_sub(1));
-                if columns.len() > MOST_MEMBERS {
+                if columns.len() > MAX_MEMBERS {
                     *self = Type::AnyObject;
                 }
             }
@@ -335,9 +335,9 @@ mod tests {
             format!("{{\"by\":{{{}}}}}", members.join(","))
         };
         let any = json!({"by": {"type": ["null", "object"], "additionalProperties": true}});
-        assert_eq!(types(&[&object(MOST_MEMBERS + 1)]), any);
-        assert_eq!(types(&[&object(1), &object(MOST_MEMBERS + 1), &object(1)]), any);
-        assert_ne!(types(&[&object(MOST_MEMBERS)]), any);
+        assert_eq!(types(&[&object(MAX_MEMBERS + 1)]), any);
+        assert_eq!(types(&[&object(1), &object(MAX_MEMBERS + 1), &object(1)]), any);
+        assert_ne!(types(&[&object(MAX_MEMBERS)]), any);
         let deep = format!("{}1{}", r#"{"a":"#.repeat(50), "}".repeat(50));
         assert_eq!(types(&[&deep]).to_string().matches("properties").count(), LEVELS as usize);
     }

@@ -3,7 +3,7 @@
 use super::awaited::Awaited;
 use super::ledger::{Mark, NeverSent};
 use super::outlet::Outlet;
-use super::rejected::MOST_WAITING;
+use super::rejected::MAX_WAITING;
 use crate::airbyte::{Cause, Message, Scope, State, StreamState, Trace, TraceError};
 use crate::process::{Line, Lines};
 use crate::run::Failure;
@@ -47,7 +47,7 @@ pub(super) async fn listen(
             }
             Some(Message::Rejected(record)) => {
                 rejected.push(record);
-                if rejected.len() == MOST_WAITING || !outlet.keeps_notes() {
+                if rejected.len() == MAX_WAITING || !outlet.keeps_notes() {
                     outlet.leave_out(std::mem::take(&mut rejected)).await?;
                 }
             }

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
 
 /// Most bytes of lines that are written at once, one longer line aside.
-const MOST_AT_ONCE: usize = 256 * 1024;
+const MAX_AT_ONCE: usize = 256 * 1024;
 /// The same for a destination that is slow: what was begun has to be written to its end before the input can end.
 const LEAST_AT_ONCE: usize = 4 * 1024;
 /// Writes that take longer get smaller, and those that take a tenth of it larger.
@@ -251,13 +251,13 @@ impl<'a> Feed<'a> {
         self.in_a_row = self.in_a_row.saturating_add(self.buffer.len());
         self.buffer.clear();
         // A long line is rare.
-        self.buffer.shrink_to(2 * MOST_AT_ONCE);
+        self.buffer.shrink_to(2 * MAX_AT_ONCE);
         let took = began.elapsed();
         if took > SLOW {
             self.at_once = (self.at_once / 2).max(LEAST_AT_ONCE);
-        } else if took < SLOW / 10 && self.in_a_row > PIPE_BYTES && self.at_once < MOST_AT_ONCE {
-            self.at_once = (self.at_once * 2).min(MOST_AT_ONCE);
-            if self.at_once == MOST_AT_ONCE {
+        } else if took < SLOW / 10 && self.in_a_row > PIPE_BYTES && self.at_once < MAX_AT_ONCE {
+            self.at_once = (self.at_once * 2).min(MAX_AT_ONCE);
+            if self.at_once == MAX_AT_ONCE {
                 input.enlarge();
             }
         }

@@ -51,7 +51,10 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// Most streams of one connector: each takes a process of 100 MB.
-pub const MOST_STREAMS: usize = 8;
+pub const MAX_STREAMS: usize = 8;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_STREAMS`")]
+pub const MOST_STREAMS: usize = MAX_STREAMS;
 
 /// Delivers the streams of a connector until the run is told to stop. Processes that have had their share are replaced meanwhile.
 ///
@@ -60,7 +63,7 @@ pub const MOST_STREAMS: usize = 8;
 pub async fn run(run: Run) -> Result<End, Failure> {
     let run = Arc::new(run);
     let names = &run.settings.streams;
-    if names.len() > MOST_STREAMS {
+    if names.len() > MAX_STREAMS {
         return Err(Failure::lasting(named::too_many()));
     }
     let reach = run.take_over().await?;

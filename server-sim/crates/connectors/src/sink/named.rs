@@ -1,6 +1,6 @@
 //! The streams that the settings of a sink name.
 
-use super::MOST_STREAMS;
+use super::MAX_STREAMS;
 use crate::near::{likeness, nearest};
 use crate::run::Failure;
 use crate::settings::Settings;
@@ -19,7 +19,7 @@ pub async fn objection(
     before: &[String],
     visible: impl Fn(&str) -> bool,
 ) -> Result<Option<String>> {
-    if settings.streams.len() > MOST_STREAMS {
+    if settings.streams.len() > MAX_STREAMS {
         return Ok(Some(too_many()));
     }
     for name in settings.streams.iter().filter(|name| !before.contains(name)) {
@@ -31,7 +31,7 @@ pub async fn objection(
 }
 
 pub(super) fn too_many() -> String {
-    format!("a connector takes at most {MOST_STREAMS} streams; create another one for the rest")
+    format!("a connector takes at most {MAX_STREAMS} streams; create another one for the rest")
 }
 
 /// The stream of that name.

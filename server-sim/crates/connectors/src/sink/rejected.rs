@@ -12,11 +12,11 @@ use hstreamdb_proto::api::RecordId;
 use serde_json::json;
 
 /// Records that are noted together. They wait for the next state that comes back: what it does not cover comes again.
-pub(super) const MOST_WAITING: usize = 1000;
+pub(super) const MAX_WAITING: usize = 1000;
 /// Bytes of records that are in memory for their notes.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// Characters of a reason that are kept.
-const MOST_CHARS: usize = 1000;
+const MAX_CHARS: usize = 1000;
 const ONE: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
 
 impl Outlet {
@@ -27,7 +27,7 @@ impl Outlet {
     /// There is no error stream, or it cannot be written; the destination names a record that is not of this stream.
     pub async fn leave_out(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
         let Some(first) = rejected.first() else { return Ok(()) };
-        let reason = |reason: &str| self.run.log.mask(&reason.chars().take(MOST_CHARS).collect::<String>());
+        let reason = |reason: &str| self.run.log.mask(&reason.chars().take(MAX_CHARS).collect::<String>());
         if !self.keeps_notes() {
             return Err(Failure::lasting(format!("the destination fails: {}", reason(&first.reason))));
         }
@@ -45,7 +45,7 @@ impl Outlet {
             note.insert("detail".to_owned(), json!(reason(&why)));
             bytes += self.repeat(&record, &mut batch, &mut note).await;
             notes.push(note);
-            if bytes >= MOST_BYTES {
+            if bytes >= MAX_BYTES {
                 self.note_all("rejected", std::mem::take(&mut notes)).await?;
                 bytes = 0;
             }

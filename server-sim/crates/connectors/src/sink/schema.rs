@@ -1,6 +1,6 @@
 //! What a destination is told about the records of a stream.
 
-use super::columns::{Columns, MOST_COLUMNS};
+use super::columns::{Columns, MAX_COLUMNS};
 use super::members::{Malformed, is_portable, members};
 use crate::settings;
 use hstream_records::content::Content;
@@ -146,9 +146,9 @@ impl Schema {
     /// Why the records cannot be declared, as a sentence: the user has to change the settings.
     pub fn settle(&mut self) -> Result<(), String> {
         self.columns.settle();
-        if self.columns.len() > MOST_COLUMNS {
+        if self.columns.len() > MAX_COLUMNS {
             return Err(format!(
-                "the records have more than {MOST_COLUMNS} different members; set \"schema\" to \"single_column\", which writes \
+                "the records have more than {MAX_COLUMNS} different members; set \"schema\" to \"single_column\", which writes \
                  each record into one column"
             ));
         }
@@ -303,7 +303,7 @@ mod tests {
     #[test]
     fn too_many_members_are_an_error_that_names_the_way_out() {
         let mut schema = Schema::new(&settings::Schema::Learned, &[], Columns::default());
-        for name in 0..=MOST_COLUMNS {
+        for name in 0..=MAX_COLUMNS {
             schema.learn(Content::Object(&format!("{{\"k{name}\":1}}")));
         }
         assert!(schema.settle().unwrap_err().contains("single_column"));

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use tokio::task::{JoinError, JoinSet};
 
 /// Most bytes that were read and are neither durable nor saved. Beyond it the source is held back.
-const MOST_HELD: usize = 16 << 20;
+const MAX_HELD: usize = 16 << 20;
 /// Bytes of lines that are read in a row before batches leave.
 const ROUND: usize = 256 << 10;
 /// Characters of a key that a message shows.
@@ -89,7 +89,7 @@ impl<'r> Reading<'r> {
     pub async fn read(&mut self, output: &mut Lines) -> Result<(), Failure> {
         loop {
             self.depart();
-            let room = self.lanes.held() + self.waiting.held() + self.saver.held() < MOST_HELD;
+            let room = self.lanes.held() + self.waiting.held() + self.saver.held() < MAX_HELD;
             self.silence.held_back(!room);
             tokio::select! {
                 biased;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Names that are remembered of streams that the settings do not choose.
-const MOST_UNKNOWN: usize = 1000;
+const MAX_UNKNOWN: usize = 1000;
 
 /// One stream of the source and the stream of ours that takes its records.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl Targets {
                 Err(place) => {
                     let found = self.by_name(stream.name);
                     is_new = found.is_none();
-                    if self.known.len() >= self.all.len() + MOST_UNKNOWN {
+                    if self.known.len() >= self.all.len() + MAX_UNKNOWN {
                         return (found.and_then(|place| self.all.get_mut(place)), false);
                     }
                     self.known.insert(place, (stream.to_owned(), found));
@@ -185,11 +185,11 @@ mod tests {
         assert_eq!(find(None, "users"), (None, false));
         assert_eq!(find(None, "other"), (None, true));
         assert_eq!(find(None, "plain"), (Some("plain".into()), false));
-        for number in 0..2 * MOST_UNKNOWN {
+        for number in 0..2 * MAX_UNKNOWN {
             let name = number.to_string();
             assert_eq!(find(None, &name).0, None);
         }
         assert_eq!(find(Some("b"), "users"), (Some("b.users".into()), false));
-        assert!(targets.known.len() < 2 * MOST_UNKNOWN);
+        assert!(targets.known.len() < 2 * MAX_UNKNOWN);
     }
 }

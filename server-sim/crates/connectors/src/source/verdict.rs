@@ -6,11 +6,11 @@ use crate::process::Exit;
 use crate::run::Failure;
 
 /// Errors that are kept of a run. The first ones tell most.
-const MOST_ERRORS: usize = 16;
+const MAX_ERRORS: usize = 16;
 /// Characters of a connector's message that a failure shows.
-const MOST_CHARS: usize = 500;
+const MAX_CHARS: usize = 500;
 /// Streams that a warning names.
-const MOST_NAMES: usize = 5;
+const MAX_NAMES: usize = 5;
 
 /// What a source said about errors.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Errors(Vec<TraceError>);
 
 impl Errors {
     pub fn add(&mut self, error: TraceError) {
-        if self.0.len() < MOST_ERRORS {
+        if self.0.len() < MAX_ERRORS {
             self.0.push(error);
         }
     }
@@ -26,7 +26,7 @@ impl Errors {
     /// The first error as a clause, and whether a further try makes no sense.
     fn tell(&self) -> Option<(String, bool)> {
         let first = self.0.first()?;
-        let message: String = first.message.chars().take(MOST_CHARS).collect();
+        let message: String = first.message.chars().take(MAX_CHARS).collect();
         let of = first.stream.as_ref().map(|stream| format!("stream {stream}: ")).unwrap_or_default();
         // Python sources end with an error that repeats those of their streams and always blames the configuration.
         let is_final = self.0.iter().all(|error| error.cause == Cause::Config);
@@ -76,8 +76,8 @@ pub(super) fn judge<'a>(
 
 /// A warning about these streams, as one sentence.
 pub(super) fn warning(incomplete: &[&StreamName]) -> Option<String> {
-    let named: Vec<_> = incomplete.iter().take(MOST_NAMES).map(ToString::to_string).collect();
-    let streams = match (incomplete.len(), incomplete.len().saturating_sub(MOST_NAMES)) {
+    let named: Vec<_> = incomplete.iter().take(MAX_NAMES).map(ToString::to_string).collect();
+    let streams = match (incomplete.len(), incomplete.len().saturating_sub(MAX_NAMES)) {
         (0, _) => return None,
         (1, _) => format!("stream {}", named.concat()),
         (_, 0) => format!("the streams {}", named.join(", ")),

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// Bytes of one message.
 pub(super) const PIECE: usize = 256 << 10;
 /// Messages without an answer.
-const MOST_OPEN: usize = 32;
+const MAX_OPEN: usize = 32;
 /// Time for the servers to agree which of them gets the stream. There is no answer at all if they choose a dead one.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the servers may take to answer a message.
@@ -67,7 +67,7 @@ impl Upload {
     /// # Errors
     /// Why the servers do not take it.
     pub async fn send(&mut self, piece: Bytes) -> Result<(), String> {
-        while self.open >= MOST_OPEN {
+        while self.open >= MAX_OPEN {
             self.piece_answered().await?;
         }
         self.sent += piece.len() as u64;

@@ -13,13 +13,13 @@ use tokio::time::{Instant, timeout_at};
 /// The servers tell each other within this time what they have stored.
 const COUNTED: Duration = Duration::from_millis(300);
 /// Most copies a stream has.
-const MOST_COPIES: usize = 5;
+const MAX_COPIES: usize = 5;
 
 /// What may still be appended. Between two answers of the servers it counts what comes by.
 #[derive(Debug)]
 pub struct Quota {
     /// For streams with so many copies, bytes without the reserve; accounts may have a limit for each number.
-    left: [AtomicI64; MOST_COPIES],
+    left: [AtomicI64; MAX_COPIES],
     /// Bytes that came by since the servers were asked last.
     came: AtomicI64,
     /// Bytes that `left` leaves out because the servers may not have counted them when they answered.
@@ -42,7 +42,7 @@ enum Room {
 impl Default for Quota {
     fn default() -> Self {
         Quota {
-            left: [const { AtomicI64::new(i64::MAX) }; MOST_COPIES],
+            left: [const { AtomicI64::new(i64::MAX) }; MAX_COPIES],
             came: AtomicI64::new(0),
             uncounted: AtomicI64::new(0),
             used: AtomicI64::new(0),
@@ -92,13 +92,13 @@ impl Quota {
     }
 
     fn left(&self, copies: u32) -> i64 {
-        let place = usize::try_from(copies).unwrap_or(1).clamp(1, MOST_COPIES) - 1;
+        let place = usize::try_from(copies).unwrap_or(1).clamp(1, MAX_COPIES) - 1;
         self.left.get(place).map_or(i64::MAX, |left| left.load(Ordering::Relaxed))
     }
 
     /// How long to wait before the servers are asked again, if an append may be waiting for their answer.
     pub fn ask_again(&self) -> Option<Duration> {
-        let is_unclear = (1..).take(MOST_COPIES).any(|copies| self.room(copies) == Room::Unclear);
+        let is_unclear = (1..).take(MAX_COPIES).any(|copies| self.room(copies) == Room::Unclear);
         is_unclear.then_some(COUNTED)
     }
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Most bytes that are asked for at once, and frames.
-const MOST_BYTES: usize = 4 << 20;
-const MOST_FRAMES: usize = 256;
+const MAX_BYTES: usize = 4 << 20;
+const MAX_FRAMES: usize = 256;
 /// Times that a server's copy is asked for before the leader's counts. Which server answers is chance.
 const LOOKS: usize = 3;
 /// How long what no server shows is looked for before it is called lost: whoever answers may be behind, or have led before.
@@ -226,8 +226,7 @@ impl Engine {
     /// What follows `from`: frames in order, the first one as the leader has it if it matters.
     async fn fetch(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
         let (stream, subject) = (&shard.lane.stream, shard.subject());
-        let (frames, bytes) =
-            (limits.max_batches.clamp(1, MOST_FRAMES), limits.max_bytes.clamp(1, MOST_BYTES));
+        let (frames, bytes) = (limits.max_batches.clamp(1, MAX_FRAMES), limits.max_bytes.clamp(1, MAX_BYTES));
         let seq = place::seq(from);
         let there = shard.since(seq).filter(|there| there.frames <= frames && there.bytes <= bytes);
         let wanted = Wanted {
@@ -305,7 +304,7 @@ impl Engine {
         below: u64,
         mut each: impl FnMut(&Part),
     ) -> Result<()> {
-        let limits = ReadLimits { max_batches: MOST_FRAMES, max_bytes: MOST_BYTES };
+        let limits = ReadLimits { max_batches: MAX_FRAMES, max_bytes: MAX_BYTES };
         let mut at = place::seq(from);
         while at < below {
             let found = self.fetch(shard, place::lsn(at, 0), limits).await?;

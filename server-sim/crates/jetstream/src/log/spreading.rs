@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// Most copies that NATS keeps of a stream.
-const MOST_COPIES: u32 = 5;
+const MAX_COPIES: u32 = 5;
 /// Longest wait for a new lane to be where it belongs. It can be used before, and goes there meanwhile.
 const WITHIN: Duration = Duration::from_secs(3);
 /// Time for a server to take over the lead after a request, and how many there are.
@@ -44,7 +44,7 @@ impl Lane {
 
     async fn settle(&self, copies: u32) -> Result<(), ApiFailure> {
         let wire = &self.wire;
-        for copies in [MOST_COPIES, copies] {
+        for copies in [MAX_COPIES, copies] {
             // Mostly the stream exists, or there are fewer servers.
             if wire.api_once(&format!("STREAM.CREATE.{}", self.stream), &self.config(copies)).await.is_ok() {
                 break;

@@ -28,7 +28,7 @@ pub const QUIET: Duration = Duration::from_secs(10);
 /// Bytes of one message of a snapshot.
 const PART: usize = 256 << 10;
 /// Messages of one shard that are looked at.
-const MOST_PARTS: usize = 1000;
+const MAX_PARTS: usize = 1000;
 /// How long stamps that are missing are looked for before they are taken for gone: the server that was asked may be behind.
 const LAGS: Duration = Duration::from_secs(2);
 /// Times that stamps are read back while others write.
@@ -292,7 +292,7 @@ impl Engine {
     /// The snapshots of a shard that are whole, by what they cover, from whatever server has time.
     pub async fn snapshots_of(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let Snapshots { stream, .. } = &self.snapshots;
-        let stored = self.wire.reads.last_of_each(stream, &self.snapshots.all(shard), MOST_PARTS).await?;
+        let stored = self.wire.reads.last_of_each(stream, &self.snapshots.all(shard), MAX_PARTS).await?;
         Ok(assemble(shard, stored))
     }
 
@@ -300,7 +300,7 @@ impl Engine {
     pub async fn snapshots_at_leader(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let (stream, subjects) = (&self.snapshots.stream, self.snapshots.all(shard));
         let (mut found, mut from) = (Vec::new(), 1);
-        while found.len() < MOST_PARTS
+        while found.len() < MAX_PARTS
             && let Some(stored) = self.wire.reads.next_at_leader(stream, &subjects, from).await?
         {
             from = stored.seq + 1;

@@ -6,7 +6,7 @@ use crate::value::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Most values of a group that are told apart. Each change of a state is stored as a whole.
-const MOST_VALUES: usize = 10_000;
+const MAX_VALUES: usize = 10_000;
 
 /// See the module.
 #[derive(Debug, Clone)]
@@ -28,8 +28,8 @@ impl State for Distinct {
         let (Distinct::Open(hashes), hash) = (self, hash(value)) else { return Ok(()) };
         match hashes.binary_search(&hash) {
             Ok(_) => Ok(()),
-            Err(_) if hashes.len() == MOST_VALUES => {
-                Err(format!("more than {MOST_VALUES} different values are not counted"))
+            Err(_) if hashes.len() == MAX_VALUES => {
+                Err(format!("more than {MAX_VALUES} different values are not counted"))
             }
             Err(place) => {
                 hashes.insert(place, hash);
@@ -43,7 +43,7 @@ impl State for Distinct {
             hashes.extend_from_slice(others);
             hashes.sort_unstable();
             hashes.dedup();
-            hashes.truncate(MOST_VALUES);
+            hashes.truncate(MAX_VALUES);
         }
     }
 

@@ -1,6 +1,6 @@
 //! `MIN`, `MAX` and the values next to them.
 
-use super::{MOST_VALUE_BYTES, State};
+use super::{MAX_VALUE_BYTES, State};
 use crate::stored;
 use crate::value::Value;
 
@@ -129,7 +129,7 @@ impl State for Top {
 fn ordered<'v>(value: &'v Value<'_>) -> Result<Value<'v>, String> {
     match value {
         Value::Json(_) => Err(value.is_no("a value with an order")),
-        _ if value.text_bytes() > MOST_VALUE_BYTES => {
+        _ if value.text_bytes() > MAX_VALUE_BYTES => {
             Err(format!("a value of {} bytes is too long to be kept", value.text_bytes()))
         }
         _ => Ok(value.as_integer().map_or_else(|| value.borrowed(), Value::Integer)),

@@ -27,7 +27,7 @@ pub(crate) const NAMES: [(&str, (usize, usize)); 7] = [
 ];
 
 /// Longest text that is kept for a group.
-const MOST_VALUE_BYTES: usize = 64 << 10;
+const MAX_VALUE_BYTES: usize = 64 << 10;
 
 /// An aggregate function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

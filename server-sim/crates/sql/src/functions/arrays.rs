@@ -1,6 +1,6 @@
 //! Functions of arrays. Elements are the same if their canonical JSON is.
 
-use super::{Function, MOST_BYTES, Outcome, TOO_LONG, text};
+use super::{Function, MAX_BYTES, Outcome, TOO_LONG, text};
 use crate::value::{Type, Value};
 use std::collections::HashSet;
 
@@ -33,7 +33,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
                 joined.push_str(separator);
             }
             joined.push_str(&element.to_text());
-            if joined.len() > MOST_BYTES {
+            if joined.len() > MAX_BYTES {
                 return Err(TOO_LONG.into());
             }
         }

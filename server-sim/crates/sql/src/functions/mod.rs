@@ -21,7 +21,7 @@ use std::hash::{Hash, Hasher};
 pub(crate) type Outcome<'a> = Result<Value<'a>, String>;
 
 /// Longest text that an operation gives.
-pub(crate) const MOST_BYTES: usize = 4 << 20;
+pub(crate) const MAX_BYTES: usize = 4 << 20;
 pub(crate) const TOO_LONG: &str = "the result is too long";
 
 /// A function of SQL.

@@ -1,6 +1,6 @@
 //! Operators with a notation of their own, as functions of their operands.
 
-use super::{Function, MOST_BYTES, Outcome, TOO_LONG, text, whole_number};
+use super::{Function, MAX_BYTES, Outcome, TOO_LONG, text, whole_number};
 use crate::value::Value;
 
 /// `x BETWEEN a AND b`
@@ -33,10 +33,10 @@ pub(crate) static ARRAY: Function = Function::new("{}", (0, usize::MAX), |of| {
     let mut length = 0;
     let elements = of.iter().map(Value::to_json).take_while(|element| {
         length += element.len();
-        length <= MOST_BYTES
+        length <= MAX_BYTES
     });
     let array = Value::array(elements);
-    if length > MOST_BYTES { Err(TOO_LONG.into()) } else { Ok(array) }
+    if length > MAX_BYTES { Err(TOO_LONG.into()) } else { Ok(array) }
 })
 .that_takes_null();
 

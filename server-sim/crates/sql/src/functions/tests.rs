@@ -160,7 +160,7 @@ fn results_are_not_far_larger_than_their_arguments() {
     let separator = Value::text("x".repeat(2000));
     let join = named("array_join").unwrap();
     assert_eq!((join.run)(&[elements, separator]), Err(TOO_LONG.into()));
-    let long = Value::text("x".repeat(MOST_BYTES / 2));
+    let long = Value::text("x".repeat(MAX_BYTES / 2));
     assert_eq!((ARRAY.run)(&[long.clone(), long.clone(), long]), Err(TOO_LONG.into()));
     // Each level quotes what the one inside has quoted.
     let quoted = format!("{}'\"'{}", "TO_STR(SPLIT('@', ".repeat(40), "))".repeat(40));

@@ -37,7 +37,7 @@ pub(crate) const GRACE_MS: i64 = 60_000;
 /// How long groups of a view stay after their window has closed, in milliseconds, unless the query says it.
 pub(crate) const KEEP_MS: i64 = 24 * 3_600_000;
 /// Most groups that go in one step, so that it stays small.
-const MOST_CLOSED: usize = if cfg!(test) { 100 } else { 64 << 10 };
+const MAX_CLOSED: usize = if cfg!(test) { 100 } else { 64 << 10 };
 
 /// See the module.
 #[derive(Debug)]
@@ -218,7 +218,7 @@ impl Work for Groups {
         let now = i64::try_from(clock_ms).unwrap_or(i64::MAX);
         self.table.date(now);
         let now = self.time.as_mut().map_or(Some(now), |(_, clock)| clock.at(now));
-        let closed = now.map(|now| self.windows.close(&self.table, now, MOST_CLOSED)).unwrap_or_default();
+        let closed = now.map(|now| self.windows.close(&self.table, now, MAX_CLOSED)).unwrap_or_default();
         if self.view.is_none() && self.is_final {
             self.output.write(&self.table, &closed, &mut results)?;
         }

@@ -7,7 +7,7 @@ use hashbrown::DefaultHashBuilder;
 use std::hash::BuildHasher as _;
 
 /// Most bytes of the values of `GROUP BY`.
-const MOST_KEY_BYTES: usize = 64 << 10;
+const MAX_KEY_BYTES: usize = 64 << 10;
 
 /// Some rows of a step.
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl Rows {
             (0..by).for_each(|column| stored::write(&mut self.keys, &evaluated.result(column, place)));
             let key = self.keys.get(start..).unwrap_or_default();
             let time = match key.len() {
-                ..=MOST_KEY_BYTES => time(place),
+                ..=MAX_KEY_BYTES => time(place),
                 bytes => Err(("too long for a group", format!("the values of GROUP BY have {bytes} bytes"))),
             };
             self.rows.push(match time {

@@ -15,7 +15,7 @@ use hstream_query::part_of;
 use std::hash::BuildHasher as _;
 
 /// Most bytes that the groups of a query take.
-const MOST_HELD_BYTES: usize = 2 << 30;
+const MAX_HELD_BYTES: usize = 2 << 30;
 /// The group of a row that has none.
 pub(super) const NO_GROUP: u32 = u32::MAX;
 
@@ -307,7 +307,7 @@ impl Table {
     /// The groups take too much memory, together with so many bytes of others.
     pub(super) fn check(&self, others: usize) -> Result<(), SqlError> {
         match self.held_bytes() + others {
-            ..=MOST_HELD_BYTES => Ok(()),
+            ..=MAX_HELD_BYTES => Ok(()),
             _ => Err(refused(
                 "the groups of this query take more than 2 GiB: let old ones go WITH (TTL = …), or group by values of which there are fewer",
             )),

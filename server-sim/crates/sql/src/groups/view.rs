@@ -9,7 +9,7 @@ use crate::value::{Type, Value};
 use hstream_query::engine::SqlError;
 
 /// Most operations of a request, with those of the view in place of its columns.
-const MOST_OPERATIONS: usize = 100_000;
+const MAX_OPERATIONS: usize = 100_000;
 
 /// What the query of a view takes of its groups.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl View {
         let view = select.query.sources.first().map_or("", String::as_str);
         let columns = select.columns.iter().map(|column| self.column(column, view));
         let columns = columns.collect::<Result<Vec<_>, _>>()?;
-        let mut left = MOST_OPERATIONS;
+        let mut left = MAX_OPERATIONS;
         let mut over_groups = |expression: &Expression| replaced(expression, &columns, &mut left);
         let own = select.filter.map(|(condition, _)| over_groups(&condition)).transpose()?;
         let filter = match (&self.having, own) {

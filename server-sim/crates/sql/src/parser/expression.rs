@@ -1,7 +1,7 @@
 //! Expressions. From weak to strong: `OR`, `AND`, `NOT`, comparisons, `BETWEEN` and its kin, `+ -`, `* / %`, signs, and what stands behind a
 //! value: `::`, `[…]`, `->`.
 
-use super::{MOST_LEVELS, Parser, lexer::Token, nearest};
+use super::{MAX_LEVELS, Parser, lexer::Token, nearest};
 use crate::aggregates;
 use crate::expression::{Arithmetic, Comparison, Expression, Operation};
 use crate::functions::{self, Function, cast};
@@ -80,7 +80,7 @@ impl Parser<'_> {
     /// Operands and all that stands between them, as long as that binds at least so strongly.
     fn operands(&mut self, weakest: u8) -> Result<Expression, SqlError> {
         self.levels += 1;
-        if self.levels > MOST_LEVELS {
+        if self.levels > MAX_LEVELS {
             return Err(self.too_deep());
         }
         let mut left = self.signed()?;

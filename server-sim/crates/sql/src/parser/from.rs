@@ -6,9 +6,9 @@ use crate::groups::Window;
 use hstream_query::engine::SqlError;
 
 /// Most streams that one query reads.
-const MOST_SOURCES: usize = 16;
+const MAX_SOURCES: usize = 16;
 /// Most windows that one record belongs to: a day of minutes. Each has groups of its own.
-const MOST_WINDOWS: i64 = 1440;
+const MAX_WINDOWS: i64 = 1440;
 
 /// What FROM names.
 #[derive(Default)]
@@ -91,8 +91,8 @@ impl Parser<'_> {
             from.window.get_or_insert(windowed);
         }
         let alias = if self.word("AS") { Some(self.name("a name")?) } else { None };
-        if from.streams.len() == MOST_SOURCES {
-            return Err(self.refused_at(place, &format!("a query reads at most {MOST_SOURCES} streams")));
+        if from.streams.len() == MAX_SOURCES {
+            return Err(self.refused_at(place, &format!("a query reads at most {MAX_SOURCES} streams")));
         }
         from.streams.push((stream, alias));
         Ok(())
@@ -121,9 +121,9 @@ impl Parser<'_> {
             }
             _ => Window::Session { gap: length },
         };
-        if window.per_row() > MOST_WINDOWS {
+        if window.per_row() > MAX_WINDOWS {
             let said = format!(
-                "a record would belong to {} windows, and {MOST_WINDOWS} are the most: take longer steps",
+                "a record would belong to {} windows, and {MAX_WINDOWS} are the most: take longer steps",
                 window.per_row()
             );
             return Err(self.refused_at(place, &said));

@@ -10,11 +10,11 @@ use hstream_query::engine::SqlError;
 use std::ops::Range;
 
 /// Most values that `TOPK` gives.
-const MOST_TOP: usize = 1000;
+const MAX_TOP: usize = 1000;
 
 /// Most values of `GROUP BY`, and most aggregates.
-const MOST_BY: usize = 100;
-const MOST_AGGREGATES: usize = 1000;
+const MAX_BY: usize = 100;
+const MAX_AGGREGATES: usize = 1000;
 
 /// An aggregate that a query names.
 #[derive(Debug)]
@@ -97,8 +97,8 @@ impl Parser<'_> {
                 _ => {
                     let most = found.next().and_then(|most| most.evaluate(&[]).ok()?.as_integer());
                     let most = most.and_then(|most| usize::try_from(most).ok());
-                    let most = most.filter(|most| (1..=MOST_TOP).contains(most)).ok_or_else(|| {
-                        let said = format!("how many values {name} gives is a number from 1 to {MOST_TOP}");
+                    let most = most.filter(|most| (1..=MAX_TOP).contains(most)).ok_or_else(|| {
+                        let said = format!("how many values {name} gives is a number from 1 to {MAX_TOP}");
                         self.refused_at(place, &said)
                     })?;
                     Function::Top { most, is_distinct: name == "TOPKDISTINCT" }
@@ -108,8 +108,8 @@ impl Parser<'_> {
         };
         let text = format!("{name}{}", self.written(first + 1..self.next));
         let index = self.aggregates.iter().position(|known| known.text == text);
-        if index.is_none() && self.aggregates.len() == MOST_AGGREGATES {
-            return Err(self.refused_at(place, &format!("a query has at most {MOST_AGGREGATES} aggregates")));
+        if index.is_none() && self.aggregates.len() == MAX_AGGREGATES {
+            return Err(self.refused_at(place, &format!("a query has at most {MAX_AGGREGATES} aggregates")));
         }
         let index = index.unwrap_or_else(|| {
             self.aggregates.push(Aggregate { function, argument, text });
@@ -151,8 +151,8 @@ impl Parser<'_> {
             self.no_aggregates = None;
         }
         let place = self.place();
-        if by.len() > MOST_BY {
-            return Err(self.refused_at(place, &format!("a query groups by at most {MOST_BY} values")));
+        if by.len() > MAX_BY {
+            return Err(self.refused_at(place, &format!("a query groups by at most {MAX_BY} values")));
         }
         let having = if self.word("HAVING") { Some(self.condition()?) } else { None };
         if !is_grouped && self.aggregates.is_empty() {

@@ -3,7 +3,7 @@
 use hstream_query::engine::SqlError;
 
 /// Longest text that is read.
-const MOST_BYTES: usize = 64 * 1024;
+const MAX_BYTES: usize = 64 * 1024;
 
 /// Longer ones first.
 const SYMBOLS: [&str; 27] = [
@@ -34,8 +34,8 @@ pub(super) struct Placed {
 
 /// The tokens of a text without its comments; the last one is [`Token::End`].
 pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, SqlError> {
-    if text.len() > MOST_BYTES {
-        let said = format!("the text has {} bytes, and may have {MOST_BYTES}", text.len());
+    if text.len() > MAX_BYTES {
+        let said = format!("the text has {} bytes, and may have {MAX_BYTES}", text.len());
         return Err(SqlError { class: "Parse", at: None, text: said });
     }
     let mut tokens = Vec::new();
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(refused("a /* b"), "Parse exception at <line 1, column 3>: this comment has no end");
         assert_eq!(refused("a ~ b"), "Parse exception at <line 1, column 3>: ~ means nothing here");
         assert_eq!(
-            refused(&"a".repeat(MOST_BYTES + 1)),
+            refused(&"a".repeat(MAX_BYTES + 1)),
             "Parse exception: the text has 65537 bytes, and may have 65536"
         );
     }

@@ -21,7 +21,7 @@ use lexer::{Placed, Token};
 use std::collections::HashMap;
 
 /// Most levels of an expression, and of parentheses.
-const MOST_LEVELS: usize = 100;
+const MAX_LEVELS: usize = 100;
 /// Longest name, in characters.
 const LONGEST_NAME: usize = 255;
 /// How much two names have in common, between 0 and 1, when one is taken for the other.
@@ -198,7 +198,7 @@ impl<'a> Parser<'a> {
     }
 
     fn too_deep(&self) -> SqlError {
-        self.refused(&format!("this expression has more than {MOST_LEVELS} levels"))
+        self.refused(&format!("this expression has more than {MAX_LEVELS} levels"))
     }
 
     /// An error at the next token.
@@ -233,7 +233,7 @@ pub(crate) fn call(operation: Operation, arguments: Vec<Expression>) -> Option<E
         Expression::Constant(_) | Expression::Column(_) => 0,
     };
     let depth = 1 + arguments.iter().map(depth).max().unwrap_or(0);
-    (depth <= MOST_LEVELS).then_some(Expression::Call { operation, arguments, depth })
+    (depth <= MAX_LEVELS).then_some(Expression::Call { operation, arguments, depth })
 }
 
 /// `A, B or ","`

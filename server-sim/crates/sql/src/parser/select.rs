@@ -7,7 +7,7 @@ use hstream_query::engine::{Options, Query, SqlError};
 use std::ops::Range;
 
 /// Most values that a result has.
-const MOST_ITEMS: usize = 1000;
+const MAX_ITEMS: usize = 1000;
 
 /// What a query says.
 #[derive(Debug)]
@@ -106,8 +106,8 @@ impl Parser<'_> {
         loop {
             let place = self.place();
             let (tokens, item) = self.item()?;
-            if items.len() == MOST_ITEMS {
-                return Err(self.refused_at(place, &format!("a query has at most {MOST_ITEMS} columns")));
+            if items.len() == MAX_ITEMS {
+                return Err(self.refused_at(place, &format!("a query has at most {MAX_ITEMS} columns")));
             }
             let is_same = |other: &Item| match (&item, other) {
                 (Item::Member(name, _), Item::Member(other, _)) => name == other,

@@ -63,7 +63,7 @@ pub(super) struct Entry {
 }
 
 /// Longest rights of one token in bytes: other nodes are told them with every call that is passed on.
-const MOST_RIGHTS: usize = 2048;
+const MAX_RIGHTS: usize = 2048;
 
 /// Why a line is no token with rights. It never shows the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -77,7 +77,7 @@ pub(super) enum WrongEntry {
     #[error("a token with a name also says what it allows: {0}")]
     Nothing(WrongRight),
     #[error(
-        "the rights of a token have at most {MOST_RIGHTS} bytes; use beginnings of names, as in read:orders-*"
+        "the rights of a token have at most {MAX_RIGHTS} bytes; use beginnings of names, as in read:orders-*"
     )]
     Long,
     #[error(
@@ -126,7 +126,7 @@ impl Entry {
         }
         let hash = read_hash(words.remove(0))?;
         let name = words.iter().position(|word| word.starts_with(NAME)).map(|place| words.remove(place));
-        if words.iter().map(|word| word.len() + 1).sum::<usize>() > MOST_RIGHTS {
+        if words.iter().map(|word| word.len() + 1).sum::<usize>() > MAX_RIGHTS {
             return Err(WrongEntry::Long);
         }
         let rights = Rights::read(words.iter().copied());

@@ -183,7 +183,7 @@ impl Live {
 
     /// Takes the acknowledgements of one message, from any consumer.
     pub(super) fn ack(&self, ids: &[RecordId], informed: bool) {
-        self.stats.request(id_runs::count(ids).min(id_runs::MOST_RECORDS as usize));
+        self.stats.request(id_runs::count(ids).min(id_runs::MAX_RECORDS as usize));
         if !ids.is_empty() && self.state().ack(ids, informed) {
             self.wake.notify_one();
             self.dirty.notify_one();

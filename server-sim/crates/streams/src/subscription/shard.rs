@@ -7,7 +7,7 @@ use std::ops::Range;
 use tokio::time::Instant;
 
 /// Most runs of acknowledged records that are written beside a checkpoint, some 40 bytes each.
-const MOST_REMEMBERED: usize = 1000;
+const MAX_REMEMBERED: usize = 1000;
 
 /// New records of one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl Shard {
     /// written already.
     pub(super) fn unremembered(&self) -> Option<AckedAhead> {
         let rest = self.rest.as_ref().map(|rest| Part { lsn: rest.lsn, first: rest.indexes.start });
-        let acked = self.window.acked_before_open(rest, MOST_REMEMBERED);
+        let acked = self.window.acked_before_open(rest, MAX_REMEMBERED);
         (!acked.is_empty() && acked != self.remembered).then_some(acked)
     }
 
