@@ -7,6 +7,7 @@
 
 pub mod append_time;
 pub mod background;
+mod backoff;
 pub mod contract;
 mod copies;
 pub mod disk;
@@ -28,6 +29,7 @@ mod tail_watch;
 mod tries;
 pub mod varint;
 
+pub use backoff::Backoff;
 pub use copies::MissingCopies;
 pub use figures::{LogFigures, sync_times};
 pub use follow::{Follower, Mirror, View};
