@@ -5,13 +5,15 @@ pub use crate::{
     admin::plain_row,
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     consumer::ConsumerSink,
+    field_path::FieldPath,
     handout::{Handed, Handout},
-    options::{OptionKind, OptionScope, OptionSpec, Spelling, option_table, spell_options},
+    options::{OptionKind, OptionScope, OptionSpec, option_table},
     producer::AppendOptions,
     push_query::{PushQuery, rows_of},
     record::{BatchContent, RecordPlace, RecordView},
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
-    value::{FieldPath, FieldSpec, Shape, StructSpec, Value},
+    spelling::{Spelling, spell_options},
+    value::{FieldSpec, Shape, StructSpec, Value},
 };
 pub use hstreamdb_proto::written::number::key as number_key;
 

@@ -9,6 +9,7 @@ mod cluster;
 pub mod compat;
 mod consumer;
 mod error;
+mod field_path;
 mod handout;
 mod lock;
 mod metrics;
@@ -21,6 +22,7 @@ mod record;
 mod retry;
 mod routing;
 mod runtime;
+mod spelling;
 pub mod testing;
 mod value;
 

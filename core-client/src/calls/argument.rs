@@ -6,9 +6,10 @@ use crate::{
     },
     cluster::NodeAddress,
     error::{Error, ErrorKind, Result},
-    options::{OptionScope, OptionValue, snake_case, typed},
+    options::{OptionScope, OptionValue, snake_case},
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
+    spelling::typed,
     value::{Described as _, StructSpec, Value},
 };
 use std::{str::FromStr, time::Duration};

@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, ErrorKind, Result},
-    options::typed,
+    spelling::typed,
     value::{Answer, Shape, Value},
 };
 use hstreamdb_proto::{DEFAULT_PORT, api::ServerNode};

@@ -7,8 +7,8 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
-    options::advice,
     retry::Operation,
+    spelling::advice,
 };
 use hstreamdb_proto::api::{DescribeClusterResponse, h_stream_api_client::HStreamApiClient};
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use super::token::{TokenProvider, TokenSource, header_of};
 use crate::{
     error::{Error, ErrorKind, Result},
-    options::{advice, typed},
+    spelling::{advice, typed},
 };
 use base64::Engine as _;
 use hstreamdb_proto::metadata::CLUSTER_ID;

@@ -51,7 +51,6 @@ pub(crate) use silence::{Patience, Word};
 pub(crate) use token::TokenProvider;
 
 use crate::{
-    consumer::complete_behind_handler,
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     metrics::Metrics,
@@ -137,11 +136,14 @@ pub(crate) trait Closable: Send + Sync {
     /// Stops giving records to the application, without waiting. `close` follows.
     fn begin_close(&self, _timeout: Duration) {}
 
-    /// Whether the caller is a handler that `close` would wait for.
-    fn is_called_by_handler(&self) -> bool {
-        false
+    /// Returns `Some` if the caller is a handler that `close` would wait for. The close must then run in the background.
+    fn handler_spawner(&self) -> Option<HandlerSpawner> {
+        None
     }
 }
+
+/// Spawns a call in the background on behalf of the current handler.
+pub(crate) type HandlerSpawner = fn(BoxFuture<'static, ()>);
 
 /// Shared by a client and everything made from it; the background work ends with the last clone or with `close`.
 #[derive(Clone)]
@@ -554,15 +556,15 @@ impl Cluster {
     /// returned; the client is closed all the same. For a handler, which it waits for, it does so in the background.
     pub(crate) async fn close(&self, timeout: Duration) -> Result<()> {
         let closables: Vec<_> = self.0.closables.lock().iter().filter_map(Weak::upgrade).collect();
-        if !closables.iter().any(|closable| closable.is_called_by_handler()) {
+        let Some(spawn) = closables.iter().find_map(|closable| closable.handler_spawner()) else {
             return self.close_in_order(timeout).await;
-        }
+        };
         let cluster = self.clone();
-        complete_behind_handler(async move {
+        spawn(Box::pin(async move {
             if let Err(error) = cluster.close_in_order(timeout).await {
                 tracing::warn!(%error, "a handler has closed the client");
             }
-        });
+        }));
         Ok(())
     }
 

@@ -13,8 +13,9 @@ use crate::{
     VERSION,
     error::{Error, ErrorKind, Result},
     metrics::MetricsRecorder,
-    options::{OptionScope, OptionValue, Setting, advice, typed},
+    options::{OptionScope, OptionValue, Setting},
     retry::RetryPolicy,
+    spelling::{advice, typed},
 };
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 

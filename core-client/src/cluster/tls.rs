@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, ErrorKind, Result},
-    options::{advice, typed},
+    spelling::{advice, typed},
 };
 use bytes::Bytes;
 use hstreamdb_proto::written::encoding;

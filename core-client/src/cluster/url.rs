@@ -3,7 +3,7 @@
 use super::address::NodeAddress;
 use crate::{
     error::{Error, ErrorKind, Result},
-    options::advice,
+    spelling::advice,
 };
 
 /// A parsed URL.

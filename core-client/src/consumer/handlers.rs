@@ -1,8 +1,6 @@
 //! Handlers at work, which stopping waits for.
 
-use super::shared::Shared;
 use crate::runtime::CancelToken;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -58,9 +56,10 @@ impl Handlers {
     }
 
     /// Counts a call that a handler of this consumer has made, until the guard is dropped.
-    pub fn begin_call(consumer: Arc<Shared>) -> impl Drop + Send {
-        consumer.handlers.calls.send_modify(|calls| *calls += 1);
-        Guard(move || consumer.handlers.calls.send_modify(|calls| *calls -= 1))
+    pub fn begin_call(&self) -> impl Drop + Send + use<> {
+        let calls = self.calls.clone();
+        calls.send_modify(|calls| *calls += 1);
+        Guard(move || calls.send_modify(|calls| *calls -= 1))
     }
 
     /// Waits until no call of a handler is under way in the background.

@@ -36,11 +36,10 @@ pub use batches::Batches;
 pub use builder::ConsumerBuilder;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
 pub(crate) use handover::Handover;
-pub(crate) use run::complete_behind_handler;
 pub use run::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions};
 
 use crate::client::Client;
-use crate::cluster::{Closable, Trouble, with_timers};
+use crate::cluster::{Closable, HandlerSpawner, Trouble, with_timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
@@ -102,8 +101,8 @@ impl Closable for Handle {
         begin_stop(&self.shared, timeout);
     }
 
-    fn is_called_by_handler(&self) -> bool {
-        run::is_called_by_handler_of(&self.shared)
+    fn handler_spawner(&self) -> Option<HandlerSpawner> {
+        run::is_called_by_handler_of(&self.shared).then_some(run::spawn_for_handler)
     }
 }
 

@@ -23,5 +23,5 @@ pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool) -> O
         }
         _ => None,
     };
-    advice.map(options::advice)
+    advice.map(spelling::advice)
 }

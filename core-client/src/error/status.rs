@@ -1,7 +1,7 @@
 //! What a gRPC status means: its kind, whether a repeat may help, whether the call may have been applied.
 
 use super::{Error, ErrorKind, transport::is_unprocessed};
-use crate::options;
+use crate::spelling;
 use hstreamdb_proto::{
     api::ErrorCode,
     error_body::ErrorBody,
@@ -15,7 +15,7 @@ impl Error {
     pub(crate) fn other_cluster(operation: impl Into<Cow<'static, str>>) -> Self {
         let advice = "[; if your cluster announces it for a node, map it with {host_mapping}]";
         let mut error = Error::new(ErrorKind::Unavailable, operation)
-            .with_message(format!("another cluster answers at this address{}", options::advice(advice)))
+            .with_message(format!("another cluster answers at this address{}", spelling::advice(advice)))
             .with_transport(true);
         error.inner_mut().other_cluster = true;
         error
@@ -61,7 +61,7 @@ impl Error {
             }
             // Only this side sends it.
             None if status.code() == Code::OutOfRange => {
-                inner.message = plain_message(status) + &options::advice("[; raise {max_receive_bytes}]");
+                inner.message = plain_message(status) + &spelling::advice("[; raise {max_receive_bytes}]");
             }
             None => inner.message = plain_message(status),
         }

@@ -1,12 +1,8 @@
 //! The table of all options: names, kinds, units, defaults and texts. Parsing, type stubs and reference pages are made from it.
 
-mod spelling;
-
-pub use spelling::{Spelling, spell_options};
-pub(crate) use spelling::{advice, typed};
-
 use crate::error::{Error, ErrorKind, Result};
 use crate::named_enum::named_enum;
+use crate::spelling::typed;
 use bytes::Bytes;
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -448,6 +444,7 @@ pub(crate) fn snake_case(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spelling::camel_case;
 
     #[test]
     fn every_default_is_a_valid_value() {
@@ -510,6 +507,14 @@ mod tests {
             let setting = Setting::new(OptionScope::Client, "retry_max_attempts", value).unwrap();
             assert_eq!(setting.integer::<u32>().unwrap(), 5);
         }
+    }
+
+    #[test]
+    fn every_option_has_a_name_in_camel_case_that_leads_back_to_it() {
+        for row in option_table() {
+            assert_eq!(snake_case(&camel_case(row.name)), row.name);
+        }
+        assert_eq!(camel_case("tls_ca_path"), "tlsCaPath");
     }
 
     #[test]

@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind},
-    options::typed,
     retry::RetryPolicy,
+    spelling::typed,
 };
 use hstreamdb_proto::{
     api::{AppendRequest, ErrorCode},

@@ -5,9 +5,10 @@ use crate::{
     cluster::Cluster,
     error::{Error, ErrorKind, Result},
     lock::Mutex,
-    options::{OptionScope, OptionValue, Setting, advice},
+    options::{OptionScope, OptionValue, Setting},
     record::{Record, RecordBatch, RecordId, codec::MAX_BATCH_BYTES},
     runtime::CallLimit,
+    spelling::advice,
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 use tokio::{

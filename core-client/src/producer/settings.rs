@@ -3,9 +3,10 @@
 use super::observer::{BatchReport, Observer};
 use crate::{
     error::{Error, ErrorKind, Result},
-    options::{OptionScope, OptionValue, Setting, typed},
+    options::{OptionScope, OptionValue, Setting},
     record::codec::MAX_BATCH_BYTES,
     retry::RetryPolicy,
+    spelling::typed,
 };
 use hstreamdb_proto::api::CompressionType;
 use std::{fmt, sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, ErrorKind, Result},
-    options,
+    spelling,
 };
 use std::ops::Range;
 
@@ -74,7 +74,7 @@ fn no_select(first: Option<&str>) -> Error {
         Some(word) => format!("it begins with {}", word.chars().take(40).collect::<String>()),
         None => "the text is empty".to_owned(),
     };
-    let advice = options::advice("[; {execute_query} runs other statements]");
+    let advice = spelling::advice("[; {execute_query} runs other statements]");
     Error::new(ErrorKind::InvalidArgument, "query")
         .with_message(format!("{found}, and a push query is a SELECT{advice}"))
 }

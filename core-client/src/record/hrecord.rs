@@ -1,7 +1,7 @@
 //! Records that are JSON objects.
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::value::FieldPath;
+use crate::field_path::FieldPath;
 use bytes::Bytes;
 use hstreamdb_proto::structure::{self, Object, Refused};
 use hstreamdb_proto::written::number::Rounded;

@@ -1,12 +1,10 @@
 //! Values as every language has them, and the shapes that describe them: what calls of the table take and give.
 
 mod answer;
-mod path;
 
 pub(crate) use answer::{Answer, Count, Described, described, doc_line, shown, words};
-pub use path::FieldPath;
 
-use crate::{error::Error, record::RecordId};
+use crate::{error::Error, field_path::FieldPath, record::RecordId};
 use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use std::{borrow::Cow, collections::HashSet, fmt};

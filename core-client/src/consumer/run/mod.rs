@@ -10,8 +10,7 @@ mod scope;
 pub use context::HandlerContext;
 pub use failure::{Failure, FailureAction, FailureReason};
 pub use options::{OnFailure, RunOptions};
-pub(crate) use scope::complete_behind_handler;
-pub(super) use scope::is_called_by_handler_of;
+pub(super) use scope::{is_called_by_handler_of, spawn_for_handler};
 
 use super::Consumer;
 use super::handover::Handover;

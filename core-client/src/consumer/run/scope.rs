@@ -1,9 +1,9 @@
 //! Calls that a handler makes. `stop` of its consumer and `close` of its client wait for handlers, so in a handler they would wait
 //! for their own caller.
 
-use crate::consumer::handlers::Handlers;
 use crate::consumer::shared::Shared;
 use crate::runtime::spawn_on;
+use futures::future::BoxFuture;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
@@ -51,10 +51,10 @@ pub(in crate::consumer) fn is_called_by_handler_of(consumer: &Arc<Shared>) -> bo
 }
 
 /// Completes a call of the current handler in the background. `run` returns after that.
-pub(crate) fn complete_behind_handler(call: impl Future<Output = ()> + Send + 'static) {
+pub(in crate::consumer) fn spawn_for_handler(call: BoxFuture<'static, ()>) {
     let consumer = HANDLER.try_with(|handler| handler.consumer.upgrade()).ok().flatten();
     // Made here: a task that never runs drops it, too.
-    let counted = consumer.map(Handlers::begin_call);
+    let counted = consumer.map(|shared| (shared.handlers.begin_call(), shared));
     spawn_on(&Handle::current(), async move {
         let _counted = counted;
         call.await;

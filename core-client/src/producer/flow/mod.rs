@@ -6,7 +6,7 @@ use super::{outcome::closed, waiting_post::WaitingPost};
 use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
-    options::typed,
+    spelling::typed,
 };
 use posts::PostedRecords;
 use std::{

@@ -5,12 +5,13 @@ use super::{PolledReader, calls::Remains};
 use crate::client::Client;
 use crate::cluster::AtHome;
 use crate::error::{Error, ErrorKind, Result};
-use crate::options::{OptionScope, OptionValue, Setting, advice};
+use crate::options::{OptionScope, OptionValue, Setting};
 use crate::reader::gap::Gaps;
 use crate::reader::opening;
 use crate::reader::position::{ReadFrom, Start};
 use crate::record::Offset;
 use crate::runtime::Changes;
+use crate::spelling::advice;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -66,7 +66,7 @@ impl Spelling {
     }
 }
 
-fn camel_case(name: &str) -> String {
+pub(crate) fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();
     for word in words {
@@ -80,15 +80,6 @@ fn camel_case(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::{option_table, snake_case};
-
-    #[test]
-    fn every_option_has_a_name_in_camel_case_that_leads_back_to_it() {
-        for row in option_table() {
-            assert_eq!(snake_case(&camel_case(row.name)), row.name);
-        }
-        assert_eq!(camel_case("tls_ca_path"), "tlsCaPath");
-    }
 
     #[test]
     fn texts_name_options_as_the_reader_types_them_and_only_those_there_are() {
