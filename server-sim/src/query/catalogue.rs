@@ -7,7 +7,7 @@ use crate::cluster::ownership::{Candidate, Fitness};
 use crate::error::Result;
 use crate::store::{Follower, Mirror, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
-use crate::task::Wanted;
+use crate::task::{TaskCatalog, Wanted};
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -115,6 +115,14 @@ impl Mirror for Catalogue {
             }
         }
         Ok(())
+    }
+}
+
+impl TaskCatalog for Catalogue {
+    type Definition = Definition;
+
+    fn by_name(&self) -> &BTreeMap<String, Arc<Definition>> {
+        &self.definitions
     }
 }
 

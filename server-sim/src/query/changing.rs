@@ -4,7 +4,6 @@ use super::definition::Definition;
 use super::queries::{PATIENCE, Queries};
 use crate::error::{Class, Result, ServerError};
 use crate::task::{Activity, ServedTask as _, Wanted};
-use std::time::Duration;
 
 impl Queries {
     /// Ends a query, which keeps its place. It can be deleted then, or go on with [`Queries::resume`].
@@ -30,11 +29,11 @@ impl Queries {
     }
 
     async fn stop(&self, id: &str, for_good: bool) -> Result<()> {
-        self.find(id).await?;
-        let query = self.query(id);
+        self.manager.find(id).await?;
+        let query = self.manager.entry(id);
         let _turn = query.turn.lock().await;
-        let claim = self.claim(id).await?;
-        let definition = self.find(id).await?;
+        let claim = self.manager.claim(id).await?;
+        let definition = self.manager.find(id).await?;
         if definition.terminated || (self.has_failed(&definition) && for_good) {
             return Err(ServerError::new(Class::QueryNotRunning, id));
         }
@@ -57,11 +56,11 @@ impl Queries {
     /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if there is no result stream and none can be made; what the stores report.
     pub async fn resume(&self, id: &str) -> Result<()> {
         self.foundation.engine()?;
-        self.find(id).await?;
-        let query = self.query(id);
+        self.manager.find(id).await?;
+        let query = self.manager.entry(id);
         let _turn = query.turn.lock().await;
-        let claim = self.claim(id).await?;
-        let mut definition = (*self.find(id).await?).clone();
+        let claim = self.manager.claim(id).await?;
+        let mut definition = (*self.manager.find(id).await?).clone();
         let runs = query.is_active() && self.report_of(id).task.activity != Activity::Failed;
         if runs && definition.intent.wanted == Wanted::Running {
             return Ok(());
@@ -76,7 +75,7 @@ impl Queries {
         });
         let changed = change.await?;
         let earlier = self.report_of(id).task;
-        self.begin(&query, claim, earlier.renewed(changed.intent.revision), Duration::ZERO);
+        self.manager.start(&query, claim, earlier, changed.intent.revision);
         Ok(())
     }
 
@@ -86,7 +85,7 @@ impl Queries {
     /// [`Class::QueryNotFound`]; [`Class::QueryNotTerminated`]; [`Class::FoundAssociatedView`]; what the store reports: then it may be deleted, and what is left of it
     /// goes later.
     pub async fn delete(&self, id: &str) -> Result<()> {
-        let definition = self.find(id).await?;
+        let definition = self.manager.find(id).await?;
         if definition.is_view {
             return Err(ServerError::new(Class::FoundAssociatedView, id));
         }
@@ -103,12 +102,12 @@ impl Queries {
 
     /// The same also if it runs.
     pub(super) async fn delete_if(&self, id: &str, runs: bool) -> Result<()> {
-        self.find(id).await?;
-        let query = self.query(id);
+        self.manager.find(id).await?;
+        let query = self.manager.entry(id);
         {
             let _turn = query.turn.lock().await;
-            let claim = self.claim(id).await?;
-            let definition = self.find(id).await?;
+            let claim = self.manager.claim(id).await?;
+            let definition = self.manager.find(id).await?;
             if definition.intent.wanted == Wanted::Running && !self.has_failed(&definition) && !runs {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
             }
@@ -124,7 +123,7 @@ impl Queries {
                 tracing::warn!(query = id, %error, "who owned a deleted query is still written");
             }
         }
-        self.forget(&query);
+        self.manager.forget(&query);
         tracing::info!(query = id, "a query was deleted");
         Ok(())
     }

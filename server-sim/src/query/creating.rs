@@ -43,11 +43,11 @@ impl Queries {
     /// [`Class::StreamExists`], [`Class::PermissionDenied`]; what the stores report.
     pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<Shown> {
         self.foundation.engine()?;
-        let query = self.query(&new.id);
+        let query = self.manager.entry(&new.id);
         let created = {
             let _turn = query.turn.lock().await;
-            let claim = self.claim(&new.id).await?;
-            match self.find(&new.id).await {
+            let claim = self.manager.claim(&new.id).await?;
+            match self.manager.find(&new.id).await {
                 Ok(existing) => {
                     let read = self.read(&new);
                     if !read.as_ref().is_ok_and(|read| read.replaces(&existing)) {
@@ -69,7 +69,7 @@ impl Queries {
             }
         };
         if let Err(error) = created {
-            self.forget(&query);
+            self.manager.forget(&query);
             return Err(error);
         }
         self.get(&new.id).await
@@ -80,7 +80,7 @@ impl Queries {
         caller: &Principal,
         new: &NewQuery,
         read: NewStatement,
-        query: &ServedQuery,
+        query: &Arc<ServedQuery>,
         claim: Claim,
     ) -> Result<()> {
         let streams = &self.foundation.streams;
@@ -137,7 +137,7 @@ impl Queries {
             self.take_back(&definition, made, query, &claim).await;
             return Err(error);
         }
-        self.begin(query, claim, Status::default().renewed(definition.intent.revision), Duration::ZERO);
+        self.manager.start(query, claim, Status::default(), definition.intent.revision);
         tracing::info!(query = new.id, result = definition.result.name, "a query was created");
         Ok(())
     }
@@ -148,11 +148,11 @@ impl Queries {
         caller: &Principal,
         new: &NewQuery,
         read: NewStatement,
-        query: &ServedQuery,
+        query: &Arc<ServedQuery>,
         claim: Claim,
     ) -> Result<()> {
         self.check_nodes()?;
-        let before = self.find(&new.id).await?;
+        let before = self.manager.find(&new.id).await?;
         before.check_create(caller)?;
         let mut after = (*before).clone();
         after.sql = new.sql.clone();
@@ -184,7 +184,7 @@ impl Queries {
             return Err(error);
         }
         let earlier = self.report_of(&new.id).task;
-        self.begin(query, claim, earlier.renewed(changed.intent.revision), Duration::ZERO);
+        self.manager.start(query, claim, earlier, changed.intent.revision);
         tracing::info!(query = new.id, "a query has another statement");
         let is_read = |source: &&Source| changed.sources.iter().any(|one| one.stream == source.stream);
         // The query has its new statement, whatever comes of this.
@@ -303,7 +303,7 @@ impl Queries {
         &self,
         definition: &Definition,
         made: Option<StreamId>,
-        query: &ServedQuery,
+        query: &Arc<ServedQuery>,
         claim: &Claim,
     ) {
         let taken = async {
@@ -315,13 +315,6 @@ impl Queries {
         };
         if let Err(error) = taken.await {
             tracing::warn!(query = definition.id, %error, "a query that could not be created has left something");
-        }
-    }
-
-    /// Starts the runs of a query after `pause`, unless the node stops. The caller has its turn.
-    pub(super) fn begin(&self, query: &ServedQuery, claim: Claim, earlier: Status, pause: Duration) {
-        if !self.closed.is_cancelled() {
-            query.start(claim, earlier, pause);
         }
     }
 

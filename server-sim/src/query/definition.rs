@@ -2,7 +2,7 @@
 
 use crate::store::{Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
-use crate::task::{Intent, decode_definition, new_task, producer};
+use crate::task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -81,6 +81,16 @@ pub struct Target {
     /// Whether it was made for the query, with so many copies, if that was chosen, seconds and shards; it can be made again then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made: Option<(Option<u32>, u32, u32)>,
+}
+
+impl TaskDefinition for Definition {
+    fn storage_key(name: &str) -> String {
+        Definition::key(name)
+    }
+
+    fn intent(&self) -> Intent {
+        self.intent
+    }
 }
 
 impl Definition {

@@ -62,7 +62,7 @@ impl Queries {
     /// [`Queries::create`].
     pub async fn start_push(&self, caller: &Principal, PushId(id): &PushId, select: &str) -> Result<()> {
         self.foundation.engine()?;
-        match self.find(id).await {
+        match self.manager.find(id).await {
             Err(error) if error.class() == Some(Class::QueryNotFound) => {}
             found => return found.map(drop),
         }
@@ -119,7 +119,7 @@ impl Queries {
         PushId(id): &PushId,
     ) -> Result<PushResults> {
         let QueriesStart { streams, journals, .. } = &*self.foundation;
-        let definition = match self.find(id).await {
+        let definition = match self.manager.find(id).await {
             Err(error) if error.class() == Some(Class::QueryNotFound) => return Err(gone()),
             found => found?,
         };

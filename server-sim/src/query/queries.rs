@@ -9,16 +9,14 @@ use super::served::{ServedQuery, not_found};
 use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
-use crate::error::{Class, Result};
+use crate::error::{Class, Result, ServerError};
 use crate::store::{Expect, Follower, Lag, Lsn, MetaStore, ShardId, StoreError};
-use crate::task::{Served, ServedTask as _, Wanted, saved};
+use crate::task::{ManagedTask, Manager, ServedTask as _, Status, Wanted, saved};
 use async_trait::async_trait;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::timeout;
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Time for a run to write what it has when its query moves, stops or changes.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
@@ -31,11 +29,31 @@ const HIDDEN_REASON: &str = "the details take the right to read the query's sour
 #[derive(Debug)]
 pub struct Queries {
     pub(super) foundation: Arc<QueriesStart>,
-    served: Served<ServedQuery>,
-    /// Told when this node may have something to run that it does not.
-    pub(super) news: Arc<Notify>,
-    pub(super) closed: CancellationToken,
-    _closed: DropGuard,
+    pub(super) manager: Manager<ServedQuery>,
+}
+
+impl ManagedTask for ServedQuery {
+    const KIND: Kind = Kind::Query;
+
+    type Context = QueriesStart;
+    type Definition = Definition;
+    type Catalog = Catalogue;
+
+    fn create(id: &str, foundation: Arc<QueriesStart>) -> ServedQuery {
+        ServedQuery::new(id, foundation)
+    }
+
+    fn status_key(id: &str) -> String {
+        report_key(id)
+    }
+
+    fn not_found(id: &str) -> ServerError {
+        not_found(id)
+    }
+
+    fn start_runs(self: &Arc<Self>, claim: Claim, earlier: Status, delay: Duration) {
+        self.start(claim, earlier, delay);
+    }
 }
 
 /// A query as users see it.
@@ -86,16 +104,10 @@ impl Queries {
         };
         // A store that has lost its end gives no place out again that a query has read.
         start.journals.outgrow(&read).await?;
-        let closed = CancellationToken::new();
-        let _closed = closed.clone().drop_guard();
         let foundation = Arc::new(start);
-        let queries = Arc::new(Queries {
-            foundation,
-            served: Served::default(),
-            news: Arc::default(),
-            closed,
-            _closed,
-        });
+        let manager =
+            Manager::new(foundation.clone(), foundation.ownership.clone(), foundation.catalogue.clone());
+        let queries = Arc::new(Queries { foundation, manager });
         // Before other nodes hear that this one serves.
         if let Err(error) = queries.tell().await {
             tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
@@ -126,46 +138,10 @@ impl Queries {
         &self.foundation
     }
 
-    /// A query that this node has had to do with.
-    pub(super) fn known(&self, id: &str) -> Option<Arc<ServedQuery>> {
-        self.served.known(id)
-    }
-
-    /// A query by its name, whether it exists or not.
-    pub(super) fn query(&self, id: &str) -> Arc<ServedQuery> {
-        self.served.get(id, || ServedQuery::new(id, self.foundation.clone()))
-    }
-
-    /// Forgets one that is not served here, unless another call is about to do something with it.
-    pub(super) fn forget(&self, query: &Arc<ServedQuery>) {
-        self.served.forget(query);
-    }
-
-    /// The definition of a query that was not deleted; the store is asked before it is said that there is none.
-    pub(super) async fn find(&self, id: &str) -> Result<Arc<Definition>> {
-        let catalogue = &self.foundation.catalogue;
-        let known = || {
-            let known = catalogue.read().definition(id).cloned();
-            known.filter(|definition| definition.intent.wanted != Wanted::Deleted)
-        };
-        if let Some(known) = known() {
-            return Ok(known);
-        }
-        catalogue.fetch(&Definition::key(id)).await?;
-        known().ok_or_else(|| not_found(id))
-    }
-
-    pub(super) async fn claim(&self, id: &str) -> Result<Claim> {
-        Ok(self.foundation.ownership.claim_here(Kind::Query, id).await?)
-    }
-
     /// All queries except push queries, in name order.
     pub async fn list(&self) -> Vec<Shown> {
-        let definitions: Vec<Arc<Definition>> = {
-            let catalogue = self.foundation.catalogue.read();
-            let is_listed = |one: &&Arc<Definition>| one.intent.wanted != Wanted::Deleted && !one.is_push();
-            catalogue.definitions().filter(is_listed).cloned().collect()
-        };
+        let mut definitions = self.manager.definitions();
+        definitions.retain(|one| one.intent.wanted != Wanted::Deleted && !one.is_push());
         let mut shown = Vec::with_capacity(definitions.len());
         for definition in definitions {
             shown.push(self.show(definition).await);
@@ -178,7 +154,7 @@ impl Queries {
     /// # Errors
     /// [`Class::QueryNotFound`]; what the store reports.
     pub async fn get(&self, id: &str) -> Result<Shown> {
-        Ok(self.show(self.find(id).await?).await)
+        Ok(self.show(self.manager.find(id).await?).await)
     }
 
     /// The definition of a query that clients may name, so not of a push query.
@@ -186,7 +162,7 @@ impl Queries {
     /// # Errors
     /// As [`Queries::get`].
     pub async fn named(&self, id: &str) -> Result<Arc<Definition>> {
-        if is_push(id) { Err(not_found(id)) } else { self.find(id).await }
+        if is_push(id) { Err(not_found(id)) } else { self.manager.find(id).await }
     }
 
     async fn show(&self, definition: Arc<Definition>) -> Shown {
@@ -207,7 +183,7 @@ impl Queries {
     /// What is known of a query's last runs.
     pub(super) fn report_of(&self, id: &str) -> Report {
         let stored = || self.foundation.catalogue.read().report(id).map(|report| (**report).clone());
-        self.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
+        self.manager.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
     }
 
     /// Removes what a deleted query has left, after the results that its journal may still hold have left; its definition goes last, so
@@ -218,30 +194,22 @@ impl Queries {
         definition: &Definition,
         claim: &Claim,
     ) -> Result<()> {
-        let QueriesStart { ownership, meta, catalogue, .. } = &*self.foundation;
+        let QueriesStart { ownership, meta, .. } = &*self.foundation;
         ownership.settle(claim).await?;
         // The rows of a push query are deleted with it.
         if !definition.is_push() || definition.dead_letters.is_some() {
             let _ = timeout(REST_WITHIN, send_rest(&self.foundation, claim, definition)).await;
         }
         query.forget_runs();
-        let mut entries = Vec::with_capacity(4);
         let id = &definition.id;
-        for key in [use_key(id), closed_key(id), report_key(id), Definition::key(id)] {
-            let found = catalogue.fetch(&key).await?;
-            entries.extend(found.map(|found| (key, Expect::Version(found.version))));
-        }
+        let keys = [use_key(id), closed_key(id), report_key(id), Definition::key(id)];
+        let versions = self.manager.read_versions(keys).await?;
         self.drop_stream(&definition.journal_name()).await?;
         if definition.is_push() {
             self.drop_stream(&definition.result.name).await?;
         }
         saved::forget(&**meta, &definition.saved()).await?;
-        for (key, version) in entries {
-            match catalogue.delete(&key, version).await {
-                Ok(()) | Err(StoreError::Conflict { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        self.manager.delete_versions(versions).await?;
         self.release(definition.sources.iter()).await
     }
 
@@ -267,8 +235,7 @@ impl Queries {
 
     /// Ends all runs in order, within `patience`, and then all the same. None starts any more.
     pub async fn close(&self, patience: Duration) {
-        self.closed.cancel();
-        self.served.end(patience).await;
+        self.manager.close(patience).await;
     }
 }
 
@@ -284,22 +251,18 @@ impl Keeper for Queries {
     }
 
     fn may_move(&self, id: &str) -> bool {
-        self.known(id).is_none_or(|query| query.turn.try_lock().is_ok())
+        self.manager.known(id).is_none_or(|query| query.turn.try_lock().is_ok())
     }
 
     async fn finish(&self, id: &str) {
-        if let Some(query) = self.known(id) {
-            query.end(PATIENCE).await;
-        }
+        self.manager.finish(id, PATIENCE).await;
     }
 
     async fn let_go(&self, id: &str) {
-        let Some(query) = self.known(id) else { return };
-        query.end(Duration::ZERO).await;
-        query.forget_runs();
+        self.manager.abandon(id).await;
     }
 
     fn look(&self) {
-        self.news.notify_one();
+        self.manager.wake();
     }
 }

@@ -123,7 +123,7 @@ impl Runs {
                 (status.failures, status.why) = (failures, Some(why));
             });
             if is_final {
-                return self.write_for_certain().await;
+                return self.halt.retry_write(|| self.write()).await;
             }
             denied = definition.check_maker(&self.foundation.tokens).is_err().then_some(definition);
             if denied.is_some() {
@@ -181,16 +181,6 @@ impl Runs {
             Err(error) => {
                 tracing::debug!(query = self.id, %error, "its status is not written");
                 false
-            }
-        }
-    }
-
-    /// Writes that no run follows: otherwise one would, after the next start of the node.
-    async fn write_for_certain(&self) {
-        while !self.write().await {
-            tokio::select! {
-                () = self.halt.stop.cancelled() => return,
-                () = sleep(Duration::from_secs(1)) => {}
             }
         }
     }

@@ -45,6 +45,10 @@ impl ServedTask for ServedQuery {
     fn runner(&self) -> Option<Arc<Runner>> {
         Some(self.runs()?.runner)
     }
+
+    fn forget_runs(&self) {
+        *self.runs.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
 }
 
 impl ServedQuery {
@@ -59,11 +63,6 @@ impl ServedQuery {
 
     fn runs(&self) -> Option<Running> {
         self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Whether a run is under way here or follows.
-    pub fn is_active(&self) -> bool {
-        self.runner().is_some_and(|runner| runner.is_active() && runner.is_current())
     }
 
     /// What it tells, if this node knows best.
@@ -89,11 +88,6 @@ impl ServedQuery {
     /// Where reads of the view that it fills go, while it runs here.
     pub fn asks(&self) -> Option<mpsc::Sender<Ask>> {
         self.runs().filter(|runs| runs.runner.is_active() && runs.runner.is_current()).map(|runs| runs.asks)
-    }
-
-    /// Forgets its runs: another node knows better, or none does.
-    pub fn forget_runs(&self) {
-        *self.runs.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Changes its definition as its owner; durable on return. The caller has its turn.

@@ -1,6 +1,5 @@
 //! Queries that this node is to run.
 
-use super::catalogue::report_key;
 use super::definition::{Definition, JOURNALS, PUSH_RESULTS};
 use super::foundation::QueriesStart;
 use super::queries::Queries;
@@ -8,7 +7,7 @@ use super::{standstill, temporary};
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
 use crate::store::{Expect, background, now_ms};
-use crate::task::{ServedTask as _, Tasks, Wanted, supervise};
+use crate::task::{ServedTask as _, Tasks, Wanted};
 use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +20,8 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 impl Queries {
     /// Runs what this node owns from now on, until it is closed.
     pub fn start(self: &Arc<Self>) {
-        let (queries, closed) = (Arc::downgrade(self), self.closed.clone());
-        let changes = self.foundation.catalogue.changes();
-        background::spawn(supervise(queries, changes, self.news.clone(), closed.clone()));
+        let closed = self.manager.closed();
+        background::spawn(self.manager.supervise(Arc::downgrade(self)));
         background::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
         let QueriesStart { meta, standstill, .. } = &*self.foundation;
         background::spawn(standstill::follow(
@@ -86,13 +84,9 @@ impl Queries {
 
     /// Whether something is to be done about a query by the node that owns it.
     fn is_to_do(&self, definition: &Definition) -> bool {
-        let is_active = self.known(&definition.id).is_some_and(|query| query.is_active());
+        let is_active = self.manager.known(&definition.id).is_some_and(|query| query.is_active());
         self.is_finished_push(definition)
             || (!is_active && self.report_of(&definition.id).task.leaves_to_do(definition.intent))
-    }
-
-    fn definition(&self, id: &str) -> Option<Arc<Definition>> {
-        self.foundation.catalogue.read().definition(id).cloned()
     }
 }
 
@@ -108,24 +102,16 @@ impl Tasks for Queries {
         if self.foundation.engine.is_none() {
             return Vec::new();
         }
-        // All of them first: what is to be done is found out with another look into the catalogue, and one that waits to write
-        // would keep the second look waiting for the first.
-        let definitions: Vec<Arc<Definition>> =
-            self.foundation.catalogue.read().definitions().cloned().collect();
+        let definitions = self.manager.definitions();
         definitions.iter().filter(|one| self.is_to_do(one)).map(|one| one.id.clone()).collect()
     }
 
     async fn take(&self, id: &str) -> Result<()> {
-        let query = self.query(id);
+        let query = self.manager.entry(id);
         // Another call is at work on it.
         let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
-        let ownership = &self.foundation.ownership;
-        let claim = ownership.claim(Kind::Query, id).await?;
-        // Its former owner may have changed it last.
-        ownership.settle(&claim).await?;
-        self.foundation.catalogue.fetch(&Definition::key(id)).await?;
-        self.foundation.catalogue.fetch(&report_key(id)).await?;
-        let Some(mut definition) = self.definition(id).filter(|one| self.is_to_do(one)) else {
+        let claim = self.manager.take_over(id).await?;
+        let Some(mut definition) = self.manager.definition(id).filter(|one| self.is_to_do(one)) else {
             return Ok(());
         };
         if self.is_finished_push(&definition) {
@@ -139,17 +125,12 @@ impl Tasks for Queries {
         query.end(Duration::ZERO).await;
         if definition.intent.wanted == Wanted::Deleted {
             self.remove(&query, &definition, &claim).await?;
-            ownership.forget(&claim).await?;
+            self.foundation.ownership.forget(&claim).await?;
             drop(turn);
-            self.forget(&query);
+            self.manager.forget(&query);
             return Ok(());
         }
-        let mut status = self.report_of(id).task;
-        if status.revision != definition.intent.revision {
-            status = status.renewed(definition.intent.revision);
-        }
-        let pause = status.next_ms.map_or(0, |next| next.saturating_sub(now_ms()));
-        self.begin(&query, claim, status, Duration::from_millis(pause));
+        self.manager.start_when_due(&query, claim, self.report_of(id).task, definition.intent.revision);
         Ok(())
     }
 

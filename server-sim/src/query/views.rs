@@ -43,7 +43,7 @@ impl Queries {
         let read = self.appended(&definition).await?;
         let deadline = Instant::now() + WITHIN;
         loop {
-            if let Some(asks) = self.known(&definition.id).and_then(|query| query.asks()) {
+            if let Some(asks) = self.manager.known(&definition.id).and_then(|query| query.asks()) {
                 let (answer, answered) = oneshot::channel();
                 let ask = Ask { select: select.clone(), read: read.clone(), answer };
                 // It is dropped if the run ends. The next one answers.

@@ -3,7 +3,7 @@
 use super::definition::{DEFINITIONS, Definition};
 use super::programs::{PROGRAMS, Places};
 use hstream_store::{Mirror, StoreError, Versioned};
-use hstream_task::Status;
+use hstream_task::{Status, TaskCatalog};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -52,6 +52,14 @@ impl Mirror for Catalogue {
             }
         }
         Ok(())
+    }
+}
+
+impl TaskCatalog for Catalogue {
+    type Definition = Definition;
+
+    fn by_name(&self) -> &BTreeMap<String, Arc<Definition>> {
+        &self.definitions
     }
 }
 

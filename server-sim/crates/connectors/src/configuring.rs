@@ -20,7 +20,6 @@ use hstream_task::{ServedTask as _, Status, Wanted};
 use serde_json::{Value, json};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 use tonic::Code;
 
 impl Connectors {
@@ -39,10 +38,10 @@ impl Connectors {
         config: &str,
     ) -> Result<Shown> {
         let program = self.program(kind, target)?;
-        let connector = self.connector(name);
+        let connector = self.manager.entry(name);
         let created = self.create_now(caller, &connector, program, config).await;
         if created.is_err() {
-            self.forget(&connector);
+            self.manager.forget(&connector);
         }
         created
     }
@@ -57,12 +56,12 @@ impl Connectors {
         let name = connector.name();
         let _turn = connector.turn.lock().await;
         let exists = || ServerError::new(Class::ConnectorExists, name);
-        match self.find(name).await {
+        match self.manager.find(name).await {
             Ok(_) => return Err(exists()),
             Err(error) if error.class() == Some(Class::ConnectorNotFound) => {}
             Err(error) => return Err(error),
         }
-        let claim = self.claim(name).await?;
+        let claim = self.manager.claim(name).await?;
         let created = async {
             let program = &program;
             // Another node may have created or deleted one since.
@@ -115,7 +114,7 @@ impl Connectors {
             return Err(error);
         }
         tracing::info!(connector = name, kind = %program.kind, target = program.target, "a connector was created");
-        self.begin(connector, claim, Status::default().renewed(1), Duration::ZERO);
+        self.manager.start(connector, claim, Status::default(), 1);
         self.get(name).await
     }
 
@@ -190,7 +189,7 @@ impl Connectors {
     /// [`Class::ConnectorNotFound`], [`Class::ConnectorCheckFailed`], [`Class::ConnectorUnimplemented`]; `ABORTED` if another call
     /// has changed it meanwhile; what the store reports.
     pub async fn alter(&self, caller: &Principal, name: &str, config: &str) -> Result<()> {
-        let before = self.find(name).await?;
+        let before = self.manager.find(name).await?;
         let program = self.program(before.kind.name(), &before.target)?;
         let change = Config::read(before.kind, config).map_err(refused)?;
         let spec = self.spec_of(&program).await?;
@@ -215,9 +214,9 @@ impl Connectors {
         bench.clear().await;
         // What the program has made of its configuration, such as a new token for one that is used up.
         new.retain(|key, value| wanted.config.own.get(key) != Some(value));
-        let connector = self.connector(name);
+        let connector = self.manager.entry(name);
         let _turn = connector.turn.lock().await;
-        let claim = self.claim(name).await?;
+        let claim = self.manager.claim(name).await?;
         if let Err(error) = checked {
             // The old configuration stays, and may have the same token.
             new.retain(|key, _| before.config.own.get(key) == wanted.config.own.get(key));

@@ -58,6 +58,10 @@ impl ServedTask for Connector {
     fn runner(&self) -> Option<Arc<Runner>> {
         lock(&self.runner).clone()
     }
+
+    fn forget_runs(&self) {
+        *lock(&self.runner) = None;
+    }
 }
 
 impl Connector {
@@ -171,11 +175,6 @@ impl Connector {
         let within = program.map_or(END_WITHIN, |program| program.end_within);
         runner.wind_down(within + MARGIN);
         let _ = timeout(patience, runner.ended()).await;
-    }
-
-    /// Forgets its runs: another node knows better, or none does.
-    pub fn forget_runs(&self) {
-        *lock(&self.runner) = None;
     }
 
     /// What it does, as far as this node knows: from its own runs, or from what its owner has written.

@@ -13,15 +13,13 @@ use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::placement::place;
 use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
-use hstream_store::{Expect, Follower, StoreError};
+use hstream_store::Follower;
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stats::Counter;
-use hstream_task::{Activity, Served, ServedTask as _, Status, Wanted, saved};
+use hstream_task::{Activity, ManagedTask, Manager, ServedTask as _, Status, Wanted, saved};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// How long a caller who pauses or changes a connector waits for the end of its program. It may go on behind that. Published clients
 /// wait for 5 s.
@@ -35,15 +33,35 @@ const DELETE_PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Connectors {
     pub(super) foundation: Arc<Foundation>,
-    served: Served<Connector>,
+    pub(super) manager: Manager<Connector>,
     /// The names of all connectors by their tasks, at the last look.
     pub(super) tasks: Mutex<BTreeMap<String, String>>,
     /// Folders of an earlier process, until they are looked at.
     pub(super) left: Mutex<Vec<String>>,
-    /// Told when this node may have something to run that it does not.
-    pub(super) news: Arc<Notify>,
-    pub(super) closed: CancellationToken,
-    _closed: DropGuard,
+}
+
+impl ManagedTask for Connector {
+    const KIND: Kind = Kind::Connector;
+
+    type Context = Foundation;
+    type Definition = Definition;
+    type Catalog = Catalogue;
+
+    fn create(name: &str, foundation: Arc<Foundation>) -> Connector {
+        Connector::new(name, foundation)
+    }
+
+    fn status_key(name: &str) -> String {
+        status_key(name)
+    }
+
+    fn not_found(name: &str) -> ServerError {
+        not_found(name)
+    }
+
+    fn start_runs(self: &Arc<Self>, claim: Claim, earlier: Status, delay: Duration) {
+        self.start(claim, earlier, delay);
+    }
 }
 
 /// A connector as users see it: without secrets.
@@ -103,46 +121,12 @@ impl Connectors {
         if let Err(error) = placement::tell(&foundation).await {
             tracing::warn!(%error, "the other nodes do not know yet which connectors this one can run");
         }
-        let closed = CancellationToken::new();
-        let _closed = closed.clone().drop_guard();
-        let (served, tasks, news) = (Served::default(), Mutex::default(), Arc::default());
-        let connectors = Arc::new(Connectors { foundation, served, tasks, left, news, closed, _closed });
+        let manager =
+            Manager::new(foundation.clone(), foundation.ownership.clone(), foundation.catalogue.clone());
+        let connectors = Arc::new(Connectors { foundation, manager, tasks: Mutex::default(), left });
         let keeper: Weak<Connectors> = Arc::downgrade(&connectors);
         connectors.foundation.ownership.keep(Kind::Connector, keeper);
         Ok(connectors)
-    }
-
-    /// A connector that this node has had to do with.
-    pub(super) fn known(&self, name: &str) -> Option<Arc<Connector>> {
-        self.served.known(name)
-    }
-
-    /// A connector by its name, whether it exists or not.
-    pub(super) fn connector(&self, name: &str) -> Arc<Connector> {
-        self.served.get(name, || Connector::new(name, self.foundation.clone()))
-    }
-
-    /// Forgets one that is not served here, unless another call is about to do something with it.
-    pub(super) fn forget(&self, connector: &Arc<Connector>) {
-        self.served.forget(connector);
-    }
-
-    /// The definition of a connector that was not deleted; the store is asked before it is said that there is none.
-    pub(super) async fn find(&self, name: &str) -> Result<Arc<Definition>> {
-        let catalogue = &self.foundation.catalogue;
-        let known = || {
-            let known = catalogue.read().definition(name).cloned();
-            known.filter(|definition| definition.intent.wanted != Wanted::Deleted)
-        };
-        if let Some(known) = known() {
-            return Ok(known);
-        }
-        catalogue.fetch(&Definition::key(name)).await?;
-        known().ok_or_else(|| not_found(name))
-    }
-
-    pub(super) async fn claim(&self, name: &str) -> Result<Claim> {
-        Ok(self.foundation.ownership.claim_here(Kind::Connector, name).await?)
     }
 
     /// All connectors, in name order.
@@ -150,10 +134,8 @@ impl Connectors {
     /// # Errors
     /// What the store reports.
     pub async fn list(&self) -> Result<Vec<Shown>> {
-        let definitions: Vec<Arc<Definition>> = {
-            let catalogue = self.foundation.catalogue.read();
-            catalogue.definitions().filter(|one| one.intent.wanted != Wanted::Deleted).cloned().collect()
-        };
+        let mut definitions = self.manager.definitions();
+        definitions.retain(|one| one.intent.wanted != Wanted::Deleted);
         let mut shown = Vec::with_capacity(definitions.len());
         for definition in definitions {
             shown.push(self.show(definition).await?);
@@ -166,12 +148,12 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
     pub async fn get(&self, name: &str) -> Result<Shown> {
-        self.show(self.find(name).await?).await
+        self.show(self.manager.find(name).await?).await
     }
 
     async fn show(&self, definition: Arc<Definition>) -> Result<Shown> {
         let name = &definition.name;
-        let known = self.known(name);
+        let known = self.manager.known(name);
         let mut status = self.status_of(known.as_deref(), name).under(definition.intent);
         let is_ending = known.and_then(|known| known.runner()).is_some_and(|runner| !runner.has_ended());
         if status.activity == Activity::Paused && !is_ending {
@@ -219,8 +201,8 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
     pub async fn logged_at(&self, name: &str) -> Result<NodeId> {
-        self.find(name).await?;
-        match self.status_of(self.known(name).as_deref(), name).node {
+        self.manager.find(name).await?;
+        match self.status_of(self.manager.known(name).as_deref(), name).node {
             Some(node) => Ok(node),
             None => Ok(self.foundation.ownership.owner_of(Kind::Connector, name).await?),
         }
@@ -231,12 +213,12 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the disk says.
     pub async fn logs(&self, name: &str, begin: u64, count: u64) -> Result<String> {
-        let definition = self.find(name).await?;
+        let definition = self.manager.find(name).await?;
         // Opening it would make one.
         if !tokio::fs::try_exists(self.foundation.tasks.join(&definition.task)).await.unwrap_or(false) {
             return Ok(String::new());
         }
-        let connector = self.connector(name);
+        let connector = self.manager.entry(name);
         let read = async { connector.desk(&definition.task).await?.log.read(begin, count).await };
         read.await.map_err(|error| failed(self.foundation.no_folder(&error)))
     }
@@ -247,10 +229,10 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports: then it may be paused after the next start.
     pub async fn pause(&self, name: &str) -> Result<()> {
-        self.find(name).await?;
-        let connector = self.connector(name);
+        self.manager.find(name).await?;
+        let connector = self.manager.entry(name);
         let _turn = connector.turn.lock().await;
-        let claim = self.claim(name).await?;
+        let claim = self.manager.claim(name).await?;
         let shown = self.get(name).await?;
         if shown.status.is_final() {
             return Ok(());
@@ -268,12 +250,12 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
     pub async fn resume(&self, name: &str) -> Result<()> {
-        self.find(name).await?;
-        let connector = self.connector(name);
+        self.manager.find(name).await?;
+        let connector = self.manager.entry(name);
         let _turn = connector.turn.lock().await;
-        let claim = self.claim(name).await?;
+        let claim = self.manager.claim(name).await?;
         let shown = self.get(name).await?;
-        let runs = connector.runner().is_some_and(|runner| runner.is_active() && runner.is_current());
+        let runs = connector.is_active();
         let busy = matches!(shown.status.activity, Activity::New | Activity::InLine | Activity::Running);
         if runs && busy && shown.definition.intent.wanted == Wanted::Running {
             return Ok(());
@@ -287,14 +269,7 @@ impl Connectors {
     /// Starts a connector at once, after its user said something. The caller has its turn.
     pub(super) fn run(&self, connector: &Arc<Connector>, claim: Claim, definition: &Definition) {
         let earlier = self.status_of(Some(&**connector), connector.name());
-        self.begin(connector, claim, earlier.renewed(definition.intent.revision), Duration::ZERO);
-    }
-
-    /// Starts the runs of a connector after `pause`, unless the node stops. The caller has its turn.
-    pub(super) fn begin(&self, connector: &Arc<Connector>, claim: Claim, earlier: Status, pause: Duration) {
-        if !self.closed.is_cancelled() {
-            connector.start(claim, earlier, pause);
-        }
+        self.manager.start(connector, claim, earlier, definition.intent.revision);
     }
 
     /// Ends a connector and removes everything that it keeps. What it wrote into streams stays.
@@ -302,11 +277,11 @@ impl Connectors {
     /// # Errors
     /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports: then it may be deleted, and what is left of it goes later.
     pub async fn delete(&self, name: &str) -> Result<()> {
-        self.find(name).await?;
-        let connector = self.connector(name);
+        self.manager.find(name).await?;
+        let connector = self.manager.entry(name);
         {
             let _turn = connector.turn.lock().await;
-            let claim = self.claim(name).await?;
+            let claim = self.manager.claim(name).await?;
             // From here on it is deleted, whatever happens to this node.
             let definition = connector.want(&claim, Wanted::Deleted).await?;
             connector.end(DELETE_PATIENCE).await;
@@ -315,7 +290,7 @@ impl Connectors {
                 tracing::warn!(connector = name, %error, "who owned a deleted connector is still written");
             }
         }
-        self.forget(&connector);
+        self.manager.forget(&connector);
         tracing::info!(connector = name, "a connector was deleted");
         Ok(())
     }
@@ -328,15 +303,11 @@ impl Connectors {
         definition: &Definition,
         claim: &Claim,
     ) -> Result<()> {
-        let Foundation { start: ConnectorsStart { ownership, meta, records, .. }, catalogue, .. } =
-            &*self.foundation;
+        let ConnectorsStart { ownership, meta, records, .. } = &self.foundation.start;
         ownership.settle(claim).await?;
         connector.forget_runs();
-        let mut entries = Vec::with_capacity(2);
-        for key in [status_key(connector.name()), Definition::key(connector.name())] {
-            let found = catalogue.fetch(&key).await?;
-            entries.extend(found.map(|found| (key, Expect::Version(found.version))));
-        }
+        let keys = [status_key(connector.name()), Definition::key(connector.name())];
+        let versions = self.manager.read_versions(keys).await?;
         // These versions are of the connector that is deleted. If this node stands still from here on, another one may end the
         // work, and a new connector of the same name keeps what is its own.
         if !claim.is_valid() {
@@ -347,13 +318,7 @@ impl Connectors {
         Reach::close(records.clone(), kept, definition.producer()).await?;
         saved::forget(&**meta, &definition.saved()).await?;
         connector.clear(&definition.task).await;
-        for (key, version) in entries {
-            match catalogue.delete(&key, version).await {
-                Ok(()) | Err(StoreError::Conflict { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
+        self.manager.delete_versions(versions).await
     }
 
     /// Removes what connectors have left in the store that do not exist any more.
@@ -367,7 +332,7 @@ impl Connectors {
     /// What this node counts about the connectors that it runs, in name order.
     pub fn counted(&self) -> Vec<Counted> {
         let mut counted: Vec<Counted> = self
-            .served
+            .manager
             .all()
             .into_iter()
             .filter(|connector| connector.runner().is_some_and(|runner| runner.is_current()))
@@ -382,13 +347,12 @@ impl Connectors {
 
     /// Counts from 0 again.
     pub fn reset_counters(&self) {
-        self.served.all().iter().for_each(|connector| connector.reset_counters());
+        self.manager.all().iter().for_each(|connector| connector.reset_counters());
     }
 
     /// Ends all programs in order, within `patience`, and then all the same. None starts any more.
     pub async fn close(&self, patience: Duration) {
-        self.closed.cancel();
-        self.served.end(patience).await;
+        self.manager.close(patience).await;
     }
 }
 
@@ -408,30 +372,26 @@ impl Keeper for Connectors {
     /// One that runs would begin again elsewhere, without a state from the beginning. One that is just being created or changed
     /// would not be.
     fn may_move(&self, name: &str) -> bool {
-        let Some(connector) = self.known(name) else { return true };
+        let Some(connector) = self.manager.known(name) else { return true };
         connector.turn.try_lock().is_ok() && connector.runner().is_none_or(|runner| runner.has_ended())
     }
 
     async fn finish(&self, name: &str) {
-        if let Some(connector) = self.known(name) {
-            connector.end(MOVE_PATIENCE).await;
-        }
+        self.manager.finish(name, MOVE_PATIENCE).await;
     }
 
     async fn let_go(&self, name: &str) {
-        let Some(connector) = self.known(name) else { return };
-        connector.end(Duration::ZERO).await;
-        connector.forget_runs();
+        self.manager.abandon(name).await;
     }
 
     fn look(&self) {
-        self.news.notify_one();
+        self.manager.wake();
     }
 }
 
 /// Programs end with their node, also if it is not stopped in order.
 impl Drop for Connectors {
     fn drop(&mut self) {
-        self.served.all().iter().for_each(|connector| connector.forget_runs());
+        self.manager.all().iter().for_each(|connector| connector.forget_runs());
     }
 }

@@ -6,7 +6,7 @@ use super::secrets::{SecretPlaces, Secrets};
 use super::settings::{Config, Members, Settings};
 use bytes::Bytes;
 use hstream_store::StoreError;
-use hstream_task::{Intent, decode_definition, new_task, producer};
+use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -62,6 +62,16 @@ impl fmt::Debug for Definition {
             .field("task", &self.task)
             .field("intent", &self.intent)
             .finish_non_exhaustive()
+    }
+}
+
+impl TaskDefinition for Definition {
+    fn storage_key(name: &str) -> String {
+        Definition::key(name)
+    }
+
+    fn intent(&self) -> Intent {
+        self.intent
     }
 }
 

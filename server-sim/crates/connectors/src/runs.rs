@@ -28,8 +28,6 @@ const WRITE_EVERY: Duration = Duration::from_secs(10);
 const MOMENT: Duration = Duration::from_secs(1);
 /// Time for a run to end in order once another node has the connector, or may have it.
 const LOST_PATIENCE: Duration = Duration::from_secs(5);
-/// Pause after the store failed.
-const WRITE_AGAIN: Duration = Duration::from_secs(1);
 
 /// The runs of one connector.
 struct Runs {
@@ -117,7 +115,7 @@ impl Runs {
             let next = pause_after(&outcome, advanced, interval, &mut failures, rand::random());
             last_failed = outcome.is_err();
             self.tell_end(&outcome, next, failures);
-            let Some(next) = next else { return self.write_for_certain().await };
+            let Some(next) = next else { return self.halt.retry_write(|| self.write()).await };
             denied = definition.check_maker(&self.foundation().tokens).is_err().then_some(definition);
             if next > MOMENT || denied.is_some() {
                 self.write().await;
@@ -320,16 +318,6 @@ impl Runs {
             Err(error) => {
                 tracing::debug!(connector = self.name(), %error, "its status is not written");
                 false
-            }
-        }
-    }
-
-    /// Writes that no run follows: otherwise one would, after the next start of the node.
-    async fn write_for_certain(&self) {
-        while !self.write().await {
-            tokio::select! {
-                () = self.halt.stop.cancelled() => return,
-                () = sleep(WRITE_AGAIN) => {}
             }
         }
     }

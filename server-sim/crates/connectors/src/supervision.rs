@@ -1,15 +1,14 @@
 //! Connectors that this node is to run.
 
-use super::catalogue::status_key;
 use super::connectors::Connectors;
 use super::definition::Definition;
 use super::placement::keep_telling;
 use super::remains::sweep;
 use async_trait::async_trait;
 use hstream_cluster::ownership::{Kind, Ownership};
-use hstream_store::{background, now_ms};
+use hstream_store::background;
 use hstream_streams::error::Result;
-use hstream_task::{ServedTask as _, Tasks, Wanted, supervise};
+use hstream_task::{ServedTask as _, Tasks, Wanted};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -18,21 +17,20 @@ impl Connectors {
     /// Runs what this node owns from now on, until it is closed.
     pub fn start(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock().unwrap_or_else(PoisonError::into_inner));
-        background::spawn(keep_telling(self.foundation.clone(), self.closed.clone()));
-        let (connectors, foundation) = (Arc::downgrade(self), self.foundation.clone());
-        let (news, closed) = (self.news.clone(), self.closed.clone());
+        background::spawn(keep_telling(self.foundation.clone(), self.manager.closed()));
+        let (supervisor, foundation) =
+            (self.manager.supervise(Arc::downgrade(self)), self.foundation.clone());
         background::spawn(async move {
             sweep(&foundation, left).await;
             foundation.is_swept.cancel();
-            supervise(connectors, foundation.catalogue.changes(), news, closed).await;
+            supervisor.await;
         });
     }
 
     /// Whether something is to be done about a connector by the node that owns it.
     fn is_to_do(&self, definition: &Definition) -> bool {
-        let connector = self.known(&definition.name);
-        let runs = connector.as_ref().and_then(|connector| connector.runner());
-        !runs.is_some_and(|runner| runner.is_active() && runner.is_current())
+        let connector = self.manager.known(&definition.name);
+        !connector.as_ref().is_some_and(|connector| connector.is_active())
             && self.status_of(connector.as_deref(), &definition.name).leaves_to_do(definition.intent)
     }
 
@@ -48,7 +46,7 @@ impl Connectors {
         if !tokio::fs::try_exists(self.foundation.tasks.join(task)).await.unwrap_or(false) {
             return;
         }
-        let connector = self.connector(name);
+        let connector = self.manager.entry(name);
         {
             // The call that has its turn removes it, too.
             let Ok(_turn) = connector.turn.try_lock() else { return };
@@ -58,7 +56,7 @@ impl Connectors {
             }
             connector.clear(task).await;
         }
-        self.forget(&connector);
+        self.manager.forget(&connector);
     }
 }
 
@@ -71,43 +69,30 @@ impl Tasks for Connectors {
     }
 
     fn to_do(&self) -> Vec<String> {
-        // All of them first: what is to be done is found out with another look into the catalogue, and one that waits to write
-        // would keep the second look waiting for the first.
-        let definitions: Vec<Arc<Definition>> =
-            self.foundation.catalogue.read().definitions().cloned().collect();
-        let to_do = definitions.into_iter().filter(|definition| self.is_to_do(definition));
+        let to_do = self.manager.definitions().into_iter().filter(|definition| self.is_to_do(definition));
         to_do.map(|definition| definition.name.clone()).collect()
     }
 
     async fn take(&self, name: &str) -> Result<()> {
-        let ownership = &self.foundation.ownership;
-        let connector = self.connector(name);
+        let connector = self.manager.entry(name);
         // Another call is at work on it.
         let Ok(_turn) = connector.turn.try_lock() else { return Ok(()) };
         if !connector.definition().is_some_and(|definition| self.can_do(&definition)) {
             return Ok(());
         }
-        let claim = ownership.claim(Kind::Connector, name).await?;
-        // Its former owner may have changed it last.
-        ownership.settle(&claim).await?;
-        self.foundation.catalogue.fetch(&Definition::key(name)).await?;
-        self.foundation.catalogue.fetch(&status_key(name)).await?;
+        let claim = self.manager.take_over(name).await?;
         let Some(definition) = connector.definition().filter(|one| self.is_to_do(one) && self.can_do(one))
         else {
             return Ok(());
         };
         if definition.intent.wanted == Wanted::Deleted {
             self.remove(&connector, &definition, &claim).await?;
-            return Ok(ownership.forget(&claim).await?);
+            return Ok(self.foundation.ownership.forget(&claim).await?);
         }
         // A run that lost its claim may still be ending.
         connector.end(Duration::ZERO).await;
-        let mut status = self.status_of(Some(&*connector), name);
-        if status.revision != definition.intent.revision {
-            status = status.renewed(definition.intent.revision);
-        }
-        let pause = status.next_ms.map_or(0, |next| next.saturating_sub(now_ms()));
-        self.begin(&connector, claim, status, Duration::from_millis(pause));
+        let status = self.status_of(Some(&*connector), name);
+        self.manager.start_when_due(&connector, claim, status, definition.intent.revision);
         Ok(())
     }
 

@@ -1,8 +1,29 @@
 //! What the stored definitions of all tasks have.
 
-use hstream_store::StoreError;
+use super::intent::Intent;
+use hstream_store::{Mirror, StoreError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The stored definition of a task.
+pub trait TaskDefinition {
+    /// Returns the metadata key of the definition with this name.
+    fn storage_key(name: &str) -> String;
+
+    /// Returns the state that the user has asked for.
+    fn intent(&self) -> Intent;
+}
+
+/// An in-memory mirror of the definitions of one kind of task.
+pub trait TaskCatalog: Mirror<Error = StoreError> {
+    /// The stored definition of a task.
+    type Definition;
+
+    /// Returns all definitions, including those of tasks that are being deleted.
+    fn by_name(&self) -> &BTreeMap<String, Arc<Self::Definition>>;
+}
 
 /// Identity of what a new task keeps, a random UUID: a task created again under the same name has another one.
 pub fn new_task() -> String {

@@ -3,6 +3,7 @@
 //!
 //! | file | what |
 //! | --- | --- |
+//! | `manager` | finds, claims, starts and stops the tasks of one kind |
 //! | `intent` | what its user wants of it |
 //! | `definition` | what every stored definition has: an identity, and a format that later releases may change |
 //! | `pause` | how long it waits after a failure |
@@ -15,6 +16,7 @@
 
 mod definition;
 mod intent;
+mod manager;
 mod pause;
 mod progress;
 mod runner;
@@ -26,7 +28,8 @@ mod supervision;
 pub use intent::{Intent, Wanted};
 pub use status::{Activity, Position, Positions, Status, Waiting};
 
-pub use definition::{decode_definition, new_task, producer};
+pub use definition::{TaskCatalog, TaskDefinition, decode_definition, new_task, producer};
+pub use manager::{KeyVersions, ManagedTask, Manager};
 pub use pause::growing_pause;
 pub use progress::Progress;
 pub use runner::{Halt, Runner};

@@ -5,8 +5,11 @@ use hstream_cluster::ownership::Claim;
 use hstream_store::background;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+
+/// Delay between attempts to store a final status.
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The runs of one task. Dropping it ends them at once.
 #[derive(Debug)]
@@ -25,6 +28,20 @@ pub struct Halt {
     pub stop: CancellationToken,
     /// Now.
     pub cut: CancellationToken,
+}
+
+impl Halt {
+    /// Repeats `write` until it returns true or the task is stopped.
+    ///
+    /// A task stores its final status this way. Without that status, it would run again after a restart of the node.
+    pub async fn retry_write<F: Future<Output = bool>>(&self, write: impl Fn() -> F) {
+        while !write().await {
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                () = sleep(WRITE_RETRY_DELAY) => {}
+            }
+        }
+    }
 }
 
 impl Runner {

@@ -18,6 +18,14 @@ pub trait ServedTask: Sync {
     /// Its runs, if this node has started some.
     fn runner(&self) -> Option<Arc<Runner>>;
 
+    /// Drops its runner. Its status then comes from the store.
+    fn forget_runs(&self);
+
+    /// Whether this node owns the task, and a run is in progress or scheduled.
+    fn is_active(&self) -> bool {
+        self.runner().is_some_and(|runner| runner.is_active() && runner.is_current())
+    }
+
     /// Ends its runs in order, within `patience`, and then all the same. What it was doing is still known afterwards.
     fn end(&self, patience: Duration) -> impl Future<Output = ()> + Send {
         async move {
