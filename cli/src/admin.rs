@@ -63,7 +63,7 @@ fn is_usage(error: &Error) -> bool {
 fn misused(error: Error, show: Show) -> ExitCode {
     let usage = error.message().replace("Usage: server", "Usage: hstream admin");
     if show.json {
-        eprintln!("{}", plain_json(&crate::as_json(&error.with_message(usage).into()).to_string()));
+        eprintln!("{}", plain_json(&crate::error::as_json(&error.with_message(usage).into()).to_string()));
     } else {
         eprintln!("{}", plain(usage.trim_end()));
     }

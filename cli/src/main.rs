@@ -12,6 +12,7 @@ mod connector;
 mod contexts;
 mod copy;
 mod doctor;
+mod error;
 mod formula;
 mod init;
 mod interrupt;
@@ -36,7 +37,6 @@ use clap::{ArgAction, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use connection::Connection;
 use hstreamdb::bindings::{Spelling, spell_options};
-use serde_json::{Value as Json, json};
 use show::Show;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -133,42 +133,13 @@ async fn main() -> ExitCode {
         Err(error) if error.is::<ReaderGone>() => ExitCode::SUCCESS,
         Err(error) => {
             if arguments.json {
-                eprintln!("{}", text::plain_json(&as_json(&error).to_string()));
+                eprintln!("{}", text::plain_json(&error::as_json(&error).to_string()));
             } else {
-                eprintln!("hstream: {}", plain(&sentence(&error)));
+                eprintln!("hstream: {}", plain(&error::message(&error)));
             }
             ExitCode::FAILURE
         }
     }
-}
-
-/// The error and what it rests on. An error of the client names most of that in its own line already; what it does not
-/// name is at the bottom.
-fn sentence(error: &anyhow::Error) -> String {
-    let mut parts = Vec::new();
-    for part in error.chain() {
-        parts.push(part.to_string());
-        if part.is::<hstreamdb::Error>() {
-            break;
-        }
-    }
-    let mut text = parts.join(": ");
-    let root = text::cause(error.root_cause());
-    if !text.contains(&root) {
-        text = format!("{text}: {root}");
-    }
-    text
-}
-
-/// An error for programs, with what the client knows about it.
-fn as_json(error: &anyhow::Error) -> Json {
-    let of_client = error.chain().find_map(|part| part.downcast_ref::<hstreamdb::Error>());
-    json!({"error": {
-        "message": sentence(error),
-        "kind": of_client.map(|error| error.kind().name()),
-        "code": of_client.and_then(hstreamdb::Error::code),
-        "may_have_been_applied": of_client.is_some_and(hstreamdb::Error::may_have_been_applied),
-    }})
 }
 
 async fn run(arguments: &Arguments) -> Result<ExitCode> {

@@ -88,3 +88,8 @@ impl Load {
 pub(super) fn pause(records: usize, rate: u64) -> Duration {
     if rate == 0 { Duration::ZERO } else { Duration::from_secs_f64(records as f64 / rate as f64) }
 }
+
+/// A time in seconds as published tools take it: 0 and less is without end.
+pub(super) fn seconds(seconds: i64) -> Duration {
+    u64::try_from(seconds).ok().filter(|seconds| *seconds > 0).map_or(Duration::MAX, Duration::from_secs)
+}

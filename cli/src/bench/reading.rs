@@ -1,8 +1,8 @@
 //! `hstream bench read`.
 
-use super::load::Load;
+use super::load::{Load, seconds};
 use super::meter::{Measured, Meter};
-use super::{Streams, delete, seconds};
+use super::streams::{Streams, delete};
 use crate::show::Show;
 use anyhow::Result;
 use clap::Args;

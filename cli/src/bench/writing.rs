@@ -1,8 +1,8 @@
 //! `hstream bench write`.
 
-use super::load::{Load, pause};
+use super::load::{Load, pause, seconds};
 use super::meter::{Measured, Meter};
-use super::{Streams, delete, seconds};
+use super::streams::{Streams, delete};
 use crate::show::Show;
 use anyhow::Result;
 use clap::Args;

@@ -1,9 +1,9 @@
 //! Reads what a user types, over as many lines as it takes.
 
+use super::command::Command;
 use super::completion::complete;
 use super::history::History;
 use super::names::Names;
-use super::shell::Command;
 use super::statement::Splitter;
 use crate::interrupt::CtrlC;
 use crate::stdout::say;

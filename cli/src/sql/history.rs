@@ -1,9 +1,8 @@
 //! What was typed before, in a file.
 
-use super::editor::Assistant;
 use crate::text::plain;
-use rustyline::Editor;
 use rustyline::history::FileHistory;
+use rustyline::{Editor, Helper};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -15,7 +14,7 @@ impl History {
     pub const LENGTH: usize = 5000;
 
     /// Takes over what was typed in earlier shells. One that cannot be read is left alone.
-    pub fn load(editor: &mut Editor<Assistant, FileHistory>) -> Self {
+    pub fn load(editor: &mut Editor<impl Helper, FileHistory>) -> Self {
         let Some(path) = path() else { return History(None) };
         let loaded = match path.parent().map(std::fs::create_dir_all) {
             Some(Err(error)) => Err(error.into()),
@@ -34,7 +33,7 @@ impl History {
     }
 
     /// Keeps a text at once: other shells and a sudden end lose nothing.
-    pub fn add(&mut self, editor: &mut Editor<Assistant, FileHistory>, text: &str) {
+    pub fn add(&mut self, editor: &mut Editor<impl Helper, FileHistory>, text: &str) {
         let added = editor.add_history_entry(text.trim());
         if let (Ok(true), Some(path)) = (added, &self.0)
             && let Err(error) = editor.append_history(path)

@@ -15,7 +15,7 @@ const BEFORE: usize = 60;
 pub(super) fn tell(error: &Error, statement: &Statement, show: Show) {
     let (text, place) = sentence(error, statement);
     if show.json {
-        let mut json = crate::as_json(error);
+        let mut json = crate::error::as_json(error);
         if let Some(message) = json.pointer_mut("/error/message") {
             *message = text.into();
         }
@@ -51,7 +51,7 @@ fn sentence(error: &Error, statement: &Statement) -> (String, Option<(usize, usi
         None if statement.line > 1 => format!("line {}: ", statement.line),
         None => String::new(),
     };
-    (format!("{place}{}", crate::sentence(error)), None)
+    (format!("{place}{}", crate::error::message(error)), None)
 }
 
 /// Splits a text at `<line 2, column 8>`.

@@ -1,6 +1,7 @@
 //! `hstream sql`.
 
 mod answer;
+mod command;
 mod completion;
 mod editor;
 mod growing;

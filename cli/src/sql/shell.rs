@@ -1,5 +1,6 @@
 //! Statements that a user types.
 
+use super::command::Command;
 use super::editor::{Editor, Typed};
 use super::mistake;
 use super::names::Names;
@@ -21,28 +22,6 @@ Statements end with a semicolon and may have several lines:
   TERMINATE QUERY name;   DROP STREAM name;   EXPLAIN SELECT ...;
 Tab completes words and names. Ctrl-C drops what was typed, or ends what runs.
 exit, \\q and Ctrl-D end the shell.";
-
-/// What is for the shell itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Command {
-    Help,
-    Exit,
-    /// It begins with a backslash, as no statement does.
-    Unknown,
-}
-
-impl Command {
-    /// The command that a text is, with or without a semicolon.
-    pub fn of(text: &str) -> Option<Command> {
-        let word = text.trim().trim_end_matches(';').trim_end().to_ascii_lowercase();
-        match word.as_str() {
-            "help" | "?" | "\\h" | "\\?" => Some(Command::Help),
-            "exit" | "quit" | "\\q" => Some(Command::Exit),
-            word if word.starts_with('\\') => Some(Command::Unknown),
-            _ => None,
-        }
-    }
-}
 
 /// Reads and runs statements until the user leaves.
 ///

@@ -29,11 +29,6 @@ use timeline::Timeline;
 use tokio::sync::watch;
 use witness::Witness;
 
-const STREAM: &str = "failover";
-/// Two for every node of three, so that every kill takes the node of some.
-const SHARDS: u32 = 6;
-/// Everything comes to an end within this time once the faults are over.
-const PATIENCE: Duration = Duration::from_secs(90);
 /// So long a fault waits for consumers that are behind, so that most begin when everything goes on.
 const CATCH_UP: Duration = Duration::from_secs(5);
 /// A node that was started again serves within this time.

@@ -2,9 +2,11 @@
 //!
 //! | | |
 //! | --- | --- |
+//! | `error` | SQLite errors as failures |
 //! | `table` | one stream and its table |
 //! | `values` | how SQLite keeps JSON values without loss |
 
+mod error;
 mod table;
 mod values;
 
@@ -15,7 +17,8 @@ use crate::{
     name::quoted,
     write::Store,
 };
-use rusqlite::{Connection, Error, ErrorCode, OpenFlags, OptionalExtension as _};
+use error::Reason as _;
+use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use std::{path::Path, time::Duration};
 use table::Table;
 
@@ -32,43 +35,6 @@ pub struct Database<'a> {
     /// What the next transaction does first, by stream: it takes the older records away.
     replacing: Vec<Option<String>>,
     in_transaction: bool,
-}
-
-/// Says what was tried when a call failed.
-trait Reason<T> {
-    /// `doing` follows "cannot".
-    fn reason(self, doing: &str) -> Result<T>;
-}
-
-impl<T> Reason<T> for rusqlite::Result<T> {
-    fn reason(self, doing: &str) -> Result<T> {
-        self.map_err(|error| reason(&error, doing))
-    }
-}
-
-fn reason(error: &Error, doing: &str) -> Failure {
-    let message = match error {
-        Error::SqliteFailure(_, Some(message)) => message.clone(),
-        other => other.to_string(),
-    };
-    let cannot = |advice: &str| format!("cannot {doing}: {message}{advice}");
-    match error.sqlite_error_code() {
-        Some(ErrorCode::DiskFull) => {
-            Failure::transient(cannot("; free some space, the next try goes on from there"))
-        }
-        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
-            Failure::transient(cannot("; another program keeps it locked"))
-        }
-        Some(ErrorCode::SystemIoFailure | ErrorCode::OutOfMemory) => Failure::transient(cannot("")),
-        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {
-            Failure::config(cannot("; let the user that runs this program write to the file and its folder"))
-        }
-        Some(ErrorCode::NotADatabase) => Failure::config(cannot("; name another file or move this one away")),
-        Some(ErrorCode::DatabaseCorrupt | ErrorCode::ConstraintViolation | ErrorCode::TooBig) => {
-            Failure::config(cannot(""))
-        }
-        _ => Failure::system(cannot("")),
-    }
 }
 
 /// Opens the file, or creates it.

@@ -1,6 +1,9 @@
 //! One stream and its table: columns that grow with the records, and rows that replace what came before them.
 
-use super::{Reason as _, reason, values::Affinity};
+use super::{
+    error::{Reason as _, reason},
+    values::Affinity,
+};
 use crate::{
     catalog::{Mode, RECORD_ID, Stream},
     columns::Columns,
