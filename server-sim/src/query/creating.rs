@@ -8,7 +8,7 @@ use super::definition::{Definition, PUSH_RESULTS, Source, Target};
 use super::foundation::QueriesStart;
 use super::queries::{PATIENCE, Queries, Shown};
 use super::served::ServedQuery;
-use super::statement::{Into, NewStatement, wrong_sql};
+use super::statement::{Into, NewQuery, NewStatement, wrong_sql};
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
@@ -22,17 +22,6 @@ use std::time::Duration;
 
 /// How long a stream that is made for a query keeps records, unless the statement says otherwise.
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
-
-/// What a creator asks for.
-#[derive(Debug, Clone)]
-pub struct NewQuery {
-    /// Name of the query, already validated.
-    pub id: String,
-    /// `CREATE STREAM … AS SELECT …` or `INSERT INTO … SELECT …`.
-    pub sql: String,
-    /// What stands before the names of streams in the statement.
-    pub namespace: String,
-}
 
 impl Queries {
     /// Creates a query, or gives the one of this name another statement if that says `OR REPLACE`. What is appended to its sources after

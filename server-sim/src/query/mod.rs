@@ -38,10 +38,9 @@ mod views;
 mod watching;
 
 pub(crate) use catalogue::QueryReaders;
-pub(crate) use creating::NewQuery;
 pub(crate) use definition::Definition;
 pub(crate) use foundation::QueriesStart;
 pub(crate) use push::{PushId, PushResults};
 pub(crate) use queries::{Queries, Shown};
 pub(crate) use standstill::{Requested, journals};
-pub(crate) use statement::wrong_sql;
+pub(crate) use statement::{NewQuery, wrong_sql};

@@ -5,11 +5,10 @@
 //! no node has served it for four minutes; see `supervision`.
 
 use super::catalogue::closed_key;
-use super::creating::NewQuery;
 use super::definition::{Definition, PUSH_QUERIES};
 use super::foundation::QueriesStart;
 use super::queries::Queries;
-use super::statement::PUSH_PREFIX;
+use super::statement::{NewQuery, PUSH_PREFIX};
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::reader::ShardRange;

@@ -1,6 +1,5 @@
 //! What a text says that makes a query.
 
-use super::creating::NewQuery;
 use super::definition::{Definition, is_push};
 use super::queries::Queries;
 use crate::error::{Class, Result, ServerError};
@@ -12,6 +11,17 @@ use std::sync::Arc;
 const MAX_SOURCES: usize = 16;
 /// A push query is stored as this text followed by its `SELECT`. The name of the stream is not used.
 pub(super) const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
+
+/// What a creator asks for.
+#[derive(Debug, Clone)]
+pub struct NewQuery {
+    /// Name of the query, already validated.
+    pub id: String,
+    /// `CREATE STREAM … AS SELECT …` or `INSERT INTO … SELECT …`.
+    pub sql: String,
+    /// What stands before the names of streams in the statement.
+    pub namespace: String,
+}
 
 /// A statement that makes a query, with the names of its namespace.
 pub(super) struct NewStatement {

@@ -1,7 +1,8 @@
 //! What a query does, in words.
 
-use crate::groups::{GRACE_MS, KEEP_MS, Window};
+use crate::groups::{GRACE_MS, KEEP_MS};
 use crate::parser::{Grouping, Item, Select};
+use crate::window::Window;
 
 /// One sentence per step.
 pub(crate) fn explain(select: &Select) -> String {

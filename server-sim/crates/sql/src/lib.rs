@@ -31,6 +31,7 @@ mod stored;
 #[cfg(test)]
 mod testing;
 mod value;
+mod window;
 mod wire;
 
 use groups::Groups;

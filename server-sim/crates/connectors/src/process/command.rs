@@ -2,7 +2,7 @@
 
 use super::linux::{close_at_exec, die_with_parent};
 use super::run_folder::RunFolder;
-use crate::Program;
+use crate::registry::Program;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, getpid, getppid, getrlimit, setrlimit, setsid, umask};

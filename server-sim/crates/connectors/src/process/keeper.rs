@@ -9,7 +9,7 @@ use super::order::Order;
 use super::run_folder::RunFolder;
 use super::system::{self, Seen};
 use super::task_folder::TaskFolder;
-use crate::Program;
+use crate::registry::Program;
 use crate::task_log::{Level, TaskLog};
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};

@@ -3,7 +3,7 @@
 //! A program ends with its server, also when the server is killed: the system sends it SIGKILL when the *thread* that started
 //! it ends. So it is one that ends after all programs, and not one of a pool, whose threads come and go.
 
-use super::Process;
+use super::handle::Process;
 use super::input::Input;
 use super::keeper::Keeper;
 use super::last_words::LastWords;
@@ -12,7 +12,7 @@ use super::linux::resize_pipe;
 use super::memory;
 use super::order::Order;
 use super::task_folder::TaskFolder;
-use crate::Program;
+use crate::registry::Program;
 use crate::task_log::{Level, TaskLog};
 use bytes::Bytes;
 use hstream_store::background;

@@ -6,6 +6,7 @@
 //! | `launcher`, `order` | the thread that starts all programs, and what it is told |
 //! | `command` | what a program finds when it begins: environment, folders, limits |
 //! | `keeper` | the thread that stays with one program until nothing of it is left |
+//! | `handle` | the handle of a running program |
 //! | `group` | a program and all its children: waiting for them, ending them |
 //! | `input`, `lines` | its stdin and stdout |
 //! | `last_words` | the line of its stderr that tells why it has ended |
@@ -18,6 +19,7 @@
 mod command;
 mod disk;
 mod group;
+mod handle;
 mod input;
 mod keeper;
 mod last_words;
@@ -34,24 +36,8 @@ mod task_folder;
 mod tests;
 
 pub use group::{Exit, Group};
+pub use handle::Process;
 pub use input::Input;
 pub use launcher::Launcher;
 pub use lines::{Line, Lines, MAX_LINE};
 pub use task_folder::TaskFolder;
-
-use group::KillOnDrop;
-
-/// A program that runs. Dropping it kills the program and its children.
-///
-/// Its parts can be moved into tasks of their own, so that input and output are served at the same time:
-/// `let Process { input, output, group, .. } = process`; what is left of `process` still kills at the end of its scope.
-#[derive(Debug)]
-pub struct Process {
-    /// Its stdin.
-    pub input: Input,
-    /// Its stdout. The log of the task gets stderr by itself.
-    pub output: Lines,
-    /// The program and its children.
-    pub group: Group,
-    _held: KillOnDrop,
-}

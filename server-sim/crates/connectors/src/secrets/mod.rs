@@ -6,14 +6,17 @@
 //!
 //! | file | what |
 //! | --- | --- |
+//! | `mask` | the placeholder for secrets |
 //! | `texts` | finds secrets in texts |
 //! | `encoded` | how programs write a secret |
 //! | `urls` | passwords in URLs |
 
 mod encoded;
+mod mask;
 mod texts;
 mod urls;
 
+pub use mask::MASK;
 pub use texts::Secrets;
 
 use super::settings::{Members, merge};
@@ -21,9 +24,6 @@ use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
-
-/// What is shown in place of every secret.
-pub const MASK: &str = "**********";
 
 /// Secrets that an error names.
 const MAX_NAMES: usize = 10;

@@ -1,6 +1,6 @@
 //! Secrets in texts, such as logs and errors.
 
-use super::MASK;
+use super::mask::MASK;
 use super::{encoded, urls};
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use std::borrow::Cow;

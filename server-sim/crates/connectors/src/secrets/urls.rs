@@ -1,6 +1,6 @@
 //! Passwords in URLs: what stands between `://user:` and `@`.
 
-use super::MASK;
+use super::mask::MASK;
 use memchr::memmem;
 use std::borrow::Cow;
 use std::ops::Range;

@@ -42,7 +42,7 @@ mod unpacked;
 mod waits;
 
 pub use delivered::delivered;
-pub use named::objection;
+pub use named::{MAX_STREAMS, objection};
 pub use offsets::begin;
 
 use super::run::{End, Failure, Run};
@@ -50,8 +50,6 @@ use outlet::{Outlet, Shared};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Most streams of one connector: each takes a process of 100 MB.
-pub const MAX_STREAMS: usize = 8;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `MAX_STREAMS`")]
 pub const MOST_STREAMS: usize = MAX_STREAMS;

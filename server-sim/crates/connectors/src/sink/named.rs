@@ -1,12 +1,14 @@
 //! The streams that the settings of a sink name.
 
-use super::MAX_STREAMS;
 use crate::near::{likeness, nearest};
 use crate::run::Failure;
 use crate::settings::Settings;
 use hstream_streams::error::Result;
 use hstream_streams::stream::{Stream, Streams};
 use std::sync::Arc;
+
+/// Most streams of one connector: each takes a process of 100 MB.
+pub const MAX_STREAMS: usize = 8;
 
 /// Why a sink with these settings would not deliver, as a sentence: it names too many streams, or one that does not exist. Streams that
 /// `before` has are not looked for: a sink that exists waits for its streams. The sentence names streams only that are `visible`.

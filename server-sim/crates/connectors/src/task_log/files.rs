@@ -1,6 +1,6 @@
 //! The files of a log. Each is named by the number of its first line, so a page is found without reading what is before it.
 
-use super::{Text, without_end};
+use super::text::{Text, without_end};
 use chrono::{DateTime, Utc};
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File, OpenOptions};

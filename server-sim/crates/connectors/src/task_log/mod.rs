@@ -1,6 +1,7 @@
 //! The log of one connector: what its program says, and what the server says about it.
 
 mod files;
+mod text;
 
 use super::secrets::Secrets;
 use files::Files;
@@ -9,13 +10,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
+use text::{Text, beginning, without_end};
 use tokio::sync::{Notify, watch};
 pub use tracing::Level;
 
-/// Most bytes of one text; the rest is left out.
-const MAX_TEXT: usize = 64 << 10;
-/// Longest secret that is masked for certain where a text was cut.
-const MAX_SECRET: usize = 16 << 10;
 /// Most bytes that wait for the disk.
 const MAX_WAITING: usize = 1 << 20;
 /// Time between two writes. A program that floods its log costs the disk 5 MB/s and no more.
@@ -64,16 +62,6 @@ struct Waiting {
     taken: u64,
     secrets: Secrets,
     is_closed: bool,
-}
-
-#[derive(Debug)]
-struct Text {
-    time: SystemTime,
-    level: Level,
-    text: String,
-    /// Size of what was said, if only its beginning was kept.
-    whole: Option<usize>,
-    secrets: Secrets,
 }
 
 impl TaskLog {
@@ -149,16 +137,6 @@ impl TaskLog {
         queue.hurry.notify_one();
         let _ = queue.written.subscribe().wait_for(|written| *written >= taken).await;
     }
-}
-
-/// What is kept of a text until it is masked.
-fn beginning(text: &str) -> &str {
-    text.get(..text.floor_char_boundary(MAX_TEXT + MAX_SECRET)).unwrap_or_default()
-}
-
-/// What is shown of a beginning: where the text was cut, the first half of a secret may stand, which no mask finds.
-fn without_end(masked: &str) -> &str {
-    masked.get(..masked.floor_char_boundary(masked.len().saturating_sub(MAX_SECRET))).unwrap_or_default()
 }
 
 impl Queue {

@@ -1,6 +1,6 @@
 //! `COUNT(DISTINCT …)`
 
-use super::State;
+use super::state::State;
 use crate::stored::{signed, write_signed};
 use crate::value::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

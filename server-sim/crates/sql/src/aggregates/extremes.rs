@@ -1,6 +1,6 @@
 //! `MIN`, `MAX` and the values next to them.
 
-use super::{MAX_VALUE_BYTES, State};
+use super::state::{MAX_VALUE_BYTES, State};
 use crate::stored;
 use crate::value::Value;
 

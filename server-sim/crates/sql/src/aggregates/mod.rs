@@ -6,12 +6,14 @@
 mod distinct;
 mod extremes;
 mod numbers;
+mod state;
 
 use crate::evaluator::Evaluated;
 use crate::value::Value;
 use distinct::Distinct;
 use extremes::{Extreme, Top};
 use numbers::{Average, Count, Sum};
+use state::State;
 use std::fmt::Debug;
 use std::ops::Range;
 
@@ -25,9 +27,6 @@ pub(crate) const NAMES: [(&str, (usize, usize)); 7] = [
     ("TOPK", (2, 2)),
     ("TOPKDISTINCT", (2, 2)),
 ];
-
-/// Longest text that is kept for a group.
-const MAX_VALUE_BYTES: usize = 64 << 10;
 
 /// An aggregate function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,34 +89,6 @@ pub(crate) trait Column: Debug + Send {
     fn read(&mut self, group: usize, stored: &[u8]) -> Option<()>;
 
     fn held_bytes(&self) -> usize;
-}
-
-/// What one aggregate has seen of one group.
-trait State: Clone + Debug + Send + 'static {
-    /// Takes in a value that is not NULL.
-    ///
-    /// # Errors
-    /// Why it does not. It is as before then.
-    fn add(&mut self, value: &Value<'_>) -> Result<(), String>;
-
-    /// Adds what another group has seen.
-    fn join(&mut self, other: &Self);
-
-    fn value(&self) -> Value<'_>;
-
-    /// Forgets what only further values would need.
-    fn finish(&mut self) {}
-
-    /// Writes what is stored, nothing if no value has come. The first byte says in which form it is: no release changes what one means.
-    fn write(&self, out: &mut Vec<u8>);
-
-    /// What was stored. It is called for an empty state.
-    fn read(&self, form: u8, stored: &[u8]) -> Option<Self>;
-
-    /// Bytes outside of the state itself.
-    fn held_bytes(&self) -> usize {
-        0
-    }
 }
 
 #[derive(Debug)]

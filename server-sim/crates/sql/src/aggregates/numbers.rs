@@ -1,6 +1,6 @@
 //! `COUNT`, `SUM` and `AVG`.
 
-use super::State;
+use super::state::State;
 use crate::functions::number;
 use crate::number::finite;
 use crate::stored::{signed, write_signed};

@@ -1,6 +1,6 @@
 //! Functions of arrays. Elements are the same if their canonical JSON is.
 
-use super::{Function, MAX_BYTES, Outcome, TOO_LONG, text};
+use super::function::{Function, MAX_BYTES, Outcome, TOO_LONG, text};
 use crate::value::{Type, Value};
 use std::collections::HashSet;
 

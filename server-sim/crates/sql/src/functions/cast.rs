@@ -1,6 +1,6 @@
 //! `CAST(… AS …)`.
 
-use super::Outcome;
+use super::function::Outcome;
 use crate::interval::{Interval, SECOND};
 use crate::number::integer;
 use crate::value::{Type, Value};

@@ -1,6 +1,6 @@
 //! Functions of numbers, and questions for the type of a value.
 
-use super::{Function, Outcome, number};
+use super::function::{Function, Outcome, number};
 use crate::number::{finite, integer, whole};
 use crate::value::{Type, Value};
 

@@ -1,6 +1,6 @@
 //! Operators with a notation of their own, as functions of their operands.
 
-use super::{Function, MAX_BYTES, Outcome, TOO_LONG, text, whole_number};
+use super::function::{Function, MAX_BYTES, Outcome, TOO_LONG, text, whole_number};
 use crate::value::Value;
 
 /// `x BETWEEN a AND b`

@@ -1,5 +1,6 @@
 use super::*;
 use crate::parser::constant;
+use crate::value::Value;
 
 fn value(text: &str) -> String {
     let expression = constant(text).unwrap();

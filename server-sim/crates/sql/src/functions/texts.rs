@@ -1,6 +1,6 @@
 //! Functions of texts, NULLs and dates.
 
-use super::{Function, Outcome, text, whole_number};
+use super::function::{Function, Outcome, text, whole_number};
 use crate::value::{Value, quoted};
 use chrono::format::{Item, StrftimeItems};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Utc};

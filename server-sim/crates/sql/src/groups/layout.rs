@@ -9,11 +9,11 @@
 //! Numbers are varints; the end and the states have their length before them, and states begin with a byte that says their form. A generation
 //! is all groups of one `GROUP BY`: with another one all begin anew, under other keys.
 
-use super::window::Window;
 use crate::expression::Expression;
 use crate::parser::Grouping;
 use crate::stored::{sized, text, write_sized};
 use crate::value::quoted;
+use crate::window::Window;
 use crate::wire::{self, varint, write_varint};
 use bytes::Bytes;
 

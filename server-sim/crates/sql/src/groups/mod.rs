@@ -9,8 +9,6 @@ mod table;
 mod view;
 mod window;
 
-pub(crate) use window::Window;
-
 use crate::evaluator::MAX_CHUNK_ROWS;
 use crate::intake::Intake;
 use crate::parser::{self, Select};

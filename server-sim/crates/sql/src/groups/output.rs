@@ -2,7 +2,6 @@
 
 use super::table::Table;
 use super::view::Request;
-use super::window::Span;
 use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expression::Expression;
 use crate::members::{Members, Source};
@@ -10,6 +9,7 @@ use crate::parser::{Grouping, Item};
 use crate::record;
 use crate::results::{NO_VALUE, Refusal, Results, refused, write_member};
 use crate::value::Value;
+use crate::window::Span;
 use chrono::DateTime;
 use hstream_query::engine::SqlError;
 

@@ -2,13 +2,13 @@
 
 use super::layout::{Changes, states, write_state};
 use super::rows::Row;
-use super::window::{Span, Window};
 use crate::aggregates::{Column, Function};
 use crate::evaluator::Evaluated;
 use crate::parser::Grouping;
 use crate::results::refused;
 use crate::stored::{self, signed, write_signed};
 use crate::value::Value;
+use crate::window::{Span, Window};
 use hashbrown::{DefaultHashBuilder, HashTable};
 use hstream_query::engine::SqlError;
 use hstream_query::part_of;

@@ -1,7 +1,8 @@
 //! Expressions. From weak to strong: `OR`, `AND`, `NOT`, comparisons, `BETWEEN` and its kin, `+ -`, `* / %`, signs, and what stands behind a
 //! value: `::`, `[…]`, `->`.
 
-use super::{MAX_LEVELS, Parser, lexer::Token, nearest};
+use super::cursor::{MAX_LEVELS, Parser, nearest};
+use super::lexer::Token;
 use crate::aggregates;
 use crate::expression::{Arithmetic, Comparison, Expression, Operation};
 use crate::functions::{self, Function, cast};

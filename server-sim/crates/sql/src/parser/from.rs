@@ -1,8 +1,9 @@
 //! `FROM`: streams, windows over them, and joins.
 
-use super::{Parser, lexer::Token, nearest};
+use super::cursor::{Parser, nearest};
+use super::lexer::Token;
 use crate::expression::Expression;
-use crate::groups::Window;
+use crate::window::Window;
 use hstream_query::engine::SqlError;
 
 /// Most streams that one query reads.

@@ -4,6 +4,8 @@
 //! arrays are also `[1, 2]`; `->` and its kin bind as tightly as `::`; there are `/`, `%`, `IN` and `IS NULL`. `GROUP BY` takes expressions and
 //! names of results, and may be left out beside aggregates. Windows take a column as time, and `EMIT FINAL` gives their last results only.
 
+mod ast;
+mod cursor;
 mod expression;
 mod from;
 mod grouping;
@@ -11,21 +13,12 @@ mod lexer;
 mod select;
 mod statement;
 
-pub(crate) use grouping::{Aggregate, Grouping};
-pub(crate) use select::{Item, Select};
+pub(crate) use ast::{Grouping, Item, Select};
+pub(crate) use cursor::{call, nearest};
 
-use crate::expression::{Expression, Operation};
-use crate::record::Column;
+use cursor::Parser;
 use hstream_query::engine::{Options, Query, SqlError, Statement};
-use lexer::{Placed, Token};
-use std::collections::HashMap;
-
-/// Most levels of an expression, and of parentheses.
-const MAX_LEVELS: usize = 100;
-/// Longest name, in characters.
-const LONGEST_NAME: usize = 255;
-/// How much two names have in common, between 0 and 1, when one is taken for the other.
-const NEAR: f64 = 0.6;
+use lexer::Token;
 
 /// Reads one statement, which ends with a semicolon.
 pub(crate) fn statement(text: &str) -> Result<Statement, SqlError> {
@@ -47,221 +40,8 @@ pub(crate) fn select(query: &Query) -> Result<Select, SqlError> {
 
 /// Reads an expression without columns.
 #[cfg(test)]
-pub(crate) fn constant(text: &str) -> Result<Expression, SqlError> {
+pub(crate) fn constant(text: &str) -> Result<crate::expression::Expression, SqlError> {
     Parser::new(text)?.constant()
-}
-
-struct Parser<'a> {
-    text: &'a str,
-    tokens: Vec<Placed>,
-    next: usize,
-    /// What was looked for in place of the next token.
-    expected: Vec<&'static str>,
-    levels: usize,
-    /// The columns that the query has named so far.
-    columns: HashMap<Column, usize>,
-    /// Streams that were named before a column, and where.
-    qualifiers: Vec<(String, usize)>,
-    /// Why there may be no aggregate here.
-    no_aggregates: Option<&'static str>,
-    /// Those that the query has named so far.
-    aggregates: Vec<Aggregate>,
-    /// Whether the query fills a view.
-    is_view: bool,
-}
-
-impl<'a> Parser<'a> {
-    fn new(text: &'a str) -> Result<Parser<'a>, SqlError> {
-        Ok(Parser {
-            text,
-            tokens: lexer::tokens(text)?,
-            next: 0,
-            expected: Vec::new(),
-            levels: 0,
-            columns: HashMap::new(),
-            qualifiers: Vec::new(),
-            no_aggregates: None,
-            aggregates: Vec::new(),
-            is_view: false,
-        })
-    }
-
-    fn peek(&self) -> &Token {
-        &self.tokens[self.next].token
-    }
-
-    /// The token behind the next one.
-    fn peek_behind(&self) -> &Token {
-        self.tokens.get(self.next + 1).map_or(&Token::End, |placed| &placed.token)
-    }
-
-    /// Where the next token begins.
-    fn place(&self) -> usize {
-        self.tokens[self.next].start
-    }
-
-    fn advance(&mut self) {
-        self.next = (self.next + 1).min(self.tokens.len() - 1);
-        self.expected.clear();
-    }
-
-    fn is_word(token: &Token, word: &str) -> bool {
-        matches!(token, Token::Word(found) if found.eq_ignore_ascii_case(word))
-    }
-
-    /// Takes a keyword if it stands here.
-    fn word(&mut self, word: &'static str) -> bool {
-        let is_here = Self::is_word(self.peek(), word);
-        if is_here {
-            self.advance()
-        } else {
-            self.expected.push(word)
-        }
-        is_here
-    }
-
-    /// Takes a symbol if it stands here.
-    fn symbol(&mut self, symbol: &'static str) -> bool {
-        let is_here = *self.peek() == Token::Symbol(symbol);
-        if is_here {
-            self.advance()
-        } else {
-            self.expected.push(symbol)
-        }
-        is_here
-    }
-
-    /// Takes the first of some operators that stands here. Errors do not list them.
-    fn operator<T: Copy>(&mut self, operators: &[(&str, T)]) -> Option<T> {
-        let Token::Symbol(found) = self.peek() else { return None };
-        let (_, operator) = operators.iter().find(|(symbol, _)| symbol == found)?;
-        self.advance();
-        Some(*operator)
-    }
-
-    fn expect_word(&mut self, word: &'static str) -> Result<(), SqlError> {
-        if self.word(word) { Ok(()) } else { Err(self.unexpected()) }
-    }
-
-    fn expect_symbol(&mut self, symbol: &'static str) -> Result<(), SqlError> {
-        if self.symbol(symbol) { Ok(()) } else { Err(self.unexpected()) }
-    }
-
-    /// Takes one of some keywords.
-    fn one_of<T: Copy>(&mut self, words: &[(&'static str, T)]) -> Result<T, SqlError> {
-        match words.iter().find(|(word, _)| self.word(word)) {
-            Some((_, meaning)) => Ok(*meaning),
-            None => Err(self.unexpected()),
-        }
-    }
-
-    /// Items between commas.
-    fn list<T>(
-        &mut self,
-        mut item: impl FnMut(&mut Self) -> Result<T, SqlError>,
-    ) -> Result<Vec<T>, SqlError> {
-        let mut items = vec![item(self)?];
-        while self.symbol(",") {
-            items.push(item(self)?);
-        }
-        Ok(items)
-    }
-
-    /// The name of a stream or the like.
-    fn name(&mut self, what: &'static str) -> Result<String, SqlError> {
-        let (Token::Word(name) | Token::Quoted(name)) = self.peek() else {
-            self.expected.push(what);
-            return Err(self.unexpected());
-        };
-        if name.is_empty() || name.chars().count() > LONGEST_NAME {
-            return Err(self.refused(&format!("a name has 1 to {LONGEST_NAME} characters")));
-        }
-        let name = name.clone();
-        self.advance();
-        Ok(name)
-    }
-
-    /// The semicolon, and nothing behind it.
-    fn end(&mut self) -> Result<(), SqlError> {
-        if *self.peek() == Token::End {
-            return Err(self.refused("the text ends here: expected a \";\" at the end of a statement"));
-        }
-        self.expect_symbol(";")?;
-        match self.peek() {
-            Token::End => Ok(()),
-            _ => Err(self.refused("expected one statement, found another one behind it")),
-        }
-    }
-
-    fn call(&self, operation: Operation, arguments: Vec<Expression>) -> Result<Expression, SqlError> {
-        call(operation, arguments).ok_or_else(|| self.too_deep())
-    }
-
-    fn too_deep(&self) -> SqlError {
-        self.refused(&format!("this expression has more than {MAX_LEVELS} levels"))
-    }
-
-    /// An error at the next token.
-    fn refused(&self, said: &str) -> SqlError {
-        self.refused_at(self.place(), said)
-    }
-
-    fn refused_at(&self, place: usize, said: &str) -> SqlError {
-        lexer::error(self.text, place, said)
-    }
-
-    /// The error for a token that nothing takes.
-    fn unexpected(&self) -> SqlError {
-        let placed = &self.tokens[self.next];
-        let found = match &placed.token {
-            Token::End => "the end of the text".to_owned(),
-            _ => self.text[placed.start..placed.end].chars().take(40).collect(),
-        };
-        let expected = listed(&self.expected);
-        let nearest = match &placed.token {
-            Token::Word(word) => nearest(word, self.expected.iter().copied()),
-            _ => String::new(),
-        };
-        self.refused(&format!("found {found}, expected {expected}{nearest}"))
-    }
-}
-
-/// An operation, unless it has too many levels.
-pub(crate) fn call(operation: Operation, arguments: Vec<Expression>) -> Option<Expression> {
-    let depth = |argument: &Expression| match argument {
-        Expression::Call { depth, .. } => *depth,
-        Expression::Constant(_) | Expression::Column(_) => 0,
-    };
-    let depth = 1 + arguments.iter().map(depth).max().unwrap_or(0);
-    (depth <= MAX_LEVELS).then_some(Expression::Call { operation, arguments, depth })
-}
-
-/// `A, B or ","`
-fn listed(names: &[&str]) -> String {
-    let shown = |name: &&str| match name.chars().all(|c| c.is_alphanumeric() || c == ' ' || c == '_') {
-        true => (*name).to_owned(),
-        false => format!("\"{name}\""),
-    };
-    match names {
-        [names @ .., last] if !names.is_empty() => {
-            format!("{} or {}", names.iter().map(shown).collect::<Vec<_>>().join(", "), shown(last))
-        }
-        _ => names.iter().map(shown).collect(),
-    }
-}
-
-/// The known name that is nearest to a word, as the end of an error text.
-pub(crate) fn nearest<'n>(word: &str, names: impl IntoIterator<Item = &'n str>) -> String {
-    if word.len() > LONGEST_NAME {
-        return String::new();
-    }
-    let word = word.to_lowercase();
-    let likeness = |name: &str| strsim::normalized_damerau_levenshtein(&word, &name.to_lowercase());
-    let near = names.into_iter().map(|name| (likeness(name), name)).filter(|(likeness, _)| *likeness >= NEAR);
-    match near.max_by(|(left, _), (right, _)| left.total_cmp(right)) {
-        Some((_, name)) => format!("; did you mean {name}?"),
-        None => String::new(),
-    }
 }
 
 #[cfg(test)]

@@ -1,41 +1,13 @@
 //! `SELECT … FROM … WHERE …`
 
-use super::{Grouping, Parser, from::From, lexer::Token};
+use super::ast::{Grouping, Item, Select};
+use super::{cursor::Parser, from::From, lexer::Token};
 use crate::expression::{Expression, Operation};
-use crate::record::Column;
 use hstream_query::engine::{Options, Query, SqlError};
 use std::ops::Range;
 
 /// Most values that a result has.
 const MAX_ITEMS: usize = 1000;
-
-/// What a query says.
-#[derive(Debug)]
-pub(crate) struct Select {
-    pub(crate) query: Query,
-    /// Whether `EMIT …` stands behind it.
-    pub(super) emits: bool,
-    pub(super) options: Options,
-    /// The columns that its expressions name.
-    pub(crate) columns: Vec<Column>,
-    pub(crate) items: Vec<Item>,
-    /// The condition of `WHERE`, and its text.
-    pub(crate) filter: Option<(Expression, String)>,
-    /// How it groups its rows, if it does. Its items are about groups then.
-    pub(crate) grouping: Option<Grouping>,
-    /// The first part that is read, and does not run yet.
-    pub(crate) beyond: Option<&'static str>,
-}
-
-/// What a result has.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Item {
-    /// `*`: every member that has no item of its own.
-    All,
-    /// `… AS @key`: the key of the result.
-    Key(Expression),
-    Member(String, Expression),
-}
 
 impl Parser<'_> {
     /// A query with all that stands behind it, which may add to some options: `SELECT … [EMIT …] [WITH (…)]`.

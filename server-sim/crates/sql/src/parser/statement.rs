@@ -1,6 +1,8 @@
 //! Statements around queries.
 
-use super::{Grouping, Parser, Select, lexer::Token, listed, nearest};
+use super::ast::{Grouping, Select};
+use super::cursor::{Parser, listed, nearest};
+use super::lexer::Token;
 use crate::record;
 use crate::value::Value;
 use hstream_query::engine::{Kind, Options, Output, SqlError, Statement};
