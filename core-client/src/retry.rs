@@ -42,6 +42,21 @@ pub(crate) struct Backoff<R> {
     random: R,
 }
 
+/// A back-off without jitter and without a limit on attempts.
+pub(crate) type ExactBackoff = Backoff<fn() -> f64>;
+
+impl ExactBackoff {
+    /// Starts at `base` and doubles up to `max`.
+    pub(crate) fn doubling(base: Duration, max: Duration) -> Self {
+        RetryPolicy { max_attempts: u32::MAX, base, max }.backoff(|| 1.0)
+    }
+
+    /// Returns the next delay.
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        self.next().unwrap_or(self.policy.max)
+    }
+}
+
 impl<R: FnMut() -> f64> Iterator for Backoff<R> {
     type Item = Duration;
 
@@ -145,6 +160,14 @@ mod tests {
     fn pauses_double_to_the_maximum_and_end() {
         let pauses: Vec<_> = POLICY.backoff(|| 1.0).map(|pause| pause.as_millis()).collect();
         assert_eq!(pauses, [100, 200, 400, 500]);
+    }
+
+    #[test]
+    fn exact_backoff_doubles_and_stays_at_the_maximum() {
+        let mut backoff = ExactBackoff::doubling(Duration::from_millis(4), Duration::from_millis(250));
+        for millis in [4, 8, 16, 32, 64, 128, 250, 250] {
+            assert_eq!(backoff.next_delay(), Duration::from_millis(millis));
+        }
     }
 
     #[test]

@@ -10,11 +10,12 @@
 
 use super::{Cluster, Inner, NodeAddress, Patience, asking::first_answer};
 use crate::error::{Error, ErrorKind, Result};
+use crate::lock::RwLock;
 use hstreamdb_proto::metadata::CLUSTER_ID;
 use http::{HeaderMap, HeaderValue};
 use std::{
     sync::{
-        Arc, PoisonError, RwLock, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -47,18 +48,18 @@ pub(super) struct Identity {
 impl Identity {
     /// What calls name.
     pub(super) fn header(&self) -> Option<HeaderValue> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.known.read().clone()
     }
 
     fn replace(&self, told: Option<HeaderValue>) {
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = told;
+        *self.known.write() = told;
     }
 
     /// Whether a node that tells this identity may be one of the client's cluster. The first one that is told at an address which
     /// the user gave becomes the client's.
     pub(super) fn admits(&self, told: Option<&HeaderValue>, is_given: bool) -> bool {
         let Some(told) = told else { return true };
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         match &*known {
             Some(known) => known == told,
             None => {

@@ -3,6 +3,7 @@
 use super::{Cluster, NodeAddress};
 use crate::error::Error;
 use crate::lock::Mutex;
+use crate::retry::ExactBackoff;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -45,7 +46,7 @@ struct Ongoing {
     since: Instant,
     failures: u64,
     summary: Instant,
-    pause: Duration,
+    intervals: ExactBackoff,
 }
 
 /// What is worth a line.
@@ -61,16 +62,16 @@ impl Outage {
     /// Takes in a failure.
     pub(crate) fn failed(&mut self, now: Instant) -> Option<News> {
         let Some(ongoing) = &mut self.0 else {
-            let summary = now + FIRST_SUMMARY;
-            self.0 = Some(Ongoing { since: now, failures: 1, summary, pause: FIRST_SUMMARY });
+            let mut intervals = ExactBackoff::doubling(FIRST_SUMMARY, LAST_SUMMARY);
+            let summary = now + intervals.next_delay();
+            self.0 = Some(Ongoing { since: now, failures: 1, summary, intervals });
             return Some(News::Began);
         };
         ongoing.failures += 1;
         if now < ongoing.summary {
             return None;
         }
-        ongoing.pause = (ongoing.pause * 2).min(LAST_SUMMARY);
-        ongoing.summary = now + ongoing.pause;
+        ongoing.summary = now + ongoing.intervals.next_delay();
         Some(News::Lasts(now - ongoing.since, ongoing.failures))
     }
 

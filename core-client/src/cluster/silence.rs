@@ -6,6 +6,7 @@
 
 use super::{Cluster, NodeAddress, line::Line, pool::Contact};
 use crate::error::{Error, ErrorKind, Result};
+use crate::retry::ExactBackoff;
 use hstreamdb_proto::api::EchoRequest;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -156,7 +157,8 @@ impl Cluster {
         }
         let line = &contact.line;
         let half = line.patience(limit) / 2;
-        let mut pause = half;
+        let mut backoff = ExactBackoff::doubling(half, half.saturating_mul(SELDOM));
+        let mut pause = backoff.next_delay();
         loop {
             let from = line.hearing().heard().max(since);
             sleep_until(from + pause).await;
@@ -171,7 +173,7 @@ impl Cluster {
             if line.hearing().heard() <= from {
                 return;
             }
-            pause = (pause * 2).min(half * SELDOM);
+            pause = backoff.next_delay();
         }
     }
 

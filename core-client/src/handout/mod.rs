@@ -11,13 +11,7 @@ use crate::{
     record::ReceivedBatch,
 };
 use source::{OnArrival, Source};
-use std::{
-    collections::VecDeque,
-    fmt,
-    pin::pin,
-    sync::{Arc, MutexGuard},
-    time::Duration,
-};
+use std::{collections::VecDeque, fmt, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, OwnedMutexGuard},
     time::{Instant, timeout_at},
@@ -73,21 +67,17 @@ struct Returned {
     closed: bool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 impl Desk {
     /// Waits until what was given before has arrived or came back, but for a lost caller no longer than [`ARRIVAL_LIMIT`].
     async fn turn(&self) -> OwnedMutexGuard<()> {
         let mut turn = pin!(self.turn.clone().lock_owned());
         loop {
-            let since = lock(&self.on_its_way).as_ref().map_or_else(Instant::now, |given| given.since);
+            let since = self.on_its_way.lock().as_ref().map_or_else(Instant::now, |given| given.since);
             if let Ok(taken) = timeout_at(since + ARRIVAL_LIMIT, &mut turn).await {
                 return taken;
             }
             // Its turn goes to the call that has waited longest.
-            let lost = lock(&self.on_its_way).take_if(|given| given.since.elapsed() >= ARRIVAL_LIMIT);
+            let lost = self.on_its_way.lock().take_if(|given| given.since.elapsed() >= ARRIVAL_LIMIT);
             drop(lost);
         }
     }
@@ -99,7 +89,7 @@ impl Desk {
     }
 
     fn number(&self, given: &Given) -> u64 {
-        let mut returned = lock(&self.returned);
+        let mut returned = self.returned.lock();
         let number = returned.next;
         returned.next += given.as_ref().map_or(1, |batches| batches.len().max(1)) as u64;
         number
@@ -107,7 +97,7 @@ impl Desk {
 
     /// What came back first, as far as it was asked for.
     fn take_back(&self, max_batches: usize) -> Option<(u64, Given)> {
-        let mut returned = lock(&self.returned);
+        let mut returned = self.returned.lock();
         let (number, mut first) = returned.queue.pop_front()?;
         if let Ok(batches) = &mut first
             && batches.len() > max_batches
@@ -119,7 +109,7 @@ impl Desk {
     }
 
     fn put_back(&self, number: u64, given: Given) {
-        let mut returned = lock(&self.returned);
+        let mut returned = self.returned.lock();
         if !returned.closed {
             let place = returned.queue.partition_point(|(other, _)| *other < number);
             returned.queue.insert(place, (number, given));
@@ -174,14 +164,14 @@ impl<S: Source> Handout<S> {
             Ok(batches) => !batches.is_empty(),
             Err(error) => S::is_told_once(error),
         };
-        *lock(&self.desk.on_its_way) = Some(OnItsWay { number, since: Instant::now(), _turn: turn });
+        *self.desk.on_its_way.lock() = Some(OnItsWay { number, since: Instant::now(), _turn: turn });
         Handed { given: Some(given), comes_again, number, desk: self.desk.clone() }
     }
 
     /// Forgets what came back, now and later. Call it before the source is closed.
     pub fn close(&self) {
         let left = {
-            let mut returned = lock(&self.desk.returned);
+            let mut returned = self.desk.returned.lock();
             returned.closed = true;
             std::mem::take(&mut returned.queue)
         };
@@ -205,14 +195,14 @@ impl Handout<Reader> {
 
 impl Desk {
     fn position(&self) -> StreamPosition {
-        self.position.as_ref().map(|position| lock(position).clone()).unwrap_or_default()
+        self.position.as_ref().map(|position| position.lock().clone()).unwrap_or_default()
     }
 }
 
 impl<S> fmt::Debug for Handout<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handout")
-            .field("returned", &lock(&self.desk.returned).queue.len())
+            .field("returned", &self.desk.returned.lock().queue.len())
             .finish_non_exhaustive()
     }
 }
@@ -251,7 +241,7 @@ impl Handed {
     /// that, so a caller that does so at once is told the place behind this batch.
     pub fn deliver(mut self, send: impl FnOnce(&Handed) -> bool) {
         let desk = self.desk.clone();
-        let mut position = desk.position.as_ref().map(lock);
+        let mut position = desk.position.as_ref().map(Mutex::lock);
         if send(&self)
             && let Some(Ok(batches)) = self.given.take()
         {
@@ -270,7 +260,7 @@ impl Handed {
         let given = self.given.take().unwrap_or_else(|| Ok(Vec::new()));
         self.desk.note_arrival(given.as_deref().unwrap_or_default());
         if let (Ok(batches), Some(position)) = (&given, &self.desk.position) {
-            advance(&mut lock(position), batches);
+            advance(&mut position.lock(), batches);
         }
         given
     }
@@ -288,7 +278,7 @@ impl Drop for Handed {
             self.desk.put_back(self.number, given);
         }
         // Unless this caller was taken for lost, and another has the turn.
-        let turn = lock(&self.desk.on_its_way).take_if(|given| given.number == self.number);
+        let turn = self.desk.on_its_way.lock().take_if(|given| given.number == self.number);
         drop(turn);
     }
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind},
-    retry::RetryPolicy,
+    retry::{ExactBackoff, RetryPolicy},
     spelling::typed,
 };
 use hstreamdb_proto::{
@@ -28,6 +28,8 @@ use tokio::{
 
 /// Longest pause before a batch is sent again that arrived before its predecessor.
 const GAP_PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The first of these delays.
+const MIN_GAP_DELAY: Duration = Duration::from_millis(4);
 
 /// What servers say when they have no place for another call, or for its bytes. A full disk has words of its own.
 const BUSY: &str = "ResourceExhausted";
@@ -151,6 +153,7 @@ impl Delivery {
         let mut missing = 0u32;
         let mut broken = 0u32;
         let mut gaps = 0u32;
+        let mut gap_backoff = ExactBackoff::doubling(MIN_GAP_DELAY, GAP_PAUSE_MAX);
         let mut pauses = self.retry.unlimited().backoff(rand::random::<f64>);
         loop {
             if Instant::now() >= self.deadline {
@@ -192,7 +195,7 @@ impl Delivery {
                 Verdict::Forgotten => return Delivered::Forgotten(final_error(error)),
                 Verdict::Gap => {
                     // Resent as soon as the one before is through; the pause is for a server that restarted.
-                    let pause = Duration::from_millis(4 << gaps.min(6)).min(GAP_PAUSE_MAX);
+                    let pause = gap_backoff.next_delay();
                     gaps += 1;
                     // The server has answered: what failed before is no reason to wait longer next time.
                     pauses = self.retry.unlimited().backoff(rand::random::<f64>);

@@ -1,12 +1,12 @@
 //! Log lines on their way to a language's own logging: one bounded queue that drops the oldest and counts.
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::lock::Mutex;
+use crate::lock::{Condvar, Mutex};
 use crate::named_enum::named_enum;
 use std::{
     collections::VecDeque,
     fmt::{self, Write as _},
-    sync::{Arc, Condvar, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 use tokio::sync::Notify;
 use tracing::{
@@ -176,8 +176,7 @@ impl LogQueue {
     /// thread stayed in the parent; with a future that waits there it may not.
     pub fn wait_next(&self) -> Option<LogLine> {
         let waiting = |state: &mut State| state.lines.is_empty() && !state.closed;
-        let waited = self.shared().awake.wait_while(self.shared().state.lock(), waiting);
-        let line = waited.unwrap_or_else(PoisonError::into_inner).lines.pop_front();
+        let line = self.shared().awake.wait_while(self.shared().state.lock(), waiting).lines.pop_front();
         if line.is_none() {
             // Another thread may wait as well.
             self.shared().awake.notify_one();
