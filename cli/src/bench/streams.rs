@@ -19,7 +19,7 @@ pub(super) struct Streams {
     stream_backlog_duration: u32,
     /// Shards of each
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-    pub shard_count: u32,
+    shard_count: u32,
 }
 
 impl Streams {

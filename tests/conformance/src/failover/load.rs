@@ -1,6 +1,6 @@
 //! What one language does all the time: one process appends, another one consumes.
 
-use super::{PATIENCE, STREAM, subscription};
+use super::stream::{PATIENCE, STREAM, subscription};
 use crate::adapter::{Adapter, AdapterCommand, Failure};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};

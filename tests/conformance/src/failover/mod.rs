@@ -6,6 +6,7 @@ mod faults;
 mod jetstream;
 mod load;
 mod pauses;
+mod stream;
 mod timeline;
 mod witness;
 
@@ -14,17 +15,18 @@ pub use jetstream::{Figures, JetStreamReport, JetStreamSettings, Round, Victim, 
 pub use pauses::{DESIGN_APPEND, DESIGN_SUBSCRIPTION, Pauses, Row};
 
 use crate::adapter::AdapterCommand;
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use faults::Plan;
 use futures::future::{join_all, try_join_all};
 use hstream_server::local_cluster::TestCluster;
-use hstream_testkit::history::{Event, History, Id, Summary, record_of};
-use hstreamdb::{Client, Offset, StartFrom, StreamOptions, SubscriptionOptions};
+use hstream_testkit::history::{Event, History, Summary};
+use hstreamdb::{Client, StartFrom, StreamOptions, SubscriptionOptions};
 use load::{Appending, Clock, Consuming, Load, Phase};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use stream::{PATIENCE, SHARDS, STREAM, everything, subscription};
 use timeline::Timeline;
 use tokio::sync::watch;
 use witness::Witness;
@@ -148,10 +150,6 @@ pub async fn run(settings: &Settings) -> Result<Report> {
     Ok(Report { summary, faults, pauses, longest_overlap, moves, looks })
 }
 
-fn subscription(language: &str) -> String {
-    format!("failover-{language}")
-}
-
 /// One fault after another until the time is over.
 async fn disturb(
     cluster: &TestCluster,
@@ -188,25 +186,4 @@ async fn owners(cluster: &TestCluster, names: &[String]) -> Result<Vec<(String, 
         Ok::<_, anyhow::Error>((name.clone(), owner))
     });
     join_all(owners).await.into_iter().collect()
-}
-
-/// All that is stored, in its order.
-async fn everything(url: &str) -> Result<Vec<(Id, u64)>> {
-    let client = Client::connect(url).await?;
-    let mut stored = Vec::new();
-    for shard in client.list_shards(STREAM).await? {
-        let reader = client.shard_reader(STREAM, shard.id).until(Offset::Latest).open().await?;
-        while let Some(batch) = reader.next_batch().await? {
-            for record in batch.records()? {
-                let Some(number) = record_of(&record.payload) else {
-                    bail!("record {} was altered", record.id)
-                };
-                let id =
-                    Id { shard: record.id.shard_id, batch: record.id.batch_id, index: record.id.batch_index };
-                stored.push((id, number));
-            }
-        }
-    }
-    client.close(PATIENCE).await?;
-    Ok(stored)
 }

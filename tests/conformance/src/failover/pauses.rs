@@ -3,7 +3,7 @@
 use super::{
     faults::{Fault, Round},
     load::{Appending, Consuming},
-    subscription,
+    stream::subscription,
     timeline::Timeline,
 };
 use anyhow::{Context as _, Result, ensure};

@@ -1,6 +1,6 @@
 //! What only somebody who looks from outside notices: owners that overlap, checkpoints that go back.
 
-use super::PATIENCE;
+use super::stream::PATIENCE;
 use anyhow::{Context as _, Result, bail, ensure};
 use hstreamdb::{Client, Consumer, ConsumerEvent};
 use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient};

@@ -3,10 +3,12 @@
 //! It does what the protocol leaves to clients (hashing keys, packing batches) in the plainest way and nothing
 //! more: no retry, no reconnect, no stamp.
 
+mod command;
 mod managing;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
+use command::{Answer, Client, ids, missing, number, option, shard, shard_offset, stream_offset, text};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstreamdb_proto::{
@@ -27,7 +29,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 /// Bound on a call that has no other.
 const CALL_WITHIN: Duration = Duration::from_secs(20);
@@ -37,9 +39,6 @@ const MAX_CONTENT: usize = 64 << 20;
 const CREDIT: u64 = 1000;
 /// Longest wait of one poll, milliseconds.
 const POLL_MS: u32 = 100;
-
-type Client = HStreamApiClient<Channel>;
-type Answer = Result<Value, Status>;
 
 #[derive(Default)]
 struct Adapter {
@@ -121,59 +120,6 @@ fn failure(status: &Status) -> Value {
         "may_have_been_applied": unclear,
         "message": status.message(),
     })
-}
-
-fn text<'a>(command: &'a Value, name: &str) -> &'a str {
-    command[name].as_str().unwrap_or_default()
-}
-
-fn option<'a>(command: &'a Value, name: &str) -> &'a Value {
-    &command["options"][name]
-}
-
-fn number(value: &Value, otherwise: i64) -> i64 {
-    value.as_i64().unwrap_or(otherwise)
-}
-
-fn missing(what: &str) -> Status {
-    Status::invalid_argument(format!("no {what}"))
-}
-
-/// A number, or text where a double cannot hold it.
-fn shard(command: &Value) -> Result<u64, Status> {
-    let id = &command["shard_id"];
-    id.as_u64().or_else(|| id.as_str()?.parse().ok()).ok_or_else(|| missing("shard"))
-}
-
-fn ids(command: &Value) -> Result<Vec<api::RecordId>, Status> {
-    let ids = command["ids"].as_array().ok_or_else(|| missing("ids"))?;
-    ids.iter().map(|id| id.as_str().unwrap_or_default().parse().map_err(|_| missing("record id"))).collect()
-}
-
-fn shard_offset(value: &Value) -> Result<Option<api::ShardOffset>, Status> {
-    use api::shard_offset::Offset;
-    let Some(text) = value.as_str() else { return Ok(None) };
-    let offset = match text {
-        "earliest" => Offset::SpecialOffset(api::SpecialOffset::Earliest as i32),
-        "latest" => Offset::SpecialOffset(api::SpecialOffset::Latest as i32),
-        _ if text.contains('-') => Offset::RecordOffset(text.parse().map_err(|_| missing("record id"))?),
-        _ => Offset::TimestampOffset(api::TimestampOffset {
-            timestamp_in_ms: text.parse().map_err(|_| missing("offset"))?,
-            strict_accuracy: true,
-        }),
-    };
-    Ok(Some(api::ShardOffset { offset: Some(offset) }))
-}
-
-fn stream_offset(value: &Value) -> Result<Option<api::StreamOffset>, Status> {
-    use api::{shard_offset::Offset as Of, stream_offset::Offset};
-    let Some(offset) = shard_offset(value)?.and_then(|offset| offset.offset) else { return Ok(None) };
-    let offset = match offset {
-        Of::SpecialOffset(special) => Offset::SpecialOffset(special),
-        Of::TimestampOffset(time) => Offset::TimestampOffset(time),
-        Of::RecordOffset(_) => return Err(missing("offset of a whole stream")),
-    };
-    Ok(Some(api::StreamOffset { offset: Some(offset) }))
 }
 
 /// The records of a batch, or why it cannot be read.

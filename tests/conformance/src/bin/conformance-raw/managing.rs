@@ -1,6 +1,6 @@
 //! Calls that manage: those that scenarios for every client need, with the parts of the answers that they ask for.
 
-use super::{Answer, Client, ids, number, option, shard, shard_offset, stream_offset, text};
+use crate::command::{Answer, Client, ids, number, option, shard, shard_offset, stream_offset, text};
 use hstreamdb_proto::{api, metadata};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Three NATS peers and three nodes, each a process.
 
-use super::{super::witness, COPIES, subscription};
+use crate::failover::{stream::subscription, witness};
 use anyhow::{Context as _, Result, bail};
 use futures::future::join_all;
 use hstream_testkit::{
@@ -17,6 +17,8 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 const NODES: u32 = 3;
+/// Copies of everything, one on each peer.
+pub(super) const COPIES: u32 = 3;
 /// A folder for the logs of the nodes, if somebody wants to read them.
 const LOGS: &str = "HSTREAM_FAILOVER_LOGS";
 /// Everything that runs is well again within this time.

@@ -8,9 +8,8 @@ mod tails;
 pub use rounds::{Figures, Round, Victim, Way};
 
 use super::{
-    PATIENCE, SHARDS, STREAM, everything,
     load::{self, Appending, Clock, Consuming, Load, Phase},
-    subscription,
+    stream::{PATIENCE, SHARDS, STREAM, everything, subscription},
     witness::{self, Witness},
 };
 use crate::adapter::AdapterCommand;
@@ -18,7 +17,7 @@ use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use hstream_testkit::history::{Event, History, Id, Summary, record_of};
 use hstreamdb::{Client, Offset, StartFrom, StreamOptions, SubscriptionOptions};
-use machines::Machines;
+use machines::{COPIES, Machines};
 use rounds::Plan;
 use std::{
     path::PathBuf,
@@ -29,8 +28,6 @@ use tails::Tails;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Copies of everything, one on each peer.
-const COPIES: u32 = 3;
 /// Between two readers that read a shard from its first record to its newest.
 const READ_AGAIN: Duration = Duration::from_secs(1);
 
@@ -151,7 +148,7 @@ async fn disturb(
     names: &[String],
     history: &History,
 ) -> Result<Vec<Round>> {
-    let mut plan = Plan::new(settings);
+    let mut plan = Plan::new(settings.seed, settings.victims.clone(), settings.ways.clone());
     let mut rounds = Vec::new();
     for number in 1..=settings.rounds {
         let owners = machines.owners(names).await?;

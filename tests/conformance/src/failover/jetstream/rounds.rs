@@ -5,7 +5,6 @@ use super::{
         load::{Appending, Consuming},
         pauses::Row,
     },
-    JetStreamSettings,
     machines::Machines,
 };
 use anyhow::{Context as _, Result, ensure};
@@ -159,9 +158,9 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(settings: &JetStreamSettings) -> Plan {
-        let random = StdRng::seed_from_u64(settings.seed);
-        Plan { random, victims: settings.victims.clone(), ways: settings.ways.clone() }
+    pub(super) fn new(seed: u64, victims: Vec<Victim>, ways: Vec<Way>) -> Plan {
+        let random = StdRng::seed_from_u64(seed);
+        Plan { random, victims, ways }
     }
 
     /// The next fault. Mostly to a node that owns something, so that many subscriptions have to move.

@@ -7,7 +7,7 @@ use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use super::STREAM;
+use crate::failover::stream::STREAM;
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(50);
