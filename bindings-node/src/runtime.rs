@@ -1,10 +1,11 @@
 //! One core runtime per process, shared by all threads of JavaScript and ended with the last of them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hstreamdb::bindings::{CancelToken, Runtime, RuntimeOptions};
 use napi::bindgen_prelude::{Env, Result};
+use parking_lot::Mutex;
 
 use crate::errors::to_napi;
 
@@ -22,11 +23,11 @@ static STATE: Mutex<State> = Mutex::new(State { runtime: None, environments: 0 }
 pub fn enter_environment(env: &Env) -> Result<()> {
     let end = CancelToken::new();
     env.set_instance_data(end.clone(), (), |_| {})?;
-    state().environments += 1;
+    STATE.lock().environments += 1;
     env.add_env_cleanup_hook(end, |end| {
         end.cancel();
         let last = {
-            let mut state = state();
+            let mut state = STATE.lock();
             state.environments = state.environments.saturating_sub(1);
             if state.environments == 0 { state.runtime.take() } else { None }
         };
@@ -44,7 +45,7 @@ pub fn end_of(env: &Env) -> Result<CancelToken> {
 
 /// The process's runtime, started on first use; an error in a forked child.
 pub fn runtime() -> Result<Arc<Runtime>> {
-    let mut state = state();
+    let mut state = STATE.lock();
     let runtime = match &state.runtime {
         Some(runtime) => runtime.clone(),
         None => {
@@ -57,8 +58,4 @@ pub fn runtime() -> Result<Arc<Runtime>> {
     };
     runtime.check_process().map_err(|error| to_napi(&error))?;
     Ok(runtime)
-}
-
-fn state() -> std::sync::MutexGuard<'static, State> {
-    STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }

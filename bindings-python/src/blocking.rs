@@ -1,6 +1,6 @@
 //! Waiting of a thread of Python for the core: detached from the interpreter, and awake often enough for Ctrl-C.
 
-use crate::gate;
+use crate::{gate, lock::lock};
 use hstreamdb::bindings::{CancelToken, Runtime};
 use pyo3::prelude::*;
 use std::{
@@ -26,7 +26,7 @@ impl<T> Default for Meeting<T> {
 impl<T: Send> Meeting<T> {
     /// What is there, if anything is. Never held while the interpreter is entered.
     pub fn value(&self) -> MutexGuard<'_, Option<T>> {
-        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.value)
     }
 
     /// Whether it is there, for a forked child: a thread that only the parent has may have been leaving it.

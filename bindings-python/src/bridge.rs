@@ -4,13 +4,13 @@
 //! `call_soon_threadsafe`, the others only join the queue, so that a thousand finished appends cost one entry
 //! into the interpreter and not a thousand.
 
-use crate::{errors, gate, own::Own, runtime};
+use crate::{errors, gate, lock::lock, own::Own, runtime};
 use hstreamdb::{
     Error, ErrorKind,
     bindings::{CancelToken, Runtime},
 };
 use pyo3::{exceptions::PyRuntimeError, prelude::*, sync::PyOnceLock, types::PyWeakrefReference};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Turns a result into a Python value, on the loop's thread. Dropped unused when nobody waits any more.
 type Landing = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
@@ -84,7 +84,7 @@ pub fn ready(py: Python<'_>, outcome: PyResult<Py<PyAny>>) -> PyResult<Bound<'_,
 impl Port {
     /// Nothing in a forked child: the lock may be held by a thread that is not there, and what arrived is the parent's.
     fn arrived(&self) -> Option<MutexGuard<'_, Vec<Arrival>>> {
-        self.arrived.is_ours().then(|| self.arrived.lock().unwrap_or_else(PoisonError::into_inner))
+        self.arrived.is_ours().then(|| lock(&self.arrived))
     }
 
     /// What arrived. Dropped, it goes back to where it came from.

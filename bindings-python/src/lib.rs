@@ -17,6 +17,7 @@ mod gate;
 mod handle;
 mod hrecord;
 mod listener;
+mod lock;
 mod logs;
 mod named_tuple;
 mod options;

@@ -3,10 +3,10 @@
 //! A handle of an event loop has its callbacks run by that loop; one of `hstreamdb.sync`, by a thread that is there for nothing
 //! else. What waits for a callback is bounded: it is dropped and counted when the application is too slow.
 
-use crate::{bridge::Port, caller::Caller, gate};
+use crate::{bridge::Port, caller::Caller, gate, lock::lock};
 use pyo3::{PyTraverseError, PyVisit, exceptions::PyException, prelude::*, types::PyDict};
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc, Mutex, MutexGuard,
     atomic::{AtomicUsize, Ordering::Relaxed},
     mpsc::{Receiver, Sender, channel},
 };
@@ -32,7 +32,7 @@ impl Callback {
     }
 
     fn function(&self) -> MutexGuard<'_, Option<Py<PyAny>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// The function, unless there is none or nobody is left to be told.
@@ -212,7 +212,7 @@ impl Jobs {
 
     /// The way to the thread.
     pub fn thread(&self, _py: Python<'_>) -> Sender<Job> {
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut thread = lock(&self.thread);
         let process = std::process::id();
         if let Some(thread) = &*thread
             && thread.process == process

@@ -1,8 +1,8 @@
 //! How far a reader has come.
 
-use crate::{errors, record_id};
+use crate::{errors, lock::lock, record_id};
 use pyo3::{prelude::*, types::PyList};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// How far a reader has come: for each shard the last record that was read, or where reading begins.
 ///
@@ -27,7 +27,7 @@ impl StreamPosition {
     }
 
     fn lock(&self) -> MutexGuard<'_, hstreamdb::StreamPosition> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Its line.

@@ -7,13 +7,14 @@ use crate::{
     errors::Raised,
     gate,
     listener::{self, Callback, Job, Jobs},
+    lock::lock,
 };
 use hstreamdb::{AuthToken, ClientBuilder, Error, ErrorKind};
 use pyo3::{exceptions::PyTypeError, prelude::*, types::PyWeakrefReference};
 use std::{
     io,
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError, mpsc::Sender},
+    sync::{Arc, Mutex, mpsc::Sender},
 };
 
 /// Apart from the callbacks: one that waits may wait for a client that asks for a token or an address.
@@ -38,7 +39,7 @@ impl Answer {
 
 impl Answer {
     fn reply(&self, py: Python<'_>, answer: PyResult<Py<PyAny>>) {
-        let reply = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let reply = lock(&self.0).take();
         if let Some(reply) = reply {
             reply(py, answer);
         }

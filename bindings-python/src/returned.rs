@@ -3,10 +3,10 @@
 //! The task of that coroutine can be cancelled when the future has its result already. Until the coroutine says that it has the
 //! result, the core's [`Handed`] stays here: the batch then comes with the next call.
 
-use crate::{bridge, caller::Caller, errors, own::Own};
+use crate::{bridge, caller::Caller, errors, lock::lock, own::Own};
 use hstreamdb::{ReceivedBatch, bindings::Handed};
 use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// What event loops were given and coroutines do not have yet.
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct State {
 
 impl Returned {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     fn find(&self, value: &Bound<'_, PyAny>) -> Option<Handed> {

@@ -3,6 +3,7 @@
 use crate::{
     caller::Caller,
     errors, gate, handle,
+    lock::lock,
     own::Own,
     returned::{self, Returned},
     slot::Slot,
@@ -19,7 +20,7 @@ use pyo3::{
 };
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// A query that has not begun.
@@ -72,7 +73,7 @@ impl RowsBase {
     }
 
     fn left(&self) -> MutexGuard<'_, VecDeque<Py<PyAny>>> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.left)
     }
 
     /// The next batch of rows as a list. The first call begins the query, unless `open` has.

@@ -6,6 +6,7 @@ use crate::{
     caller::Caller,
     errors::{self, Raised},
     gate,
+    lock::lock,
     own::Own,
     record::ReceivedRecord,
 };
@@ -23,7 +24,7 @@ use pyo3::{
 };
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -54,7 +55,7 @@ struct Reply {
 
 impl Reply {
     fn give(&self, outcome: Outcome) {
-        let sender = self.outcome.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let sender = lock(&self.outcome).take();
         if let Some(sender) = sender {
             let _ = sender.send(outcome);
         }

@@ -1,13 +1,13 @@
 //! The runtime of this process: started by the first connect, replaced in a forked child, stopped at exit.
 
-use crate::{errors, gate};
+use crate::{errors, gate, lock::lock};
 use hstreamdb::{
     Error, ErrorKind,
     bindings::{Runtime, RuntimeOptions},
 };
 use pyo3::prelude::*;
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ static RUNTIME: Mutex<Option<Arc<Runtime>>> = Mutex::new(None);
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 fn current() -> MutexGuard<'static, Option<Arc<Runtime>>> {
-    RUNTIME.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&RUNTIME)
 }
 
 /// The runtime of this process.

@@ -1,9 +1,9 @@
 //! A handle that is made at once and opened by `async with` or `await`: its options are checked where they
 //! were written, and the network is touched where Python can wait.
 
-use crate::caller::Caller;
+use crate::{caller::Caller, lock::lock};
 use hstreamdb::{Error, ErrorKind, Result};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 enum State<B, T> {
     New(B),
@@ -29,7 +29,7 @@ impl<B, T: Clone> Slot<B, T> {
     }
 
     fn state(&self) -> MutexGuard<'_, State<B, T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// The builder, for the one call that opens.

@@ -15,9 +15,10 @@ use hstreamdb::{
     Consumer, ConsumerEvent, Error, ErrorKind, ReceivedBatch, RecordId, Result,
     bindings::{self, CancelToken, ConsumerSink, Value},
 };
+use parking_lot::Mutex;
 use rustler::{Encoder, Env, LocalPid, Monitor, NifResult, Resource, ResourceArc, Term};
 use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -135,7 +136,7 @@ impl OwnerSink {
     }
 
     fn with_owner(&self, work: impl FnOnce(&Owner)) {
-        let owner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let owner = self.0.lock();
         if let Some(owner) = &*owner {
             work(owner);
         }
@@ -157,7 +158,7 @@ impl ConsumerSink for OwnerSink {
     fn closed(&self, reason: Option<Error>) {
         self.with_owner(|owner| owner.closed(reason.as_ref()));
         // Lets go of the consumer: the resource holds it and this sink holds the resource.
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.lock() = None;
     }
 }
 

@@ -2,12 +2,9 @@
 
 use crate::listener::Speaker;
 use hstreamdb::{AuthToken, ClientBuilder, Error, ErrorKind, Result};
+use parking_lot::Mutex;
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
-use std::{
-    io,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, time::Duration};
 use tokio::sync::oneshot;
 
 mod atoms {
@@ -76,7 +73,7 @@ fn answer<'a>(
     valid_ms: u64,
     problem: String,
 ) -> Term<'a> {
-    let waiting = question.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let waiting = question.0.lock().take();
     if let Some(waiting) = waiting {
         // The call that asked may be over.
         let _ = waiting.send(if problem.is_empty() { Ok((texts, valid_ms)) } else { Err(problem) });

@@ -5,10 +5,11 @@ use hstreamdb::{
     Error, Result,
     bindings::{CancelToken, Handed, Runtime, RuntimeOptions},
 };
+use parking_lot::Mutex;
 use rustler::{Encoder, Env, LocalPid, OwnedEnv, Resource, ResourceArc, Term};
 use std::{
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 mod atoms {
@@ -52,13 +53,9 @@ pub struct Pending(Mutex<Place>);
 impl Resource for Pending {}
 
 impl Pending {
-    fn lock(&self) -> MutexGuard<'_, Place> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The process gets the answer as a message, unless it is there already: then it stays until it is waited for.
     pub fn send_to(&self, process: LocalPid) {
-        let mut place = self.lock();
+        let mut place = self.0.lock();
         if matches!(*place, Place::Kept(None)) {
             *place = Place::Caller(process);
         }
@@ -89,7 +86,7 @@ impl Reply {
     /// Sends `{hstreamdb, Tag, Term}`, or keeps it while the caller does not wait; false when the caller is gone.
     pub fn answer(self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static) -> bool {
         let to = {
-            let mut place = self.0.lock();
+            let mut place = self.0.0.lock();
             match &mut *place {
                 Place::Caller(to) => {
                     let to = *to;
@@ -111,7 +108,7 @@ impl Reply {
     /// Answers with what a reader handed out. It counts as read when the caller has it, otherwise it goes to the next one.
     pub fn hand(self, handed: Handed, encode: for<'a> fn(Env<'a>, &Handed) -> Term<'a>) {
         let to = {
-            let mut place = self.0.lock();
+            let mut place = self.0.0.lock();
             // One that has stopped waiting loses nothing: the next call gets it.
             let Place::Caller(to) = *place else { return };
             *place = Place::Sent(to);
@@ -127,14 +124,14 @@ fn deliver(
     build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>,
 ) -> bool {
     let is_there = send(to, |env| (atoms::hstreamdb(), pending, build(env)).encode(env));
-    *pending.lock() = Place::Delivered;
+    *pending.0.lock() = Place::Delivered;
     is_there
 }
 
 /// The caller stops waiting. After true no answer comes; after false it is there or on its way at this moment.
 #[rustler::nif]
 fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
-    let mut place = pending.lock();
+    let mut place = pending.0.lock();
     if let Place::Caller(_) = *place {
         *place = Place::Kept(None);
     }
@@ -146,7 +143,7 @@ fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
 fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
     let to = env.pid();
     let kept = {
-        let mut place = pending.lock();
+        let mut place = pending.0.lock();
         match std::mem::replace(&mut *place, Place::Caller(to)) {
             Place::Kept(Some(build)) => {
                 *place = Place::Sent(to);

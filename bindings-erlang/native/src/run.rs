@@ -10,8 +10,9 @@ use hstreamdb::{
     Error, ErrorKind, HandlerContext, ReceivedBatch, RunOptions,
     bindings::{ConsumerSink as _, admit_handler},
 };
+use parking_lot::Mutex;
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 mod atoms {
@@ -26,7 +27,7 @@ pub struct Task {
 
 impl Task {
     fn end(&self, outcome: Result<(), String>) {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let waiting = self.waiting.lock().take();
         if let Some(waiting) = waiting {
             // The consumer may have given up on it.
             let _ = waiting.send(outcome);

@@ -4,9 +4,9 @@ use crate::interrupt::Interrupt;
 use crate::show::Show;
 use anyhow::Result;
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Longest latency that is told apart, in microseconds.
@@ -39,7 +39,7 @@ impl Meter {
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut Counts) -> T) -> T {
-        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.0.lock())
     }
 
     /// So many records, which took as long.
