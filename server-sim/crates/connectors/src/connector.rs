@@ -9,8 +9,9 @@ use super::task_log::TaskLog;
 use hstream_cluster::ownership::Claim;
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_task::{Activity, Runner, ServedTask, Status, Wanted};
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -42,10 +43,6 @@ pub(super) struct Desk {
     pub log: TaskLog,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ServedTask for Connector {
     fn name(&self) -> &str {
         &self.name
@@ -56,11 +53,11 @@ impl ServedTask for Connector {
     }
 
     fn runner(&self) -> Option<Arc<Runner>> {
-        lock(&self.runner).clone()
+        self.runner.lock().clone()
     }
 
     fn forget_runs(&self) {
-        *lock(&self.runner) = None;
+        *self.runner.lock() = None;
     }
 }
 
@@ -116,7 +113,7 @@ impl Connector {
 
     /// These secrets and all that it had before.
     pub fn secrets(&self, new: &Secrets) -> Secrets {
-        let mut secrets = lock(&self.secrets);
+        let mut secrets = self.secrets.lock();
         *secrets = secrets.and(new);
         secrets.clone()
     }
@@ -161,9 +158,9 @@ impl Connector {
     /// Takes these runs in place of those that it had. `delivered` was counted before them.
     pub fn replace_runs(&self, runner: Runner, delivered: (u64, u64)) {
         if self.runner().is_none() {
-            *lock(&self.uncounted) = delivered;
+            *self.uncounted.lock() = delivered;
         }
-        *lock(&self.runner) = Some(Arc::new(runner));
+        *self.runner.lock() = Some(Arc::new(runner));
     }
 
     /// Tells its runs to end in order and returns when they have, or after `patience`. The program of a sink may go on then, as long
@@ -185,7 +182,7 @@ impl Connector {
     /// Whether a program runs for it, and records and bytes delivered, both counted by this process.
     pub fn counted(&self) -> (bool, u64, u64) {
         let Some(runner) = self.runner() else { return (false, 0, 0) };
-        let ((records, bytes), uncounted) = (runner.progress().delivered(), *lock(&self.uncounted));
+        let ((records, bytes), uncounted) = (runner.progress().delivered(), *self.uncounted.lock());
         let runs = runner.is_active() && runner.progress().status().activity == Activity::Running;
         (runs, records.saturating_sub(uncounted.0), bytes.saturating_sub(uncounted.1))
     }
@@ -193,7 +190,7 @@ impl Connector {
     /// Counts from 0 again.
     pub fn reset_counters(&self) {
         if let Some(runner) = self.runner() {
-            *lock(&self.uncounted) = runner.progress().delivered();
+            *self.uncounted.lock() = runner.progress().delivered();
         }
     }
 }

@@ -17,8 +17,9 @@ use hstream_store::Follower;
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stats::Counter;
 use hstream_task::{Activity, ManagedTask, Manager, ServedTask as _, Status, Wanted, saved};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long a caller who pauses or changes a connector waits for the end of its program. It may go on behind that. Published clients

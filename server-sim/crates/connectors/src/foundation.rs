@@ -14,10 +14,11 @@ use hstream_store::{Follower, LogStore, MetaStore, StoreError};
 use hstream_streams::auth::Tokens;
 use hstream_streams::stream::Streams;
 use hstream_task::{Saved, Status};
+use parking_lot::Mutex;
 use std::io;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// What connectors stand on.
@@ -70,7 +71,7 @@ impl Foundation {
 
     /// What starts programs.
     pub fn launcher(&self) -> io::Result<Arc<Launcher>> {
-        let mut launcher = self.launcher.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut launcher = self.launcher.lock();
         match &*launcher {
             Some(launcher) => Ok(launcher.clone()),
             None => Ok(launcher.insert(Launcher::start()?).clone()),

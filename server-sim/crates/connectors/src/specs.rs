@@ -4,9 +4,10 @@ use super::airbyte::{self, Spec};
 use super::bench::Bench;
 use super::registry::{ConnectorKind, Program};
 use super::run::Failure;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::OnceCell;
 
@@ -33,7 +34,7 @@ impl Specs {
         let changed = std::fs::metadata(&program.path).and_then(|data| data.modified()).ok();
         let version = Version(program.path.clone(), changed);
         let asked = {
-            let mut specs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut specs = self.0.lock();
             let known = specs
                 .entry((program.kind, program.target.clone()))
                 .or_insert_with(|| (version.clone(), Asked::default()));

@@ -10,13 +10,13 @@ use hstream_store::background;
 use hstream_streams::error::Result;
 use hstream_task::{ServedTask as _, Tasks, Wanted};
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 impl Connectors {
     /// Runs what this node owns from now on, until it is closed.
     pub fn start(self: &Arc<Self>) {
-        let left = std::mem::take(&mut *self.left.lock().unwrap_or_else(PoisonError::into_inner));
+        let left = std::mem::take(&mut *self.left.lock());
         background::spawn(keep_telling(self.foundation.clone(), self.manager.closed()));
         let (supervisor, foundation) =
             (self.manager.supervise(Arc::downgrade(self)), self.foundation.clone());
@@ -102,7 +102,7 @@ impl Tasks for Connectors {
             catalogue.definitions().map(|one| (one.task.clone(), one.name.clone())).collect()
         };
         let gone: Vec<(String, String)> = {
-            let mut known = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.tasks.lock();
             let before = std::mem::replace(&mut *known, tasks);
             before.into_iter().filter(|(task, _)| !known.contains_key(task)).collect()
         };

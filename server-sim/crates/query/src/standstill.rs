@@ -3,7 +3,8 @@
 //! A backup takes journals, sources and results at one moment. Between two steps of a query they agree with each other: its results have
 //! left only if they are in the journal, and the journal names no place that the sources have not reached.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
@@ -34,8 +35,7 @@ impl Standstill {
     /// Waits until every run is between two steps, and keeps it there. Journals are not trimmed for so long from now on: the backup copies them later.
     pub async fn begin(&self, journals_kept: Duration) -> Still<'_> {
         let still = self.0.steps.write().await;
-        *self.0.kept_until.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Instant::now() + journals_kept);
+        *self.0.kept_until.lock() = Some(Instant::now() + journals_kept);
         Still(still)
     }
 
@@ -46,7 +46,7 @@ impl Standstill {
 
     /// Whether journals keep everything for now.
     pub(crate) fn keeps_journals(&self) -> bool {
-        let kept_until = *self.0.kept_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept_until = *self.0.kept_until.lock();
         kept_until.is_some_and(|until| Instant::now() < until)
     }
 }

@@ -1,8 +1,9 @@
 //! What a query tells about itself.
 
 use hstream_store::{Lsn, ShardId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -49,7 +50,7 @@ impl Figures {
     }
 
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

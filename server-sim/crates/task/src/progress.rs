@@ -3,7 +3,7 @@
 use super::status::{Activity, Position, Status, Waiting};
 use hstream_store::{ShardId, now_ms};
 use hstreamdb_proto::api::RecordId;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Notes that are kept of a run, the newest ones.
 const NOTES: usize = 8;
@@ -121,7 +121,7 @@ impl Progress {
     }
 
     fn told(&self) -> MutexGuard<'_, Told> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

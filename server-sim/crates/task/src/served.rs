@@ -2,8 +2,9 @@
 
 use super::runner::Runner;
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -48,7 +49,7 @@ impl<T> Default for Served<T> {
 
 impl<T: ServedTask> Served<T> {
     fn by_name(&self) -> MutexGuard<'_, HashMap<String, Arc<T>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// All of them.

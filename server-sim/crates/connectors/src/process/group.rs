@@ -2,10 +2,11 @@
 
 use super::system::KILLED_WITHIN;
 use crate::task_log::{Level, TaskLog};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, waitpgid};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -189,7 +190,7 @@ impl Group {
     }
 
     fn signal(&self, signal: Signal) {
-        let is_collected = self.state.is_collected.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_collected = self.state.is_collected.lock();
         if !*is_collected {
             let _ = kill_process_group(self.state.id, signal);
         }
@@ -198,7 +199,7 @@ impl Group {
     /// Takes the ended program and its ended children off the system's list; from now on their numbers are free. Children are
     /// the server's if it is the first process of a container.
     pub(super) fn collect(&self) {
-        let mut is_collected = self.state.is_collected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut is_collected = self.state.is_collected.lock();
         *is_collected = true;
         while let Ok(Some(_)) = waitpgid(self.state.id, WaitOptions::NOHANG) {}
     }

@@ -1,7 +1,7 @@
 //! Whether a destination has stalled: only time counts in which it had something to do.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::future::pending;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -41,7 +41,7 @@ impl Awaited {
     }
 
     fn since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

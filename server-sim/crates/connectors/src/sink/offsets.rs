@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hstream_store::{LogStore, ReadLimits, StoreError};
 use hstream_streams::stream::{Stream, Streams};
 use hstream_task::{Progress, Saved};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -100,7 +100,7 @@ impl Confirmed {
     }
 
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     /// The ledger has moved.

@@ -13,9 +13,10 @@ use bytes::Bytes;
 use hstream_store::{Gap, GapKind, Lsn, ShardId, StoreError};
 use hstream_streams::stream::Stream;
 use hstreamdb_proto::api::RecordId;
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 
 /// One stream of a run.
@@ -127,12 +128,12 @@ impl Outlet {
 
     /// The connector's own configuration as it is now.
     pub fn config(&self) -> Bytes {
-        self.shared.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.config.lock().clone()
     }
 
     /// Replaces the configuration: an older one may not work any more.
     pub async fn configure(&self, config: Bytes) {
-        *self.shared.config.lock().unwrap_or_else(PoisonError::into_inner) = config.clone();
+        *self.shared.config.lock() = config.clone();
         // A run whose owner listens no more is about to end.
         let _ = self.run.controls.send(config).await;
     }

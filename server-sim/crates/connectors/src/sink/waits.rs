@@ -2,8 +2,8 @@
 
 use crate::status::grouped;
 use hstream_task::Waiting;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Why nothing of a stream is sent now.
@@ -76,7 +76,7 @@ impl Waits {
     }
 
     fn waits(&self) -> MutexGuard<'_, BTreeMap<String, (Wait, u64)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,9 +6,10 @@ mod text;
 use super::secrets::Secrets;
 use files::Files;
 use hstream_store::background;
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use text::{Text, beginning, without_end};
 use tokio::sync::{Notify, watch};
@@ -141,7 +142,7 @@ impl TaskLog {
 
 impl Queue {
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 
