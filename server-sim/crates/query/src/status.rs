@@ -1,15 +1,13 @@
 //! What a query tells about itself.
 
-use hstream_store::{Lsn, ShardId};
+use hstream_store::{Backoff, Lsn, ShardId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
 
 /// Pauses between tries of a call that a store refuses.
-const FIRST_WAIT: Duration = Duration::from_millis(50);
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
 /// The figures of a query, over all its runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,25 +56,26 @@ impl Figures {
 #[derive(Debug)]
 pub(crate) struct Tries<'a> {
     figures: &'a Figures,
-    wait: Duration,
+    backoff: Backoff,
+    has_waited: bool,
 }
 
 impl Tries<'_> {
     pub fn new(figures: &Figures) -> Tries<'_> {
-        Tries { figures, wait: FIRST_WAIT }
+        Tries { figures, backoff: BACKOFF, has_waited: false }
     }
 
     /// To be called after a failure.
     pub async fn again(&mut self, why: String) {
         self.figures.status().waits = Some(why);
-        sleep(self.wait).await;
-        self.wait = (self.wait * 2).min(LONGEST_WAIT);
+        self.backoff.wait().await;
+        self.has_waited = true;
     }
 }
 
 impl Drop for Tries<'_> {
     fn drop(&mut self) {
-        if self.wait > FIRST_WAIT {
+        if self.has_waited {
             self.figures.status().waits = None;
         }
     }

@@ -128,12 +128,11 @@ fn keep(group: &Group, stage: &watch::Sender<Stage>, released: &mpsc::Receiver<(
     let _ = released.recv();
     let session = state.id.as_raw_pid();
     // Children may need the time after SIGTERM as much as the program does.
-    let mut pause = Duration::from_millis(1);
+    let mut backoff = system::POLL_BACKOFF;
     while !state.is_killed.load(Ordering::Relaxed)
         && Seen::all().is_ok_and(|all| all.iter().any(|process| process.session == session))
     {
-        thread::sleep(pause);
-        pause = (pause * 2).min(Duration::from_millis(100));
+        thread::sleep(backoff.next_delay());
     }
     let mut is_told = false;
     while let Err(error) = system::kill_all(|process, _| {

@@ -1,6 +1,7 @@
 //! What `/proc` says about the processes of this machine.
 
 use super::linux;
+use hstream_store::Backoff;
 use rustix::process::Pid;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -10,6 +11,9 @@ use std::{fs, io, thread};
 
 /// Longest time that the end of killed processes takes, unless a disk or a network file system holds them.
 pub(super) const KILLED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Delays between checks whether processes have exited.
+pub(super) const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 
 /// Variables that name a folder of the run, in every process that a program starts.
 pub(super) const FOLDER_VARIABLES: [&str; 3] = ["HOME", "TMPDIR", "AIRBYTE_STAGING_DIRECTORY"];
@@ -90,7 +94,7 @@ fn is_below(path: &Path, folders: &[impl AsRef<Path>]) -> bool {
 /// `/proc` cannot be read; a process does not end although it was killed.
 pub(super) fn kill_all(belongs: impl Fn(&Seen, &[Seen]) -> bool) -> io::Result<()> {
     let deadline = Instant::now() + KILLED_WITHIN;
-    let mut pause = Duration::from_millis(1);
+    let mut backoff = POLL_BACKOFF;
     let mut left: Vec<Seen> = Vec::new();
     loop {
         let all = Seen::all()?;
@@ -109,8 +113,7 @@ pub(super) fn kill_all(belongs: impl Fn(&Seen, &[Seen]) -> bool) -> io::Result<(
             return Err(io::Error::new(io::ErrorKind::TimedOut, text));
         }
         left.iter().for_each(Seen::kill);
-        thread::sleep(pause);
-        pause = (pause * 2).min(Duration::from_millis(100));
+        thread::sleep(backoff.next_delay());
     }
 }
 

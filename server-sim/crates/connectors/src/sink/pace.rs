@@ -1,5 +1,6 @@
 //! How fast a schema may grow: each time costs a start of the destination.
 
+use hstream_store::Backoff;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -7,8 +8,8 @@ use tokio::time::Instant;
 pub(super) const FIRST_SAMPLE: usize = 1000;
 /// Most records that are looked at.
 const LARGEST_SAMPLE: usize = 1_000_000;
-/// Longest pause.
-const LONGEST: Duration = Duration::from_secs(60);
+/// Delays before the second and later restarts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// A schema that stood for so long grows at once again.
 const CALM: Duration = Duration::from_secs(600);
 
@@ -28,7 +29,7 @@ impl Pace {
         }
         let pause = match self.times {
             0 => Duration::ZERO,
-            times => Duration::from_secs(1 << (times - 1).min(10)).min(LONGEST),
+            times => BACKOFF.delay_after(times),
         };
         self.times += 1;
         self.last = Some(now + pause);
