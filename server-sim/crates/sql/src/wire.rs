@@ -40,6 +40,7 @@ pub(crate) fn field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
 const BYTES: u64 = 2;
 
 /// Takes a number off the front of some bytes.
+// Not `prost::encoding::decode_varint`: that rejects a tenth byte with excess bits, which this accepts.
 #[inline]
 pub(crate) fn varint(rest: &mut &[u8]) -> Option<u64> {
     // Most take one byte.

@@ -36,12 +36,18 @@ impl Seen {
         Seen::parse(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
+    #[cfg(target_os = "linux")]
     fn parse(pid: Pid, text: &str) -> Option<Seen> {
-        // The name stands in brackets and may hold anything, brackets and spaces included.
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
-        let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
-        let is_dead = matches!(*fields.first()?, "Z" | "X") && number(20)? <= 1;
-        Some(Seen { pid, session: i32::try_from(number(6)?).ok()?, started: number(22)?, is_dead })
+        use procfs::FromRead as _;
+        let stat = procfs::process::Stat::from_read(text.as_bytes()).ok()?;
+        let is_dead = matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1;
+        // The session is -1 while the kernel releases a process.
+        (stat.session >= 0).then_some(Seen { pid, session: stat.session, started: stat.starttime, is_dead })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn parse(_: Pid, _: &str) -> Option<Seen> {
+        None
     }
 
     /// All processes that run and can be seen.
@@ -130,6 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn names_with_brackets_do_not_shift_the_fields() {
         let pid = Pid::INIT;
         let numbers: Vec<String> = (4..=52).map(|field| field.to_string()).collect();
