@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long running calls may take to finish after a signal.
-const GRACE: Duration = Duration::from_secs(10);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
 /// The program `hstream-server`.
 ///
@@ -136,7 +136,7 @@ async fn serve_one(config: NodeConfig, is_supervised: bool) -> Result<(), String
     }
     tracing::info!("{} received, stopping", signals.next().await);
     tokio::select! {
-        () = node.shutdown(GRACE) => {}
+        () = node.shutdown(SHUTDOWN_GRACE) => {}
         again = signals.next() => return Err(format!("{again} received again, stopped at once")),
     }
     tracing::info!("stopped");

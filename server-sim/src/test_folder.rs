@@ -19,7 +19,7 @@ use tempfile::TempDir;
 /// What all names begin with.
 const PREFIX: &str = "hstream-test-";
 /// Folders that are made at most until one can be locked.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// A folder that is removed when this is dropped.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl TestFolder {
             tempfile::Builder::new().prefix(&name).permissions(only_for_this_user).tempdir_in(place)
         };
         if let Some(prefix) = prefix() {
-            for _ in 0..TRIES {
+            for _ in 0..MAX_ATTEMPTS {
                 let folder = make(&prefix)?;
                 // Another process may have locked it first, to remove it.
                 if let Some(lock) = lock(folder.path()) {

@@ -10,14 +10,14 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Names of the threads of a process, and how many there are of each; what its descriptors lead to.
 #[derive(Debug, PartialEq, Eq)]
-struct Census {
+struct ResourceCounts {
     threads: BTreeMap<String, usize>,
     sockets: usize,
     files: Vec<String>,
 }
 
-fn census() -> Census {
-    let mut census = Census { threads: BTreeMap::new(), sockets: 0, files: Vec::new() };
+fn census() -> ResourceCounts {
+    let mut census = ResourceCounts { threads: BTreeMap::new(), sockets: 0, files: Vec::new() };
     for task in std::fs::read_dir("/proc/self/task").unwrap() {
         // One that has just ended has no name any more.
         if let Ok(name) = std::fs::read_to_string(task.unwrap().path().join("comm")) {

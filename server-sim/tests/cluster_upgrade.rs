@@ -31,7 +31,7 @@ use tonic::transport::Channel;
 /// For everything that waits for a node.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Records appended under each make of the cluster, at least.
-const AT_LEAST: usize = 20;
+const MIN_RECORDS: usize = 20;
 
 /// The older server, if there is one.
 fn old_server() -> Option<PathBuf> {
@@ -43,13 +43,13 @@ fn old_server() -> Option<PathBuf> {
 }
 
 /// A node that keeps its ports, whichever server it runs.
-struct Seat {
+struct NodeSlot {
     options: ServerOptions,
     _ports: [Port; 2],
     process: Option<ServerProcess>,
 }
 
-impl Seat {
+impl NodeSlot {
     fn start(&mut self, binary: &Path) {
         self.options.binary = binary.to_owned();
         self.process = Some(ServerProcess::start(&self.options).unwrap());
@@ -61,7 +61,7 @@ impl Seat {
     }
 }
 
-fn seats(nats: &Nats, logs: &Path) -> Vec<Seat> {
+fn seats(nats: &Nats, logs: &Path) -> Vec<NodeSlot> {
     let ports: Vec<[Port; 2]> = (0..3).map(|_| [Port::keep(), Port::keep()]).collect();
     let seeds: Vec<String> = ports.iter().map(|[_, port]| format!("127.0.0.1:{}", port.number())).collect();
     let seat = |(at, ports): (usize, [Port; 2])| {
@@ -72,7 +72,7 @@ fn seats(nats: &Nats, logs: &Path) -> Vec<Seat> {
         let (id, seeds) = ((at + 1).to_string(), seeds.join(","));
         options.flags =
             ["--server-id", &id, "--seed-nodes", &seeds, "--auto-init"].map(str::to_owned).to_vec();
-        Seat { options, _ports: ports, process: None }
+        NodeSlot { options, _ports: ports, process: None }
     };
     ports.into_iter().enumerate().map(seat).collect()
 }
@@ -146,7 +146,7 @@ async fn nodes_are_replaced_one_by_one_by_the_new_release_and_back() {
         let before = appended.load(Ordering::Relaxed);
         poll("records are appended and consumed", async || {
             let seen = seen.lock().unwrap().last().copied().unwrap_or(0);
-            appended.load(Ordering::Relaxed) >= before + AT_LEAST && seen >= before + AT_LEAST / 2
+            appended.load(Ordering::Relaxed) >= before + MIN_RECORDS && seen >= before + MIN_RECORDS / 2
         })
         .await;
         println!(

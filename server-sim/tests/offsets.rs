@@ -19,19 +19,19 @@ const SHARD: ShardId = 7;
 
 /// An offset, its batch counted from the first one.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum Position {
     Earliest,
     Latest,
     Batch(u8),
     Time(u64),
 }
 
-fn place() -> impl Strategy<Value = Place> {
+fn place() -> impl Strategy<Value = Position> {
     prop_oneof![
-        Just(Place::Earliest),
-        Just(Place::Latest),
-        (0u8..12).prop_map(Place::Batch),
-        (0u64..40).prop_map(Place::Time),
+        Just(Position::Earliest),
+        Just(Position::Latest),
+        (0u8..12).prop_map(Position::Batch),
+        (0u64..40).prop_map(Position::Time),
     ]
 }
 
@@ -46,19 +46,19 @@ impl Model {
         &self.batches[self.trimmed..]
     }
 
-    fn offset(&self, place: Place) -> Offset {
+    fn offset(&self, place: Position) -> Offset {
         match place {
-            Place::Earliest => Offset::Earliest,
-            Place::Latest => Offset::Latest,
-            Place::Time(ms) => Offset::Time(ms),
-            Place::Batch(at) => {
+            Position::Earliest => Offset::Earliest,
+            Position::Latest => Offset::Latest,
+            Position::Time(ms) => Offset::Time(ms),
+            Position::Batch(at) => {
                 let first = self.batches.first().map_or(1, |(lsn, _)| *lsn);
                 Offset::Record(RecordId { shard_id: SHARD, batch_id: first + u64::from(at), batch_index: 3 })
             }
         }
     }
 
-    fn batch_id(&self, place: Place) -> Lsn {
+    fn batch_id(&self, place: Position) -> Lsn {
         match self.offset(place) {
             Offset::Record(id) => id.batch_id,
             _ => unreachable!("only asked for records"),
@@ -66,26 +66,31 @@ impl Model {
     }
 
     /// Whether a start and an end select a batch. Whether they may be combined is another question.
-    fn selects(&self, from: Option<Place>, until: Option<Place>, (lsn, time): (Lsn, u64)) -> bool {
+    fn selects(&self, from: Option<Position>, until: Option<Position>, (lsn, time): (Lsn, u64)) -> bool {
         let after_start = match from {
-            None | Some(Place::Earliest) => true,
-            Some(Place::Latest) => false,
-            Some(place @ Place::Batch(_)) => lsn >= self.batch_id(place),
-            Some(Place::Time(ms)) => time >= ms,
+            None | Some(Position::Earliest) => true,
+            Some(Position::Latest) => false,
+            Some(place @ Position::Batch(_)) => lsn >= self.batch_id(place),
+            Some(Position::Time(ms)) => time >= ms,
         };
         let before_end = match until {
-            None | Some(Place::Latest) => true,
+            None | Some(Position::Latest) => true,
             // The first LSN a store could have, which is below all it has.
-            Some(Place::Earliest) => false,
-            Some(place @ Place::Batch(_)) => lsn <= self.batch_id(place),
-            Some(Place::Time(ms)) => time <= ms,
+            Some(Position::Earliest) => false,
+            Some(place @ Position::Batch(_)) => lsn <= self.batch_id(place),
+            Some(Position::Time(ms)) => time <= ms,
         };
         after_start && before_end
     }
 }
 
 /// The LSNs a read delivers, or `None` if the two offsets conflict.
-async fn read(store: &EmbeddedStore, model: &Model, from: Option<Place>, until: Place) -> Option<Vec<Lsn>> {
+async fn read(
+    store: &EmbeddedStore,
+    model: &Model,
+    from: Option<Position>,
+    until: Position,
+) -> Option<Vec<Lsn>> {
     let log = store.log();
     let (from, until) = (from.map(|place| model.offset(place)), model.offset(until));
     let range = match ShardRange::resolve(&*log, SHARD, from, Some(until)).await {
@@ -168,7 +173,7 @@ proptest! {
             let tail = model.batches.last().map_or(0, |(lsn, _)| *lsn);
             for (from, until) in offsets {
                 // A read up to a batch that is still to come waits for it.
-                if matches!(until, Place::Batch(_)) && tail > 0 && model.batch_id(until) > tail {
+                if matches!(until, Position::Batch(_)) && tail > 0 && model.batch_id(until) > tail {
                     continue;
                 }
                 let expected: Vec<Lsn> = model

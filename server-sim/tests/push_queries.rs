@@ -25,7 +25,7 @@ const SECRET: Bytes = Bytes::from_static(b"sixteen random b");
 const SELECT: &str = "SELECT * FROM rows;";
 
 /// A node over a store that the test can look into, with the stream `rows`.
-struct Scene {
+struct Fixture {
     store: EmbeddedStore,
     node: Node,
     shard: u64,
@@ -49,18 +49,18 @@ async fn start_over(store: &EmbeddedStore, tokens: &[&str]) -> Node {
     node
 }
 
-impl Scene {
-    async fn new() -> Scene {
+impl Fixture {
+    async fn new() -> Fixture {
         let store =
             EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
         let node = start_over(&store, &[]).await;
         let shard = create(&mut connect(node.address().port()).await, "rows", 1).await[0];
-        Scene { store, node, shard }
+        Fixture { store, node, shard }
     }
 
-    async fn restart(self, tokens: &[&str]) -> Scene {
+    async fn restart(self, tokens: &[&str]) -> Fixture {
         self.node.shutdown(Duration::from_secs(5)).await;
-        Scene { node: start_over(&self.store, tokens).await, ..self }
+        Fixture { node: start_over(&self.store, tokens).await, ..self }
     }
 
     async fn append(&self, row: &str) {
@@ -117,7 +117,7 @@ fn start() -> PushQueryRequest {
 
 #[tokio::test]
 async fn one_call_starts_reads_and_closes_a_query_and_received_rows_are_not_kept() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let mut call = scene.call("", start()).await.unwrap();
     scene.append("a").await;
     let (rows, received) = call.rows().await;
@@ -141,7 +141,7 @@ async fn one_call_starts_reads_and_closes_a_query_and_received_rows_are_not_kept
 
 #[tokio::test]
 async fn only_the_resume_token_with_the_right_to_read_reaches_the_rows() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let mut call = scene.call("", start()).await.unwrap();
     scene.append("a").await;
     call.rows().await;
@@ -169,7 +169,7 @@ async fn only_the_resume_token_with_the_right_to_read_reaches_the_rows() {
 
 #[tokio::test]
 async fn a_query_without_a_client_expires_with_all_that_it_has_stored() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     drop(scene.call("", start()).await.unwrap());
     let (meta, key) = (scene.store.meta(), format!("query/def/{}", scene.query().await.0));
     let make_older = async |seconds: u64| {

@@ -1,6 +1,6 @@
 //! Appends as they come over the wire.
 
-use super::announce;
+use super::with_capabilities;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{FREE_ANSWER, charge_answer};
 use crate::node::access::Access;
@@ -60,7 +60,8 @@ pub(super) async fn append(
         }
         record_ids = id_runs::expanded(record_ids);
     }
-    let mut response = announce(Response::new(wire::AppendResponse { stream_name, shard_id, record_ids }));
+    let mut response =
+        with_capabilities(Response::new(wire::AppendResponse { stream_name, shard_id, record_ids }));
     if let Some(charge) = charge {
         charge_answer(&mut response, charge);
     }

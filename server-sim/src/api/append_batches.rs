@@ -1,8 +1,8 @@
 //! Batches for several shards in one call, for producers whose batches are small.
 
-use super::announce;
 use super::append::malformed;
 use super::status::status;
+use super::with_capabilities;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::node::append::append;
@@ -14,7 +14,7 @@ use hstreamdb_proto::extension::{
 use tonic::{Request, Response, Status};
 
 /// Most outcomes of one message: the text of an error has up to 4 KiB, and clients take messages of 4 MiB.
-const TOGETHER: usize = 256;
+const MAX_OUTCOMES_PER_MESSAGE: usize = 256;
 
 pub(super) type Outcomes = BoxStream<'static, Result<AppendBatchesResponse, Status>>;
 
@@ -33,8 +33,10 @@ pub(super) fn append_batches(
         async move { outcome(&node, place, batch).await }
     };
     let outcomes: FuturesUnordered<_> = (0..).zip(batches).map(appended).collect();
-    let answer = outcomes.ready_chunks(TOGETHER).map(|outcomes| Ok(AppendBatchesResponse { outcomes }));
-    Ok(announce(Response::new(answer.boxed())))
+    let answer = outcomes
+        .ready_chunks(MAX_OUTCOMES_PER_MESSAGE)
+        .map(|outcomes| Ok(AppendBatchesResponse { outcomes }));
+    Ok(with_capabilities(Response::new(answer.boxed())))
 }
 
 async fn outcome(node: &Access, place: u32, batch: ShardBatch) -> AppendOutcome {

@@ -1,6 +1,6 @@
 //! Who is there.
 
-use super::announce;
+use super::with_capabilities;
 use crate::cluster::{Member, MemberState, NodeId, Phase};
 use crate::connection::Peer;
 use crate::error::{Class, Result, ServerError};
@@ -23,7 +23,7 @@ pub(super) async fn echo(
     let msg = request.into_inner().msg;
     // Short ones tell whether the node is alive, however short its memory is.
     let charge = if msg.len() > FREE_ANSWER { Some(node.responses.reserve(msg.len()).await) } else { None };
-    let mut response = announce(Response::new(wire::EchoResponse { msg }));
+    let mut response = with_capabilities(Response::new(wire::EchoResponse { msg }));
     if let Some(charge) = charge {
         charge_answer(&mut response, charge);
     }
@@ -50,7 +50,7 @@ pub(super) async fn describe(
             server_nodes_status.push(wire::ServerNodeStatus { node: Some(server_node), state: state as i32 });
         }
     }
-    let mut response = announce(Response::new(wire::DescribeClusterResponse {
+    let mut response = with_capabilities(Response::new(wire::DescribeClusterResponse {
         protocol_version: PROTOCOL_VERSION.to_owned(),
         server_nodes,
         server_nodes_status,

@@ -1,9 +1,9 @@
 //! The RPCs of connectors: names checked, messages translated.
 
-use super::other_node::{OtherNode, pass_on};
+use super::peer::{Peer, forward};
 use super::status::status;
 use super::structure::structure;
-use super::{placement, to_the_end};
+use super::{placement, run_detached};
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result};
@@ -16,7 +16,7 @@ use hstreamdb_proto::api as wire;
 use tonic::{Code, Request, Response, Status};
 
 /// Most bytes of a log in one answer.
-const LOG_BYTES: usize = 1 << 20;
+const MAX_LOG_BYTES: usize = 1 << 20;
 
 /// Refuses names that are none, and connectors that another node serves.
 async fn to_change(node: &Access, name: &str) -> Result<()> {
@@ -37,7 +37,7 @@ pub(super) async fn create(
     placement::here(node, Kind::Connector, name).await.map_err(status)?;
     match other(node, connectors.elsewhere(name, r#type, target), "has the program") {
         Some(to) => {
-            pass_on(&to, request, |mut client, request| async move { client.create_connector(request).await })
+            forward(&to, request, |mut client, request| async move { client.create_connector(request).await })
                 .await
         }
         None => create_here(node, request.into_inner()).await,
@@ -50,7 +50,7 @@ pub(super) async fn create_here(
     request: wire::CreateConnectorRequest,
 ) -> Result<Response<wire::Connector>, Status> {
     check_name(Class::InvalidConnectorName, &request.name).map_err(status)?;
-    let shown = to_the_end(node, async move |node| {
+    let shown = run_detached(node, async move |node| {
         let wire::CreateConnectorRequest { name, r#type, target, config } = request;
         node.programs()?.connectors.create(node.caller(), &name, &r#type, &target, &config).await
     });
@@ -58,8 +58,8 @@ pub(super) async fn create_here(
 }
 
 /// Another node, if it is known here.
-fn other(node: &Access, id: Option<NodeId>, does: &'static str) -> Option<OtherNode> {
-    OtherNode::find(node, id?, does)
+fn other(node: &Access, id: Option<NodeId>, does: &'static str) -> Option<Peer> {
+    Peer::find(node, id?, does)
 }
 
 /// All, in name order.
@@ -67,7 +67,7 @@ pub(super) async fn list(
     node: &Access,
     _: wire::ListConnectorsRequest,
 ) -> Result<wire::ListConnectorsResponse> {
-    let connectors = node.seen_connectors().await?.into_iter().map(to_wire).collect();
+    let connectors = node.visible_connectors().await?.into_iter().map(to_wire).collect();
     Ok(wire::ListConnectorsResponse { connectors })
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn spec(
     let Resources { connectors, .. } = node.programs().map_err(status)?;
     match other(node, connectors.elsewhere(target, r#type, target), "has the program") {
         Some(to) => {
-            pass_on(
+            forward(
                 &to,
                 request,
                 |mut client, request| async move { client.get_connector_spec(request).await },
@@ -100,7 +100,7 @@ pub(super) async fn spec_here(
     request: wire::GetConnectorSpecRequest,
 ) -> Result<Response<wire::GetConnectorSpecResponse>, Status> {
     // Others may wait for the same answer.
-    let spec = to_the_end(node, async move |node| {
+    let spec = run_detached(node, async move |node| {
         node.programs()?.connectors.spec(&request.r#type, &request.target).await
     });
     let spec = spec.await.map_err(status)?;
@@ -126,9 +126,9 @@ pub(super) async fn logs(
         Ok(Response::new(wire::GetConnectorLogsResponse { logs }))
     };
     let Some(to) = other(node, Some(at), "has the log") else { return left("which is gone") };
-    let charge = node.responses.reserve(LOG_BYTES).await;
+    let charge = node.responses.reserve(MAX_LOG_BYTES).await;
     let passed =
-        pass_on(&to, request, |mut client, request| async move { client.get_connector_logs(request).await });
+        forward(&to, request, |mut client, request| async move { client.get_connector_logs(request).await });
     match passed.await {
         Ok(response) => Ok(charged(response.into_inner(), charge)),
         Err(status) if status.code() == Code::Unimplemented => {
@@ -144,7 +144,7 @@ pub(super) async fn logs_here(
     request: wire::GetConnectorLogsRequest,
 ) -> Result<Response<wire::GetConnectorLogsResponse>, Status> {
     let line = |number: i32| u64::try_from(number).unwrap_or(0);
-    let charge = node.responses.reserve(LOG_BYTES).await;
+    let charge = node.responses.reserve(MAX_LOG_BYTES).await;
     let Resources { connectors, .. } = node.connector(&request.name).await.map_err(status)?;
     let logs = connectors.logs(&request.name, line(request.begin), line(request.count));
     Ok(charged(wire::GetConnectorLogsResponse { logs: logs.await.map_err(status)? }, charge))
@@ -162,7 +162,7 @@ fn charged(
 
 pub(super) async fn pause(node: &Access, request: wire::PauseConnectorRequest) -> Result<()> {
     to_change(node, &request.name).await?;
-    to_the_end(node, async move |node| {
+    run_detached(node, async move |node| {
         node.connector(&request.name).await?.connectors.pause(&request.name).await
     })
     .await
@@ -170,7 +170,7 @@ pub(super) async fn pause(node: &Access, request: wire::PauseConnectorRequest) -
 
 pub(super) async fn resume(node: &Access, request: wire::ResumeConnectorRequest) -> Result<()> {
     to_change(node, &request.name).await?;
-    to_the_end(node, async move |node| {
+    run_detached(node, async move |node| {
         node.connector(&request.name).await?.connectors.resume(&request.name).await
     })
     .await
@@ -182,12 +182,12 @@ pub(super) async fn alter(node: &Access, request: wire::AlterConnectorConfigRequ
         let Resources { connectors, .. } = node.connector(&request.name).await?;
         connectors.alter(node.caller(), &request.name, &request.config).await
     };
-    to_the_end(node, alter).await
+    run_detached(node, alter).await
 }
 
 pub(super) async fn delete(node: &Access, request: wire::DeleteConnectorRequest) -> Result<()> {
     to_change(node, &request.name).await?;
-    to_the_end(node, async move |node| {
+    run_detached(node, async move |node| {
         node.connector(&request.name).await?.connectors.delete(&request.name).await
     })
     .await

@@ -7,7 +7,7 @@ use crate::error::{Class, Result, ServerError};
 use hstreamdb_proto::api as wire;
 
 /// The number as it was before it was sent.
-pub(super) fn meant(count: u32) -> i32 {
+pub(super) fn as_signed(count: u32) -> i32 {
     count.cast_signed()
 }
 

@@ -2,37 +2,37 @@
 //! domain become gRPC statuses through [`status`].
 
 mod admin;
-pub(crate) mod answer;
 mod append;
 mod append_batches;
 mod cluster;
 mod connector;
 mod counts;
 mod fetch;
-pub(crate) mod figures;
-mod for_others;
-pub(crate) mod introduction;
+mod forwarded;
+pub(crate) mod forwarded_identity;
 mod lookup;
+pub(crate) mod node_stats;
 mod origin;
-mod other_node;
+mod peer;
 mod placement;
 mod push_query;
 mod query;
-mod reading;
+mod raw_service;
+pub(crate) mod response;
 mod shard_reader;
 mod statement;
 mod stats;
 mod stream;
+mod streaming_read;
 mod structure;
 pub mod subscription;
 mod trim;
-mod undecoded;
 mod view;
 
-pub(crate) use for_others::ForOthers;
+pub(crate) use forwarded::ForwardedCalls;
 pub(crate) use hstream_streams::status;
+pub(crate) use raw_service::RawService;
 pub(crate) use statement::VIEW_ROW;
-pub(crate) use undecoded::Undecoded;
 
 use self::status::status;
 use crate::error::{Result, ServerError};
@@ -69,7 +69,7 @@ impl Api {
 }
 
 /// Runs a change to its end even if the caller hangs up half-way, so that memory and store agree.
-async fn to_the_end<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+async fn run_detached<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
     node: &Access,
     change: impl FnOnce(Access) -> F,
 ) -> Result<T> {
@@ -88,7 +88,7 @@ async fn to_the_end<T: Send + 'static, F: Future<Output = Result<T>> + Send + 's
 }
 
 /// Announces what this server does beyond the published protocol.
-fn announce<T>(mut response: Response<T>) -> Response<T> {
+fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
     static CAPABILITIES: LazyLock<MetadataValue<Ascii>> = LazyLock::new(|| {
         let names = [
             metadata::CAPABILITY_PRODUCER_SEQUENCE,
@@ -294,12 +294,12 @@ service! {
     }
     streams {
         read_shard_stream: ReadShardStreamStream(wire::ReadShardStreamRequest)
-            -> wire::ReadShardStreamResponse = reading::shard;
-        read_stream: ReadStreamStream(wire::ReadStreamRequest) -> wire::ReadStreamResponse = reading::stream;
+            -> wire::ReadShardStreamResponse = streaming_read::shard;
+        read_stream: ReadStreamStream(wire::ReadStreamRequest) -> wire::ReadStreamResponse = streaming_read::stream;
         read_single_shard_stream: ReadSingleShardStreamStream(wire::ReadSingleShardStreamRequest)
-            -> wire::ReadSingleShardStreamResponse = reading::single_shard;
+            -> wire::ReadSingleShardStreamResponse = streaming_read::single_shard;
         read_stream_by_key: ReadStreamByKeyStream(Streaming<wire::ReadStreamByKeyRequest>)
-            -> wire::ReadStreamByKeyResponse = reading::by_key;
+            -> wire::ReadStreamByKeyResponse = streaming_read::by_key;
     }
     fetch = fetch::fetch;
     missing {

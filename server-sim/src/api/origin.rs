@@ -14,12 +14,12 @@ const PROXY_AGENT: &str = "proxy-agent";
 const USER_AGENT: &str = "user-agent";
 
 /// Longest mark of a consumer, in bytes; it is kept as long as the consumer is there.
-const MAX_INSTANCE: usize = 64;
+const MAX_INSTANCE_BYTES: usize = 64;
 
 /// What belongs to one connection and means nothing on the next one.
-const OF_THE_CONNECTION: [&str; 4] = ["te", "content-type", "content-length", USER_AGENT];
+const HOP_BY_HOP_HEADERS: [&str; 4] = ["te", "content-type", "content-length", USER_AGENT];
 /// The same, by how it begins: deadlines and encodings are agreed on anew.
-const OF_THE_PROTOCOL: &str = "grpc-";
+const HOP_BY_HOP_PREFIXES: &str = "grpc-";
 
 /// Who calls, as `ListConsumers` shows it, and what the call asks for beyond its messages.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Origin {
             user_agent: text(PROXY_AGENT).or_else(|| text(USER_AGENT)).unwrap_or_default(),
             confirm: text(metadata::ACK_CONFIRMATION).as_deref() == Some("1"),
             incarnation: text(metadata::SUBSCRIPTION_INCARNATION).and_then(|text| text.parse().ok()),
-            instance: text(metadata::CONSUMER_INSTANCE).filter(|text| text.len() <= MAX_INSTANCE),
+            instance: text(metadata::CONSUMER_INSTANCE).filter(|text| text.len() <= MAX_INSTANCE_BYTES),
             credit: text(metadata::BATCH_CREDIT)
                 .and_then(|text| text.parse::<u32>().ok())
                 .filter(|credit| *credit > 0)
@@ -74,18 +74,18 @@ impl Origin {
     }
 
     /// The metadata for the next node: what the client sent, its token included, and where it is.
-    pub(super) fn passed_on(&self) -> MetadataMap {
+    pub(super) fn forwarded_metadata(&self) -> MetadataMap {
         let mut keys = MetadataMap::with_capacity(self.keys.len() + 2);
         for entry in self.keys.iter() {
             match entry {
                 KeyAndValueRef::Ascii(key, value) => {
                     let key_text = key.as_str();
-                    if !OF_THE_CONNECTION.contains(&key_text) && !key_text.starts_with(OF_THE_PROTOCOL) {
+                    if !HOP_BY_HOP_HEADERS.contains(&key_text) && !key_text.starts_with(HOP_BY_HOP_PREFIXES) {
                         keys.append(key.clone(), value.clone());
                     }
                 }
                 KeyAndValueRef::Binary(key, value) => {
-                    if !key.as_str().starts_with(OF_THE_PROTOCOL) {
+                    if !key.as_str().starts_with(HOP_BY_HOP_PREFIXES) {
                         keys.append_bin(key.clone(), value.clone());
                     }
                 }
@@ -147,7 +147,7 @@ mod tests {
             ("ipv4:10.0.0.1:4000", "grpc-python/1.60")
         );
         assert!(origin.confirm);
-        let keys = origin.passed_on();
+        let keys = origin.forwarded_metadata();
         let mut names: Vec<String> = keys
             .keys()
             .map(|key| match key {
@@ -179,7 +179,7 @@ mod tests {
             ("proxy-agent", "java/1"),
             ("user-agent", "envoy"),
         ]);
-        let keys = Origin::of(&request).passed_on();
+        let keys = Origin::of(&request).forwarded_metadata();
         assert_eq!(keys.get("x-forwarded-for").unwrap(), "ipv4:1.2.3.4:5");
         assert_eq!(keys.get("proxy-agent").unwrap(), "java/1");
         assert_eq!(keys.get_all("x-forwarded-for").iter().count(), 1);

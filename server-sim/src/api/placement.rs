@@ -7,7 +7,7 @@ use crate::node::context::NodeContext;
 use std::time::Duration;
 
 /// How long a call waits for a node that is starting. Published clients give up before that, or never.
-const READY_WITHIN: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The node for what every node can serve, among those that have the listener the call came in through.
 ///
@@ -40,7 +40,7 @@ pub(super) async fn owner(node: &NodeContext, kind: Kind, id: &str) -> Result<No
 /// # Errors
 /// [`Class::WrongServer`], with which clients look it up again; those of [`owner`].
 pub(super) async fn here(node: &NodeContext, kind: Kind, id: &str) -> Result<()> {
-    if node.is_outdone() {
+    if node.is_isolated() {
         // Who owns it now this node does not see.
         return Err(elsewhere(kind));
     }
@@ -87,7 +87,7 @@ async fn ready(node: &NodeContext) -> Result<()> {
     };
     tokio::select! {
         () = node.stop.cancelled() => refused("the server is stopping"),
-        waited = tokio::time::timeout(READY_WITHIN, waiting) => match waited {
+        waited = tokio::time::timeout(READY_TIMEOUT, waiting) => match waited {
             Ok(()) => Ok(()),
             Err(_) if !node.bootstrap.is_founded() => {
                 refused("the cluster is not founded yet: say `hstream init` to one of its nodes")

@@ -1,8 +1,8 @@
 //! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/protocol.md` describes the messages.
 
-use super::reading::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};
+use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};
 use super::subscription::first_of;
-use super::{responses, to_the_end};
+use super::{responses, run_detached};
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -33,7 +33,7 @@ pub(super) async fn push_query(
         let start = async move |node: Access| {
             node.cluster()?.as_server().queries.start_push(node.caller(), &id, &select).await
         };
-        to_the_end(node, start).await?;
+        run_detached(node, start).await?;
     }
     let results = node.somewhere(Right::Read)?.queries.push_results(node.caller(), &id).await?;
     results.acknowledge(received);
@@ -76,5 +76,5 @@ async fn acknowledgements(requests: &mut Streaming<PushQueryRequest>, results: &
 
 /// The resume token is the right to close: a caller that may no longer read can still clean up.
 async fn close_query(node: &Access, id: PushId) -> Result<()> {
-    to_the_end(node, async move |node| node.cluster()?.as_server().queries.close_push(&id).await).await
+    run_detached(node, async move |node| node.cluster()?.as_server().queries.close_push(&id).await).await
 }

@@ -1,8 +1,8 @@
 //! The RPCs of queries: names checked, messages translated.
 
-use super::other_node::{OtherNode, pass_call_on};
+use super::peer::{Peer, forward_as_client};
 use super::status::status;
-use super::{placement, to_the_end};
+use super::{placement, run_detached};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -38,11 +38,9 @@ pub(super) async fn create(
     let new = NewQuery { id: query_name, sql, namespace: String::new() };
     match replaced_elsewhere(node, &new).await.map_err(status)? {
         Some(to) => {
-            pass_call_on(
-                &to,
-                request,
-                |mut client, request| async move { client.create_query(request).await },
-            )
+            forward_as_client(&to, request, |mut client, request| async move {
+                client.create_query(request).await
+            })
             .await
         }
         None => create_here(node, new).await.map(Response::new).map_err(status),
@@ -60,14 +58,14 @@ pub(super) async fn create_in_namespace(
             let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
                 client.create_query_with_namespace(request).await
             };
-            pass_call_on(&to, request, call).await
+            forward_as_client(&to, request, call).await
         }
         None => create_here(node, new).await.map(Response::new).map_err(status),
     }
 }
 
 /// `CREATE OR REPLACE` is about the query that fills the stream, whatever name it comes under: the node that serves that one answers.
-async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<OtherNode>> {
+async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer>> {
     let queries = queries(node)?;
     check_name(Class::InvalidQueryId, &new.id)?;
     if new.sql.trim().is_empty() {
@@ -78,7 +76,7 @@ async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Othe
         return Ok(None);
     };
     let owner = placement::owner(node, Kind::Query, &replaced).await?;
-    match OtherNode::find(node, owner, "serves the query") {
+    match Peer::find(node, owner, "serves the query") {
         Some(other) if owner != node.me() => Ok(Some(other)),
         _ => Ok(None),
     }
@@ -86,7 +84,7 @@ async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Othe
 
 /// Creates a query on this node, or gives the one another statement that it replaces.
 pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Query> {
-    let shown = to_the_end(node, async move |node| {
+    let shown = run_detached(node, async move |node| {
         let queries = queries(&node)?;
         let id = queries.replaced_by(&new.sql, &new.namespace).unwrap_or_else(|| new.id.clone());
         queries.create(node.caller(), NewQuery { id, ..new }).await
@@ -97,37 +95,37 @@ pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Qu
 /// All, in name order.
 pub(super) async fn list(node: &Access, _: wire::ListQueriesRequest) -> Result<wire::ListQueriesResponse> {
     queries(node)?;
-    Ok(wire::ListQueriesResponse { queries: node.seen_queries().await.iter().map(to_wire).collect() })
+    Ok(wire::ListQueriesResponse { queries: node.visible_queries().await.iter().map(to_wire).collect() })
 }
 
 pub(super) async fn get(node: &Access, request: wire::GetQueryRequest) -> Result<wire::Query> {
     queries(node)?;
     check_name(Class::InvalidQueryId, &request.id)?;
-    Ok(to_wire(&node.seen_query(&request.id).await?))
+    Ok(to_wire(&node.visible_query(&request.id).await?))
 }
 
 pub(super) async fn terminate(node: &Access, request: wire::TerminateQueryRequest) -> Result<()> {
     let id = request.query_id;
     to_change(node, &id).await?;
-    to_the_end(node, async move |node| node.query(&id).await?.terminate(&id).await).await
+    run_detached(node, async move |node| node.query(&id).await?.terminate(&id).await).await
 }
 
 pub(super) async fn pause(node: &Access, request: wire::PauseQueryRequest) -> Result<()> {
     let id = request.id;
     to_change(node, &id).await?;
-    to_the_end(node, async move |node| node.query(&id).await?.pause(&id).await).await
+    run_detached(node, async move |node| node.query(&id).await?.pause(&id).await).await
 }
 
 pub(super) async fn resume(node: &Access, request: wire::ResumeQueryRequest) -> Result<()> {
     let id = request.id;
     to_change(node, &id).await?;
-    to_the_end(node, async move |node| node.query(&id).await?.resume(&id).await).await
+    run_detached(node, async move |node| node.query(&id).await?.resume(&id).await).await
 }
 
 pub(super) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> Result<()> {
     let id = request.id;
     to_change(node, &id).await?;
-    to_the_end(node, async move |node| node.query(&id).await?.delete(&id).await).await
+    run_detached(node, async move |node| node.query(&id).await?.delete(&id).await).await
 }
 
 /// The view that a SELECT reads, for clients that look for its node.

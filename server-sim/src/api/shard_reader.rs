@@ -1,6 +1,6 @@
 //! Polled readers.
 
-use super::{placement, to_the_end};
+use super::{placement, run_detached};
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
@@ -43,7 +43,7 @@ pub(super) async fn create(
     let create = move |node: Access| async move {
         node.shard(Right::Read, reader.shard)?.readers.create(reader).await
     };
-    to_the_end(node, create).await?;
+    run_detached(node, create).await?;
     Ok(Response::new(wire::CreateShardReaderResponse {
         stream_name: request.stream_name,
         shard_id: request.shard_id,
@@ -85,7 +85,7 @@ pub(super) async fn list(
     _: wire::ListShardReadersRequest,
 ) -> Result<wire::ListShardReadersResponse> {
     node.cluster()?;
-    Ok(wire::ListShardReadersResponse { reader_id: node.seen_readers().await? })
+    Ok(wire::ListShardReadersResponse { reader_id: node.visible_readers().await? })
 }
 
 pub(super) async fn delete(node: &Access, request: wire::DeleteShardReaderRequest) -> Result<()> {
@@ -93,7 +93,7 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteShardReaderReques
     let delete = move |node: Access| async move {
         node.reader(&request.reader_id).await?.readers.delete(&request.reader_id).await
     };
-    to_the_end(node, delete).await.map_err(elsewhere)
+    run_detached(node, delete).await.map_err(elsewhere)
 }
 
 /// Says it as published servers do.

@@ -1,6 +1,6 @@
 //! `ExecuteQuery`: every statement of the dialect, on whatever node it arrives.
 
-use super::other_node::{OtherNode, pass_call_on};
+use super::peer::{Peer, forward_as_client};
 use super::query::{create_here, queries};
 use super::status::status;
 use super::structure::{json_of, structure};
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
 
 /// How long a stream keeps records unless the statement says otherwise, in seconds.
-const KEPT: u32 = 7 * 24 * 3600;
+const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 
 pub(super) async fn execute(
     node: &Access,
@@ -28,11 +28,9 @@ pub(super) async fn execute(
     let statement = read(node, &text).map_err(status)?;
     match elsewhere(node, &statement, &text).await.map_err(status)? {
         Some(to) => {
-            pass_call_on(
-                &to,
-                request,
-                |mut client, request| async move { client.execute_query(request).await },
-            )
+            forward_as_client(&to, request, |mut client, request| async move {
+                client.execute_query(request).await
+            })
             .await
         }
         None => {
@@ -52,7 +50,7 @@ fn read(node: &Access, text: &str) -> Result<Statement> {
 }
 
 /// The other node that serves what a statement changes, if one does.
-async fn elsewhere(node: &Access, statement: &Statement, text: &str) -> Result<Option<OtherNode>> {
+async fn elsewhere(node: &Access, statement: &Statement, text: &str) -> Result<Option<Peer>> {
     let (kind, id) = match statement {
         Statement::Drop { kind: Kind::Query, name, .. }
         | Statement::Terminate(name)
@@ -72,11 +70,11 @@ async fn elsewhere(node: &Access, statement: &Statement, text: &str) -> Result<O
         _ => return Ok(None),
     };
     let owner = placement::owner(node, kind, &id).await?;
-    Ok(OtherNode::find(node, owner, "serves it").filter(|_| owner != node.me()))
+    Ok(Peer::find(node, owner, "serves it").filter(|_| owner != node.me()))
 }
 
 /// The other node that serves a view, if one does. What is said of a missing one is found out here.
-async fn of_view(node: &Access, name: &str) -> Result<Option<OtherNode>> {
+async fn of_view(node: &Access, name: &str) -> Result<Option<Peer>> {
     match view::node_of(node, name).await {
         Err(error) if error.class() == Some(Class::ViewNotFound) => Ok(None),
         found => found,
@@ -110,7 +108,7 @@ async fn run(node: &Access, statement: Statement, text: String) -> Result<Vec<Va
             }
         }
         Statement::Show(kind) => show(node, kind).await.map_err(status),
-        Statement::Drop { kind, name, if_exists } => done(match drop_it(node, kind, name).await {
+        Statement::Drop { kind, name, if_exists } => done(match drop_resource(node, kind, name).await {
             Err(error) if if_exists && is_missing(&error) => Ok(()),
             dropped => dropped,
         }),
@@ -149,7 +147,7 @@ async fn selected(node: &Access, query: &Query) -> Result<Vec<Value>> {
     let name = query.sources.concat();
     match view::rows(node, &name, query).await {
         Err(error) if error.class() == Some(Class::ViewNotFound) => {
-            let is_stream = node.as_server().streams.by_name(&name).is_some() && node.sees(&name);
+            let is_stream = node.as_server().streams.by_name(&name).is_some() && node.can_see(&name);
             if !is_stream {
                 return Err(error);
             }
@@ -161,7 +159,9 @@ async fn selected(node: &Access, query: &Query) -> Result<Vec<Value>> {
 }
 
 fn stream_of(name: String, options: &Options) -> wire::Stream {
-    let kept = options.duration.map_or(KEPT, |kept| u32::try_from(kept.as_secs().max(1)).unwrap_or(u32::MAX));
+    let kept = options
+        .duration
+        .map_or(DEFAULT_RETENTION_SECS, |kept| u32::try_from(kept.as_secs().max(1)).unwrap_or(u32::MAX));
     wire::Stream {
         stream_name: name,
         replication_factor: options.replicate.unwrap_or(1),
@@ -200,7 +200,7 @@ async fn show(node: &Access, kind: Kind) -> Result<Vec<Value>> {
             let streams = stream::list(node, wire::ListStreamsRequest {}).await?.streams;
             ("streams", streams.iter().map(stream_json).collect())
         }
-        Kind::Query => ("queries", node.seen_queries().await.iter().map(query::to_json).collect()),
+        Kind::Query => ("queries", node.visible_queries().await.iter().map(query::to_json).collect()),
         Kind::View => {
             let views = view::list(node, wire::ListViewsRequest {}).await?.views;
             ("views", views.iter().map(view_json).collect())
@@ -213,7 +213,7 @@ async fn show(node: &Access, kind: Kind) -> Result<Vec<Value>> {
     Ok(vec![json!({label: all})])
 }
 
-async fn drop_it(node: &Access, kind: Kind, name: String) -> Result<()> {
+async fn drop_resource(node: &Access, kind: Kind, name: String) -> Result<()> {
     match kind {
         Kind::Stream => {
             let (ignore_non_exist, force) = (false, false);

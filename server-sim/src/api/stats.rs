@@ -146,14 +146,14 @@ pub(super) fn series(series: &[(&str, usize)], name: &str) -> Option<usize> {
 
 /// A counter of every stream; one that nothing was counted about has 0.
 pub(super) fn of_streams(node: &Access, counter: Counter<StreamStats>) -> Vec<(String, u64)> {
-    let streams = node.seen_streams("").into_iter();
+    let streams = node.visible_streams("").into_iter();
     let value = |id| node.stats.find_stream(id).map_or(0, |stats| counter(&stats));
     streams.map(|stream| (stream.name.clone(), value(stream.id))).collect()
 }
 
 /// A counter of every subscription.
 pub(super) fn of_subscriptions(node: &Access, counter: Counter<SubscriptionStats>) -> Vec<(String, u64)> {
-    node.seen_subscription_stats().map(|(id, stats)| (id, counter(&stats))).collect()
+    node.visible_subscription_stats().map(|(id, stats)| (id, counter(&stats))).collect()
 }
 
 pub(super) async fn time_series(
@@ -181,7 +181,7 @@ pub(super) async fn time_series_of_all(
     node.cluster()?;
     let mut stats = HashMap::new();
     if let Some(intervals) = intervals(request.intervals)? {
-        for stream in node.seen_streams("") {
+        for stream in node.visible_streams("") {
             let counted = node.stats.find_stream(stream.id).filter(|stats| stats.has_appends());
             if let Some(counted) = counted {
                 let vals = counted.rates(series, &intervals);

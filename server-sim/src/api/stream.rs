@@ -1,7 +1,7 @@
 //! Streams and shards.
 
-use super::counts::{self, meant};
-use super::to_the_end;
+use super::counts::{self, as_signed};
+use super::run_detached;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, Resources};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response};
 
 /// Longest wait of a deletion for the subscriptions that end with the stream.
-const SUBSCRIPTIONS_END: Duration = Duration::from_secs(1);
+const SUBSCRIPTION_CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn create(node: &Access, request: Request<wire::Stream>) -> Result<Response<wire::Stream>> {
     let is_chosen = request.metadata().contains_key(REPLICATION_CHOSEN);
@@ -31,9 +31,9 @@ pub(super) async fn create_chosen(
 ) -> Result<wire::Stream> {
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     node.stream(Right::Manage, &request.stream_name)?;
-    counts::check(Class::InvalidReplicaFactor, "replicationFactor", meant(request.replication_factor))?;
-    counts::check(Class::InvalidShardCount, "shardCount", meant(request.shard_count))?;
-    counts::check(Class::InvalidRequest, "backlogDuration", meant(request.backlog_duration))?;
+    counts::check(Class::InvalidReplicaFactor, "replicationFactor", as_signed(request.replication_factor))?;
+    counts::check(Class::InvalidShardCount, "shardCount", as_signed(request.shard_count))?;
+    counts::check(Class::InvalidRequest, "backlogDuration", as_signed(request.backlog_duration))?;
     if request.replication_factor == 0 {
         return Err(ServerError::new(
             Class::InvalidReplicaFactor,
@@ -44,7 +44,7 @@ pub(super) async fn create_chosen(
         return Err(ServerError::new(Class::InvalidShardCount, "shardCount should be a positive number"));
     }
     check_shard_count(request.shard_count)?;
-    to_the_end(node, move |node| async move {
+    run_detached(node, move |node| async move {
         let new = NewStream {
             name: request.stream_name,
             replication_factor: Some(request.replication_factor).filter(|copies| is_chosen || *copies != 1),
@@ -59,7 +59,7 @@ pub(super) async fn create_chosen(
 
 pub(super) async fn delete(node: &Access, request: wire::DeleteStreamRequest) -> Result<()> {
     check_name(Class::InvalidStreamName, &request.stream_name)?;
-    to_the_end(node, move |node| async move {
+    run_detached(node, move |node| async move {
         let Resources { streams, subscriptions, .. } = node.stream(Right::Manage, &request.stream_name)?;
         let is_read = |stream| subscriptions.is_read(stream).boxed();
         match streams.delete(&request.stream_name, request.force, is_read).await {
@@ -68,7 +68,7 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteStreamRequest) ->
             Ok(deleted) => {
                 // Programs look next which subscriptions are there. What takes longer goes on without this call.
                 let deleted = HashSet::from([deleted]);
-                let _ = timeout(SUBSCRIPTIONS_END, subscriptions.end_finished_of(&deleted)).await;
+                let _ = timeout(SUBSCRIPTION_CLEANUP_TIMEOUT, subscriptions.end_finished_of(&deleted)).await;
                 Ok(())
             }
         }
@@ -85,7 +85,7 @@ pub(super) async fn get(node: &Access, request: wire::GetStreamRequest) -> Resul
 }
 
 pub(super) async fn list(node: &Access, _: wire::ListStreamsRequest) -> Result<wire::ListStreamsResponse> {
-    let streams = node.seen_streams("").iter().map(|stream| describe(stream)).collect();
+    let streams = node.visible_streams("").iter().map(|stream| describe(stream)).collect();
     Ok(wire::ListStreamsResponse { streams })
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn list_with_prefix(
     request: wire::ListStreamsWithPrefixRequest,
 ) -> Result<wire::ListStreamsResponse> {
     check_name(Class::InvalidStreamName, &request.prefix)?;
-    let streams = node.seen_streams(&request.prefix).iter().map(|stream| describe(stream)).collect();
+    let streams = node.visible_streams(&request.prefix).iter().map(|stream| describe(stream)).collect();
     Ok(wire::ListStreamsResponse { streams })
 }
 

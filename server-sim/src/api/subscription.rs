@@ -137,7 +137,7 @@ pub(super) async fn list_with_prefix(
 fn listed(node: &Access, prefix: &str) -> ListSubscriptionsResponse {
     let subscriptions = &node.as_server().subscriptions;
     let to_wire = |definition: &Arc<Definition>| definition.to_wire(&subscriptions.stream_name(definition));
-    let subscription = node.seen_subscriptions(prefix).iter().map(to_wire).collect();
+    let subscription = node.visible_subscriptions(prefix).iter().map(to_wire).collect();
     ListSubscriptionsResponse { subscription }
 }
 
@@ -171,7 +171,7 @@ pub(super) async fn delete(node: &Access, request: DeleteSubscriptionRequest) ->
     subscriptions.get(&id)?;
     match placement::here(node, Kind::Subscription, &id).await {
         // Until a node has claimed it, nodes that know different members disagree on where it belongs. Any of them may delete it then.
-        Err(error) if error.class() == Some(Class::WrongServer) && !node.is_outdone() => {
+        Err(error) if error.class() == Some(Class::WrongServer) && !node.is_isolated() => {
             if node.ownership.stored_owner_of(Kind::Subscription, &id).await?.is_some() {
                 return Err(error);
             }

@@ -1,6 +1,6 @@
 //! Trimming: by stream, by shard, by record ids.
 
-use super::to_the_end;
+use super::run_detached;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, Resources};
@@ -14,14 +14,14 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response};
 
 /// Shards of one call that are trimmed side by side.
-const TRIMS_AT_A_TIME: usize = 8;
+const MAX_CONCURRENT_TRIMS: usize = 8;
 
 pub(super) async fn stream(node: &Access, request: wire::TrimStreamRequest) -> Result<()> {
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let point = Offset::of_stream(request.trim_point)?.ok_or_else(no_point)?;
     let stream = node.stream(Right::Manage, &request.stream_name)?.streams.find(&request.stream_name).await?;
     let stream = stream.ok_or_else(|| ServerError::new(Class::StreamNotFound, request.stream_name))?;
-    to_the_end(node, move |node| async move {
+    run_detached(node, move |node| async move {
         let Resources { log, .. } = node.stream(Right::Manage, &stream.name)?;
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
         if point == Offset::Latest {
@@ -29,7 +29,7 @@ pub(super) async fn stream(node: &Access, request: wire::TrimStreamRequest) -> R
         }
         // Side by side they share their waits for the disk.
         let trims = shards.into_iter().map(|shard| trim(&**log, shard, point));
-        futures::stream::iter(trims).buffer_unordered(TRIMS_AT_A_TIME).try_collect().await
+        futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect().await
     })
     .await
 }
@@ -37,7 +37,7 @@ pub(super) async fn stream(node: &Access, request: wire::TrimStreamRequest) -> R
 pub(super) async fn shard(node: &Access, request: wire::TrimShardRequest) -> Result<()> {
     let point = Offset::of_shard(request.trim_point)?.ok_or_else(no_point)?;
     node.shard(Right::Manage, request.shard_id)?.log.tail(request.shard_id)?;
-    to_the_end(node, move |node| async move {
+    run_detached(node, move |node| async move {
         let Resources { log, .. } = node.shard(Right::Manage, request.shard_id)?;
         if point == Offset::Latest {
             log.catch_up(&[request.shard_id]).await?;
@@ -115,7 +115,7 @@ async fn before_time(
         let text = format!("stream {} has no shard {missing}", stream.name);
         return Err(ServerError::new(Class::ShardNotFound, text));
     }
-    to_the_end(node, move |node| async move {
+    run_detached(node, move |node| async move {
         let Resources { log, .. } = node.stream(Right::Manage, &stream.name)?;
         // Another node may have stored records that are older than the time.
         log.catch_up(&shards).await?;
@@ -124,7 +124,7 @@ async fn before_time(
             log.trim(shard_id, batch_id.saturating_sub(1)).await?;
             Ok::<_, ServerError>((shard_id, wire::RecordId { shard_id, batch_id, batch_index: 0 }))
         });
-        futures::stream::iter(trims).buffer_unordered(TRIMS_AT_A_TIME).try_collect().await
+        futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect().await
     })
     .await
 }
@@ -161,10 +161,10 @@ async fn before_records(
         }
         trims.push((*shard, id.batch_id - 1));
     }
-    to_the_end(node, move |node| async move {
+    run_detached(node, move |node| async move {
         let Resources { log, .. } = node.stream(Right::Manage, &stream.name)?;
         let trims = trims.into_iter().map(|(shard, up_to)| log.trim(shard, up_to));
-        futures::stream::iter(trims).buffer_unordered(TRIMS_AT_A_TIME).try_collect::<()>().await?;
+        futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect::<()>().await?;
         Ok(())
     })
     .await?;

@@ -1,9 +1,9 @@
 //! The RPCs of views, each of which is what a query knows.
 
-use super::other_node::{OtherNode, pass_call_on};
+use super::peer::{Peer, forward_as_client};
 use super::query::{queries, state};
 use super::status::status;
-use super::{placement, to_the_end};
+use super::{placement, run_detached};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 pub(super) async fn list(node: &Access, _: wire::ListViewsRequest) -> Result<wire::ListViewsResponse> {
     queries(node)?;
     let mut views: Vec<wire::View> =
-        node.seen_queries().await.iter().filter(|shown| shown.definition.is_view).map(to_wire).collect();
+        node.visible_queries().await.iter().filter(|shown| shown.definition.is_view).map(to_wire).collect();
     views.sort_by(|one, other| one.view_id.cmp(&other.view_id));
     Ok(wire::ListViewsResponse { views })
 }
@@ -26,7 +26,7 @@ pub(super) async fn list(node: &Access, _: wire::ListViewsRequest) -> Result<wir
 pub(super) async fn get(node: &Access, request: wire::GetViewRequest) -> Result<wire::View> {
     check_name(Class::InvalidViewId, &request.view_id)?;
     let id = queries(node)?.view(&request.view_id).await?.id.clone();
-    Ok(to_wire(&node.seen_query(&id).await?))
+    Ok(to_wire(&node.visible_query(&id).await?))
 }
 
 /// Clients come to any node: the one that runs the query does it.
@@ -44,8 +44,12 @@ pub(super) async fn delete(
     };
     match owner(node, &id).await.map_err(status)? {
         Some(to) => {
-            pass_call_on(&to, request, |mut client, request| async move { client.delete_view(request).await })
-                .await
+            forward_as_client(
+                &to,
+                request,
+                |mut client, request| async move { client.delete_view(request).await },
+            )
+            .await
         }
         None => delete_here(node, id, false).await.map(Response::new).map_err(status),
     }
@@ -53,13 +57,13 @@ pub(super) async fn delete(
 
 /// Deletes a view that this node serves, also if its query runs.
 pub(super) async fn delete_here(node: &Access, id: String, runs: bool) -> Result<()> {
-    to_the_end(node, async move |node| node.query(&id).await?.delete_view(&id, runs).await).await
+    run_detached(node, async move |node| node.query(&id).await?.delete_view(&id, runs).await).await
 }
 
 /// The other node that serves a query, if one does.
-async fn owner(node: &Access, id: &str) -> Result<Option<OtherNode>> {
+async fn owner(node: &Access, id: &str) -> Result<Option<Peer>> {
     let owner = placement::owner(node, Kind::Query, id).await?;
-    Ok(OtherNode::find(node, owner, "serves the view").filter(|_| owner != node.me()))
+    Ok(Peer::find(node, owner, "serves the view").filter(|_| owner != node.me()))
 }
 
 pub(super) async fn execute(
@@ -73,7 +77,7 @@ pub(super) async fn execute(
             let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
                 client.execute_view_query(request).await
             };
-            pass_call_on(&to, request, call).await
+            forward_as_client(&to, request, call).await
         }
         None => rows(node, &view, &select).await.map(answer).map_err(status),
     }
@@ -90,7 +94,7 @@ pub(super) async fn execute_in_namespace(
             let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
                 client.execute_view_query_with_namespace(request).await
             };
-            pass_call_on(&to, request, call).await
+            forward_as_client(&to, request, call).await
         }
         None => rows(node, &view, &select).await.map(answer).map_err(status),
     }
@@ -116,7 +120,7 @@ fn read(node: &Access, sql: &str, namespace: &str) -> Result<(Query, String)> {
 }
 
 /// The other node that serves a view, if one does.
-pub(super) async fn node_of(node: &Access, view: &str) -> Result<Option<OtherNode>> {
+pub(super) async fn node_of(node: &Access, view: &str) -> Result<Option<Peer>> {
     let id = queries(node)?.view(view).await?.id.clone();
     owner(node, &id).await
 }

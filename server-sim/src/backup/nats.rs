@@ -17,11 +17,11 @@ use tokio_util::sync::CancellationToken;
 /// A pass that takes less has left little behind it.
 const SHORT_PASS: Duration = Duration::from_secs(2);
 /// Passes at most: what comes faster than it is copied is copied behind the moment.
-const PASSES: usize = 10;
+const MAX_PASSES: usize = 10;
 /// Time that nodes get to let their queries stand still: at first, and at most.
-const STANDSTILL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const QUIESCE_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// How often the commands say how far they are.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn run(command: Command, folder: &Path, store: &JetStreamOptions) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -45,9 +45,14 @@ async fn back_up(store: &JetStreamOptions, folder: &Path) -> Result<(), String> 
 async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> Result<(), BackupError> {
     let began = Instant::now();
     let progress = backup.progress();
-    say(&format!("copying {} from {} to {}", format_bytes(progress.total()), store.url, folder.display()));
+    print_line(&format!(
+        "copying {} from {} to {}",
+        format_bytes(progress.total()),
+        store.url,
+        folder.display()
+    ));
     let copied = async {
-        for _ in 0..PASSES {
+        for _ in 0..MAX_PASSES {
             let pass = Instant::now();
             backup.copy().await?;
             if pass.elapsed() < SHORT_PASS {
@@ -59,9 +64,9 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
     };
     let written = tokio::select! {
         written = copied => written?,
-        never = tell(&progress) => match never {},
+        never = report_progress(&progress) => match never {},
     };
-    say(&format!(
+    print_line(&format!(
         "done: {} has the state of {} in {}, written in {:.1} s",
         folder.display(),
         written.taken,
@@ -74,7 +79,7 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
 /// Finds a moment in which all queries stand still, and copies everything up to there.
 async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
     let meta = backup.meta();
-    let (mut patience, longest) = STANDSTILL;
+    let (mut patience, longest) = QUIESCE_DELAYS;
     loop {
         let has_queries = !journals(&*meta).await?.is_empty();
         let since = Instant::now();
@@ -84,7 +89,7 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
             sleep(patience).await;
             let moment = backup.moment(is_number_of_run).await;
             requested.take_back().await?;
-            say(&format!("queries stood still for {:.2} s", since.elapsed().as_secs_f32()));
+            print_line(&format!("queries stood still for {:.2} s", since.elapsed().as_secs_f32()));
             moment?
         } else {
             backup.moment(is_number_of_run).await?
@@ -103,14 +108,14 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
 
 async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String> {
     let mut signals = Signals::new()?;
-    say(&format!("checking {}", folder.display()));
+    print_line(&format!("checking {}", folder.display()));
     let restore = tokio::select! {
         checked = tokio::task::spawn_blocking(move || Restore::check(&folder)) => {
             checked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?
         }
         signal = signals.next() => return Err(format!("{signal} received; nothing was restored")),
     };
-    say(&format!(
+    print_line(&format!(
         "restoring the state of {} ({}, written by release {}) to {}",
         restore.taken(),
         format_bytes(restore.bytes()),
@@ -119,7 +124,7 @@ async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String
     ));
     let stop = CancellationToken::new();
     let second_signal = async {
-        say(&format!("{} received, cleaning up", signals.next().await));
+        print_line(&format!("{} received, cleaning up", signals.next().await));
         stop.cancel();
         signals.next().await
     };
@@ -133,17 +138,17 @@ async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String
         }
     };
     for warning in warnings {
-        say(&format!("warning: {warning}"));
+        print_line(&format!("warning: {warning}"));
     }
-    say(&format!("done: {streams} streams of NATS were made; start the nodes with this --store"));
+    print_line(&format!("done: {streams} streams of NATS were made; start the nodes with this --store"));
     Ok(())
 }
 
-async fn tell(progress: &Progress) -> std::convert::Infallible {
-    let mut due = interval_at(Instant::now() + TELL_EVERY, TELL_EVERY);
+async fn report_progress(progress: &Progress) -> std::convert::Infallible {
+    let mut due = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
     loop {
         due.tick().await;
-        say(&format!(
+        print_line(&format!(
             "copied {} of {}",
             format_bytes(progress.copied()),
             format_bytes(progress.total().max(progress.copied()))
@@ -152,6 +157,6 @@ async fn tell(progress: &Progress) -> std::convert::Infallible {
 }
 
 /// Writing fails if the reader of the output has gone.
-fn say(text: &str) {
+fn print_line(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

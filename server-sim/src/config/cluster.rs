@@ -13,9 +13,9 @@ use std::time::Duration;
 const LEASE_MS: std::ops::RangeInclusive<u64> = 500..=600_000;
 /// The default over a store that is replicated: when one of its servers dies nothing can be renewed until another one leads,
 /// which takes 4 to 10 seconds, and a healthy node should not lose everything it serves by that.
-const LEASE_OVER_STORE: Duration = Duration::from_secs(10);
+const REPLICATED_STORE_LEASE: Duration = Duration::from_secs(10);
 /// Longest name of a cluster or a copy in bytes.
-const MAX_NAME: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 /// Flags about the cluster.
 #[derive(Debug, clap::Args)]
@@ -96,7 +96,7 @@ pub(super) fn cluster(
     cluster.gossip_address = gossip_address;
     cluster.cluster_name = cluster_name;
     cluster.auto_init = flags.auto_init.or(file.auto_init).unwrap_or(cluster.auto_init);
-    let usual = if shared { LEASE_OVER_STORE } else { cluster.lease };
+    let usual = if shared { REPLICATED_STORE_LEASE } else { cluster.lease };
     cluster.lease = lease_ms.map_or(usual, Duration::from_millis);
     cluster.gossip = gossip;
     cluster.gossip_key = gossip_key;
@@ -109,9 +109,9 @@ pub(super) fn cluster(
 /// One sentence with the flag and what a name may be.
 pub(super) fn check_name(flag: &str, name: &str) -> Result<(), String> {
     let fits = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
-    if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(fits) {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES || !name.chars().all(fits) {
         return Err(format!(
-            "{flag}: {name:?} is not valid; a name is 1 to {MAX_NAME} bytes of letters, digits, dashes, underscores and dots"
+            "{flag}: {name:?} is not valid; a name is 1 to {MAX_NAME_BYTES} bytes of letters, digits, dashes, underscores and dots"
         ));
     }
     Ok(())

@@ -27,7 +27,7 @@ pub(super) struct File {
     #[serde(deserialize_with = "or_default")]
     pub(super) store: Shared,
     /// Another front end of the original.
-    kafka: Given,
+    kafka: IgnoredKey,
 }
 
 macro_rules! section {
@@ -41,12 +41,12 @@ macro_rules! section {
         #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
         pub(super) struct $section {
             $(pub(super) $key: Option<$kind>,)*
-            $($other: Given,)*
+            $($other: IgnoredKey,)*
         }
 
         impl $section {
             fn meaningless(&self) -> impl Iterator<Item = String> {
-                let given: &[(&str, &Given)] = &[$((concat!($name, ".", $other_name), &self.$other),)*];
+                let given: &[(&str, &IgnoredKey)] = &[$((concat!($name, ".", $other_name), &self.$other),)*];
                 let given = given.iter().filter(|(_, given)| given.0);
                 given.map(|(key, _)| (*key).to_owned()).collect::<Vec<_>>().into_iter()
             }
@@ -173,11 +173,11 @@ pub(super) struct Listener {
 
 /// Whether a key that does nothing here was there, whatever its value.
 #[derive(Debug, Default)]
-struct Given(bool);
+struct IgnoredKey(bool);
 
-impl<'de> Deserialize<'de> for Given {
+impl<'de> Deserialize<'de> for IgnoredKey {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        IgnoredAny::deserialize(deserializer).map(|_| Given(true))
+        IgnoredAny::deserialize(deserializer).map(|_| IgnoredKey(true))
     }
 }
 

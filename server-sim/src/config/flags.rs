@@ -1,8 +1,8 @@
 //! The command line.
 
 use super::cluster::ClusterFlags;
+use super::connectors::ConnectorFlags;
 use super::http::{HostName, HttpPort};
-use super::io::IoFlags;
 use super::store::StoreFlags;
 use super::test_server::{self, TestFlags};
 use crate::auth::Token;
@@ -67,7 +67,7 @@ pub struct Arguments {
     #[command(flatten)]
     pub(super) cluster: ClusterFlags,
     #[command(flatten)]
-    pub(super) io: IoFlags,
+    pub(super) io: ConnectorFlags,
     /// Run this many nodes in one process over one store, for development and tests; ports rise in steps of 10
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(super) nodes: Option<u32>,
@@ -125,7 +125,7 @@ pub struct Arguments {
     #[command(flatten)]
     pub(super) test: TestFlags,
     #[command(flatten)]
-    meaningless: Meaningless,
+    meaningless: IgnoredFlags,
     /// What is wrong with the environment and does no harm, as sentences.
     #[arg(skip)]
     pub(super) ignored: Vec<String>,
@@ -133,7 +133,7 @@ pub struct Arguments {
 
 /// Flags that deployments of the original pass and that have no meaning here.
 #[derive(Debug, clap::Args)]
-struct Meaningless {
+struct IgnoredFlags {
     #[arg(long, hide = true)]
     metastore_uri: Option<String>,
     #[arg(long, hide = true)]

@@ -1,10 +1,10 @@
 //! What a server process is told: flags and environment first, then the configuration file, then defaults.
 
 mod cluster;
+mod connectors;
 mod file;
 mod flags;
 mod http;
-mod io;
 mod secret;
 mod store;
 mod test_server;
@@ -107,8 +107,8 @@ impl Arguments {
         });
         let store = store::store(self.store, file.store)?;
         let cluster = cluster::cluster(self.cluster, &mut server, internal_port, store.is_some())?;
-        let mut notices = io::Notices::default();
-        let connectors = io::registry(self.io, server.hstream_io.take(), &mut notices)?;
+        let mut notices = connectors::Warnings::default();
+        let connectors = connectors::registry(self.io, server.hstream_io.take(), &mut notices)?;
         meaningless.extend(notices.meaningless);
         let data_dir = self.data_dir.or(embedded.data_dir);
         let copy_name = self.copy_name.or(server.copy_name.take()).filter(|name| !name.is_empty());

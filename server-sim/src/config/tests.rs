@@ -345,7 +345,7 @@ fn what_is_on_in_the_file_or_as_a_flag_is_on() {
 }
 
 /// As the original server has it in its `conf/hstream.yaml`, without the comments.
-const OF_THE_ORIGINAL: &str = r"
+const UPSTREAM_YAML: &str = r"
 hserver:
   id: 1
   port: 6570
@@ -367,7 +367,7 @@ hstore:
 
 #[test]
 fn the_file_of_the_original_is_taken_and_its_keys_for_tls_are_refused_with_ours() {
-    let settings = settle(&[], OF_THE_ORIGINAL).unwrap();
+    let settings = settle(&[], UPSTREAM_YAML).unwrap();
     assert_eq!(settings.meaningless, ["hserver.hstream-io.tasks-network"]);
     for key in ["hserver.metastore-uri: NO ZOOKEEPER", "hserver.connector-meta-store: NO ZOOKEEPER"] {
         assert!(settings.warnings.iter().any(|warning| warning.starts_with(key)), "{:?}", settings.warnings);

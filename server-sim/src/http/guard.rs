@@ -5,7 +5,7 @@
 
 use super::HttpContext;
 use super::hosts::Hosts;
-use super::port::{Arrival, Transport};
+use super::port::{ConnectionInfo, Transport};
 use super::probes;
 use super::problem::Problem;
 use axum::extract::{Request, State};
@@ -24,9 +24,9 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 
 /// What a link on another page may lead to: the console, and what Prometheus links in its list of targets. Other requests may do more
 /// than show something.
-const LINKED: [&str; 3] = ["/", "/metrics", "/openapi.json"];
+const LINKABLE_PATHS: [&str; 3] = ["/", "/metrics", "/openapi.json"];
 /// Longest host in a refusal, in characters.
-const SHOWN: usize = 80;
+const MAX_SHOWN_HOST_CHARS: usize = 80;
 
 /// Lets a request pass that no page from elsewhere has sent, and that came over TLS if the port speaks it.
 pub(super) async fn request(State(context): State<HttpContext>, request: Request, next: Next) -> Response {
@@ -51,7 +51,7 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
     if probes::PATHS.contains(&request.uri().path()) {
         return Ok(());
     }
-    let arrival = request.extensions().get::<Arrival>().copied().unwrap_or_default();
+    let arrival = request.extensions().get::<ConnectionInfo>().copied().unwrap_or_default();
     if arrival.transport == Transport::LacksTls {
         return Err(Problem::new(StatusCode::BAD_REQUEST, "this port speaks TLS: ask for https://"));
     }
@@ -61,16 +61,16 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
     let asked: Vec<&str> = in_address.into_iter().chain(listed(headers, HOST)).collect();
     let forwarded: Vec<&str> = listed(headers, FORWARDED_HOST).collect();
     if arrival.transport == Transport::Plain {
-        let wrong = asked.iter().find(|host| !hosts.lead_here(name(host), arrival.is_local));
+        let wrong = asked.iter().find(|host| !hosts.allows(name(host), arrival.is_local));
         // A proxy is open to others, also if only this machine reaches the port.
-        let wrong = wrong.or_else(|| forwarded.iter().find(|host| !hosts.lead_here(name(host), false)));
+        let wrong = wrong.or_else(|| forwarded.iter().find(|host| !hosts.allows(name(host), false)));
         if let Some(host) = wrong {
             return Err(unknown_host(name(host)));
         }
     }
     let site = headers.get(FETCH_SITE).map(HeaderValue::as_bytes);
     if matches!(site, Some(b"cross-site" | b"same-site")) && !is_link(request) {
-        return Err(from_elsewhere());
+        return Err(cross_origin());
     }
     let Some(origin) = headers.get(ORIGIN) else { return Ok(()) };
     // If the browser tells that the page is from here, that holds behind every proxy.
@@ -81,11 +81,11 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
         // A page at another port may be that of another program. Web servers have their usual port, which is left out.
         let is_listed = origin.port().is_none() && hosts.are_given(origin.host());
         if !is_asked && !is_listed {
-            return Err(from_elsewhere());
+            return Err(cross_origin());
         }
     }
     let may_have_body = [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
-    if may_have_body && !is_beyond_forms(headers) {
+    if may_have_body && !needs_preflight(headers) {
         let text = "requests of pages need `content-type: application/json`";
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
@@ -109,19 +109,19 @@ fn name(host: &str) -> &str {
 /// Whether a user has followed a link to something that only shows.
 fn is_link(request: &Request) -> bool {
     let is_document = request.headers().get(FETCH_DEST).is_some_and(|kind| kind == "document");
-    is_document && request.method() == Method::GET && LINKED.contains(&request.uri().path())
+    is_document && request.method() == Method::GET && LINKABLE_PATHS.contains(&request.uri().path())
 }
 
 /// Whether the body has a type that browsers send to another site only with its consent, which this port never gives. They do not ask
 /// for the three types of forms, nor for a body without a type.
-fn is_beyond_forms(headers: &HeaderMap) -> bool {
+fn needs_preflight(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     kind.starts_with("application/") && kind != "application/x-www-form-urlencoded"
 }
 
 fn unknown_host(host: &str) -> Problem {
-    let host: String = host.chars().take(SHOWN).collect();
+    let host: String = host.chars().take(MAX_SHOWN_HOST_CHARS).collect();
     let text = format!(
         "{host:?} is not known as a name of this server: start it with `--http-host {host}`, or ask for its address. Any name works \
          where a token or TLS is needed"
@@ -129,7 +129,7 @@ fn unknown_host(host: &str) -> Problem {
     Problem::new(StatusCode::FORBIDDEN, &text)
 }
 
-fn from_elsewhere() -> Problem {
+fn cross_origin() -> Problem {
     let text = "a page from elsewhere has sent this request, and only pages of this server may. If it is reached by another name, \
                 start it with `--http-host NAME`";
     Problem::new(StatusCode::FORBIDDEN, text)
@@ -146,7 +146,7 @@ mod tests {
     const LISTED: &str = "console.example.com";
 
     /// The status of a refusal; 0 if the request passes.
-    fn refusal(arrival: Arrival, method: &str, path: &str, headers: &[(&str, &str)]) -> u16 {
+    fn refusal(arrival: ConnectionInfo, method: &str, path: &str, headers: &[(&str, &str)]) -> u16 {
         let main = Address { host: "127.0.0.1".to_owned(), port: 6570 };
         let config = NodeConfig { http_hosts: vec![LISTED.to_owned()], ..NodeConfig::default() };
         let hosts = Hosts::new(&config, &Advertised { main, extra: Vec::new() });
@@ -159,12 +159,12 @@ mod tests {
         check(&request, &hosts).err().map_or(0, |problem| problem.status.as_u16())
     }
 
-    fn open() -> Arrival {
-        Arrival::default()
+    fn open() -> ConnectionInfo {
+        ConnectionInfo::default()
     }
 
-    fn local() -> Arrival {
-        Arrival { is_local: true, ..open() }
+    fn local() -> ConnectionInfo {
+        ConnectionInfo { is_local: true, ..open() }
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
             for arrival in [open(), local()] {
                 assert_eq!(refusal(arrival, "GET", "/v1/streams", &[("host", host)]), refused, "{host:?}");
             }
-            let tls = Arrival { transport: Transport::Tls, ..open() };
+            let tls = ConnectionInfo { transport: Transport::Tls, ..open() };
             assert_eq!(refusal(tls, "GET", "/v1/streams", &[("host", host)]), 0, "{host:?}");
         }
         assert_eq!(refusal(open(), "GET", "http://evil.example/v1/streams", &[]), 403, "as HTTP/2 has it");
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn probes_are_answered_without_tls_and_everything_else_over_tls_where_the_port_speaks_it() {
-        let plain = Arrival { transport: Transport::LacksTls, ..open() };
+        let plain = ConnectionInfo { transport: Transport::LacksTls, ..open() };
         let odd =
             [("host", "evil.example"), ("origin", "http://evil.example:1"), ("sec-fetch-site", "cross-site")];
         for path in probes::PATHS {

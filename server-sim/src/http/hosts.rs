@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 /// Ends of names that the public DNS does not have: RFC 2606, 6761, 6762 with its appendix G, 8375, and ICANN for `internal`.
 /// Kubernetes calls services `NAME.NAMESPACE.svc`, and the whole cluster mostly `cluster.local`.
-const INTERNAL: [&str; 11] = [
+const INTERNAL_SUFFIXES: [&str; 11] = [
     "corp",
     "home",
     "home.arpa",
@@ -62,7 +62,7 @@ impl Hosts {
     }
 
     /// Whether a request for this host may pass that came without TLS; `is_local` if only this machine reaches the port.
-    pub(super) fn lead_here(&self, host: &str, is_local: bool) -> bool {
+    pub(super) fn allows(&self, host: &str, is_local: bool) -> bool {
         let host = canonical(host);
         self.are_open
             || is_address(&host)
@@ -90,7 +90,7 @@ fn is_address(host: &str) -> bool {
 }
 
 fn is_internal(host: &str) -> bool {
-    let mut ends = INTERNAL.iter();
+    let mut ends = INTERNAL_SUFFIXES.iter();
     let is_below = |end: &str| host.strip_suffix(end).is_some_and(|rest| rest.ends_with('.'));
     !host.is_empty() && (!host.contains('.') || ends.any(|end| is_below(end)))
 }
@@ -152,23 +152,19 @@ mod tests {
             ("hstream.dev", false, false),
             ("", false, false),
         ] {
-            assert_eq!(
-                (hosts.lead_here(host, false), hosts.lead_here(host, true)),
-                (passes, locally),
-                "{host:?}"
-            );
+            assert_eq!((hosts.allows(host, false), hosts.allows(host, true)), (passes, locally), "{host:?}");
         }
     }
 
     #[test]
     fn the_name_of_the_machine_is_one_of_the_node() {
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
-        assert!(hosts(&[]).lead_here(machine.trim(), true), "{machine}");
+        assert!(hosts(&[]).allows(machine.trim(), true), "{machine}");
     }
 
     #[test]
     fn where_callers_need_a_token_any_name_will_do() {
-        assert!(hosts(&["secret"]).lead_here("evil.example", true));
+        assert!(hosts(&["secret"]).allows("evil.example", true));
     }
 
     #[test]

@@ -11,21 +11,21 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// What an answer may take besides the content of large batches.
-pub(super) const ANSWER: usize = 8 << 20;
+pub(super) const RESPONSE_BYTES: usize = 8 << 20;
 /// How long an answer waits for memory. Then its client is told to come again.
-const WAIT: Duration = Duration::from_secs(30);
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// See the module.
 #[derive(Debug, Clone)]
-pub(crate) struct AnswerMemory {
+pub(crate) struct ResponseMemory {
     answers: Arc<Budget>,
     contents: Arc<Budget>,
 }
 
-impl AnswerMemory {
-    pub(crate) fn new(limits: &Limits) -> AnswerMemory {
+impl ResponseMemory {
+    pub(crate) fn new(limits: &Limits) -> ResponseMemory {
         let budget = || Budget::new(limits.response_memory, limits.stall);
-        AnswerMemory { answers: budget(), contents: budget() }
+        ResponseMemory { answers: budget(), contents: budget() }
     }
 
     /// Room for an answer, or for so many bytes of it.
@@ -51,7 +51,7 @@ impl AnswerMemory {
 }
 
 async fn reserve(budget: &Arc<Budget>, bytes: usize) -> Result<Charge, Problem> {
-    timeout(WAIT, budget.reserve(bytes)).await.map_err(|_| {
+    timeout(RESERVE_TIMEOUT, budget.reserve(bytes)).await.map_err(|_| {
         let text = "other answers take all memory that this node has for them; try again later, or ask for fewer records at a time";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, text)
     })
@@ -63,13 +63,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_waits_for_memory_and_is_refused_after_a_while() {
-        let memory = AnswerMemory::new(&Limits { response_memory: 100, ..Limits::default() });
+        let memory = ResponseMemory::new(&Limits { response_memory: 100, ..Limits::default() });
         let large = memory.content(1000).await.unwrap();
         assert_eq!(large.bytes(), 100, "it is served alone");
         assert!(memory.answer(100).await.is_ok(), "of the other kind");
         let began = tokio::time::Instant::now();
         assert_eq!(memory.content(1).await.unwrap_err().status, 429);
-        assert_eq!(began.elapsed(), WAIT);
+        assert_eq!(began.elapsed(), RESERVE_TIMEOUT);
         drop(large);
         assert!(memory.content(1000).await.is_ok());
     }

@@ -7,7 +7,7 @@
 //! | `guard` | pages from elsewhere |
 //! | `hosts` | names under which the port is reached |
 //! | `token` | who may ask |
-//! | `link` | calls to this node, as one of its clients |
+//! | `loopback` | calls to this node, as one of its clients |
 //! | `memory` | what answers with records may take |
 //! | `problem` | what a refused request is told |
 //! | `probes` | `/livez` and `/readyz` |
@@ -18,7 +18,7 @@
 mod console;
 mod guard;
 mod hosts;
-mod link;
+mod loopback;
 mod memory;
 mod metrics;
 mod port;
@@ -30,8 +30,8 @@ mod token;
 mod upload;
 
 pub(crate) use hosts::Hosts;
-pub(crate) use link::Link;
-pub(crate) use memory::AnswerMemory;
+pub(crate) use loopback::Loopback;
+pub(crate) use memory::ResponseMemory;
 pub(crate) use port::{HttpPort, HttpSocket};
 
 use crate::auth::Tokens;
@@ -57,10 +57,10 @@ pub(crate) struct HttpContext {
     /// How far the node is, as probes are told.
     pub(crate) phase: watch::Receiver<Phase>,
     /// Calls to this node that every client could make. They carry the token of the request.
-    pub(crate) link: Link,
+    pub(crate) loopback: Loopback,
     pub(crate) tokens: Tokens,
     pub(crate) hosts: Arc<Hosts>,
-    pub(crate) memory: AnswerMemory,
+    pub(crate) memory: ResponseMemory,
     /// Largest request body, in bytes.
     pub(crate) max_body: usize,
 }

@@ -1,6 +1,6 @@
 //! Connections to the HTTP port.
 
-use super::socket::Watched;
+use super::socket::WatchedSocket;
 use super::upload::Upload;
 use super::{HttpContext, router};
 use crate::limits::Notice;
@@ -28,11 +28,11 @@ use tower::ServiceExt as _;
 /// Connections at a time; further ones are closed at once.
 const MAX_CONNECTIONS: usize = 1024;
 /// Until a connection must have shown its first byte, finished its TLS handshake, and sent the head of each request.
-const OPENING: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A silent HTTP/2 peer is asked for a sign of life this often.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// What running requests get once the node stops.
-const GRACE: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// First byte of every TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -51,7 +51,7 @@ impl std::fmt::Debug for HttpSocket {
 
 /// How a request came.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Arrival {
+pub(super) struct ConnectionInfo {
     /// The port listens on loopback.
     pub(super) is_local: bool,
     pub(super) transport: Transport,
@@ -108,8 +108,8 @@ impl Drop for HttpPort {
     }
 }
 
-async fn serve(door: HttpSocket, router: Router, stop: CancellationToken) {
-    let HttpSocket { socket, address, tls } = door;
+async fn serve(listener: HttpSocket, router: Router, stop: CancellationToken) {
+    let HttpSocket { socket, address, tls } = listener;
     let (room, full) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), Notice::default());
     let is_local = address.ip().is_loopback();
     let mut connections = JoinSet::new();
@@ -119,7 +119,7 @@ async fn serve(door: HttpSocket, router: Router, stop: CancellationToken) {
             Some(_) = connections.join_next() => continue,
             () = stop.cancelled() => break,
         };
-        let Ok(place) = room.clone().try_acquire_owned() else {
+        let Ok(permit) = room.clone().try_acquire_owned() else {
             if let Some(times) = full.due() {
                 tracing::warn!(
                     "all {MAX_CONNECTIONS} HTTP connections are taken, and a new one was closed at once{times}"
@@ -128,11 +128,11 @@ async fn serve(door: HttpSocket, router: Router, stop: CancellationToken) {
             continue;
         };
         let (router, tls, stop) = (router.clone(), tls.clone(), stop.clone());
-        let arrival = Arrival { is_local, transport: Transport::Plain, from: Some(from) };
+        let info = ConnectionInfo { is_local, transport: Transport::Plain, from: Some(from) };
         connections.spawn(async move {
             // How a connection ends is its client's business.
-            let _ = connection(stream, tls, arrival, router, stop).await;
-            drop(place);
+            let _ = connection(stream, tls, info, router, stop).await;
+            drop(permit);
         });
     }
     drop(socket);
@@ -142,44 +142,44 @@ async fn serve(door: HttpSocket, router: Router, stop: CancellationToken) {
 async fn connection(
     socket: Socket,
     tls: Option<TlsAcceptor>,
-    arrival: Arrival,
+    info: ConnectionInfo,
     router: Router,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let Some(tls) = tls else {
-        return answer(socket, arrival, router, stop).await;
+        return answer(socket, info, router, stop).await;
     };
     let mut first = [0];
-    timeout(OPENING, socket.peek(&mut first)).await??;
+    timeout(HANDSHAKE_TIMEOUT, socket.peek(&mut first)).await??;
     if first != [TLS_HANDSHAKE] {
-        return answer(socket, Arrival { transport: Transport::LacksTls, ..arrival }, router, stop).await;
+        return answer(socket, ConnectionInfo { transport: Transport::LacksTls, ..info }, router, stop).await;
     }
-    let stream = timeout(OPENING, tls.accept(socket)).await??;
-    answer(stream, Arrival { transport: Transport::Tls, ..arrival }, router, stop).await
+    let stream = timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await??;
+    answer(stream, ConnectionInfo { transport: Transport::Tls, ..info }, router, stop).await
 }
 
 async fn answer<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     stream: S,
-    arrival: Arrival,
+    info: ConnectionInfo,
     router: Router,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let service = router.map_request(move |mut request: Request<hyper::body::Incoming>| {
-        request.extensions_mut().insert(arrival);
+        request.extensions_mut().insert(info);
         let expects = request.headers().contains_key(EXPECT);
         request.map(|body| Body::new(Upload::new(body, expects)))
     });
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(OPENING);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE);
     let connection =
-        builder.serve_connection(TokioIo::new(Watched::new(stream)), TowerToHyperService::new(service));
+        builder.serve_connection(TokioIo::new(WatchedSocket::new(stream)), TowerToHyperService::new(service));
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
-            timeout(GRACE, connection).await?
+            timeout(SHUTDOWN_GRACE, connection).await?
         }
     };
     ended.map_err(io::Error::other)

@@ -12,12 +12,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 /// A client that takes nothing for so long loses its connection, as what it does not take is in memory.
-const STALL: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// After a refusal the rest of a request is read for so long. Closing earlier could take the answer with it.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// What the HTTP library refuses by itself, without a text.
-const BARE: [(&[u8], StatusCode, &str); 3] = [
+const BARE_RESPONSES: [(&[u8], StatusCode, &str); 3] = [
     (b"HTTP/1.1 400 ", StatusCode::BAD_REQUEST, "this is not an HTTP request"),
     (b"HTTP/1.1 414 ", StatusCode::URI_TOO_LONG, "the address is too long: at most 65534 bytes are possible"),
     (
@@ -30,7 +30,7 @@ const WITHOUT_TEXT: &[u8] = b"\r\ncontent-length: 0\r\n";
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Watched<S> {
+pub(super) struct WatchedSocket<S> {
     inner: S,
     /// Runs while the client takes nothing.
     stall: Option<Pin<Box<Sleep>>>,
@@ -39,9 +39,9 @@ pub(super) struct Watched<S> {
     linger: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Watched<S> {
-    pub(super) fn new(inner: S) -> Watched<S> {
-        Watched { inner, stall: None, refusal: None, linger: None }
+impl<S> WatchedSocket<S> {
+    pub(super) fn new(inner: S) -> WatchedSocket<S> {
+        WatchedSocket { inner, stall: None, refusal: None, linger: None }
     }
 
     /// The outcome of a write, which fails if the client takes nothing for too long.
@@ -50,7 +50,7 @@ impl<S> Watched<S> {
             self.stall = None;
             return outcome;
         }
-        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(STALL)));
+        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
         ready!(stall.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
@@ -58,7 +58,7 @@ impl<S> Watched<S> {
 
 /// The refusal that is sent instead of one without a text. Bodies hold no line end of this kind, as JSON escapes it.
 fn with_text(head: &[u8]) -> Option<Bytes> {
-    let (_, status, text) = BARE.iter().find(|(begin, ..)| head.starts_with(begin))?;
+    let (_, status, text) = BARE_RESPONSES.iter().find(|(begin, ..)| head.starts_with(begin))?;
     head.windows(WITHOUT_TEXT.len()).find(|part| *part == WITHOUT_TEXT)?;
     let body = serde_json::to_string(&Problem::new(*status, text)).ok()?;
     let reason = status.canonical_reason().unwrap_or_default();
@@ -69,7 +69,7 @@ fn with_text(head: &[u8]) -> Option<Bytes> {
     Some(answer.into())
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WatchedSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -79,7 +79,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedSocket<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -161,15 +161,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_loses_its_connection_and_a_slow_one_does_not() {
         let (server, mut client) = duplex(10);
-        let mut server = Watched::new(server);
+        let mut server = WatchedSocket::new(server);
         let writing = tokio::spawn(async move { server.write_all(&[7; 50]).await });
         for _ in 0..3 {
-            sleep(STALL - Duration::from_secs(1)).await;
+            sleep(WRITE_TIMEOUT - Duration::from_secs(1)).await;
             client.read_exact(&mut [0; 10]).await.unwrap();
         }
         let began = tokio::time::Instant::now();
         assert_eq!(writing.await.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert!(began.elapsed() <= STALL, "{:?}", began.elapsed());
+        assert!(began.elapsed() <= WRITE_TIMEOUT, "{:?}", began.elapsed());
     }
 
     #[tokio::test]
@@ -179,7 +179,7 @@ mod tests {
         let mut told = Vec::new();
         for head in [own, bare] {
             let (server, mut client) = duplex(7);
-            let mut server = Watched::new(server);
+            let mut server = WatchedSocket::new(server);
             tokio::spawn(async move {
                 server.write_all(head.as_bytes()).await.unwrap();
                 server.shutdown().await.unwrap();

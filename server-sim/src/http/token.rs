@@ -1,7 +1,7 @@
 //! Tokens of HTTP requests.
 
 use super::HttpContext;
-use super::port::Arrival;
+use super::port::ConnectionInfo;
 use super::problem::Problem;
 use crate::auth::{Principal, Tokens, credentials};
 use axum::extract::{Request, State};
@@ -29,7 +29,7 @@ impl Default for Caller {
 pub(super) async fn check(State(context): State<HttpContext>, mut request: Request, next: Next) -> Response {
     let header = request.headers().get(AUTHORIZATION).and_then(|header| header.to_str().ok());
     let Some((token, principal)) = accepted(&context.tokens, header) else {
-        match request.extensions().get::<Arrival>().and_then(|arrival| arrival.from) {
+        match request.extensions().get::<ConnectionInfo>().and_then(|arrival| arrival.from) {
             Some(from) => context.tokens.note_refused(from),
             None => context.tokens.note_refused("an unknown address"),
         }

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use tower::BoxError;
 
 /// How long the rest of a body is read at most, and how long the next part of it may take.
-const WITHIN: Duration = Duration::from_secs(30);
-const STALL: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A body whose rest is read and thrown away when it is dropped. Many clients read no answer before they have sent everything, and a
 /// connection that closes earlier takes the answer with it.
@@ -69,7 +69,7 @@ impl<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static> 
 
 async fn discard(rest: impl HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static) {
     let mut rest = Body::new(rest).into_data_stream();
-    let all = async { while let Ok(Some(Ok(_))) = timeout(STALL, rest.next()).await {} };
+    let all = async { while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, rest.next()).await {} };
     // What is left closes the connection.
-    let _ = timeout(WITHIN, all).await;
+    let _ = timeout(DRAIN_TIMEOUT, all).await;
 }

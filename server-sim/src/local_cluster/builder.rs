@@ -2,10 +2,10 @@
 
 use super::error::TestClusterError;
 use super::machine::Machine;
-use super::seat::Seat;
+use super::node_slot::NodeSlot;
 use super::store::SharedStore;
 use super::threads::Threads;
-use super::{Inner, TestCluster};
+use super::{ClusterState, TestCluster};
 use crate::cluster::GossipSettings;
 use crate::node::NodeConfig;
 use crate::store::jetstream::JetStreamOptions;
@@ -145,7 +145,7 @@ impl TestClusterBuilder {
     }
 
     /// On the runtime of the cluster.
-    async fn open(mut self) -> Result<Inner, TestClusterError> {
+    async fn open(mut self) -> Result<ClusterState, TestClusterError> {
         if !(1..=MAX_NODES).contains(&self.nodes) {
             let text = format!("a test cluster has 1 to {MAX_NODES} nodes, not {}", self.nodes);
             return Err(TestClusterError::Settings(text));
@@ -170,11 +170,11 @@ impl TestClusterBuilder {
         let starting = places.into_iter().map(async |(mut config, mut machine)| {
             config.cluster.seed_nodes.clone_from(&seeds);
             machine.start(config.clone()).await?;
-            Ok(Seat::new(config, machine))
+            Ok(NodeSlot::new(config, machine))
         });
-        let seats = futures::future::try_join_all(starting).await;
-        match seats {
-            Ok(seats) => Ok(Inner { seats, store, _folder: folder }),
+        let slots = futures::future::try_join_all(starting).await;
+        match slots {
+            Ok(slots) => Ok(ClusterState { slots, store, _folder: folder }),
             Err(error) => {
                 store.close().await;
                 Err(error)

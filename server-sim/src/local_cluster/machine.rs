@@ -5,14 +5,14 @@ use super::pause::Pause;
 use super::store::SharedStore;
 use super::threads::Threads;
 use crate::net::Net;
-use crate::node::{Doors, Node, NodeConfig, Stores};
+use crate::node::{Node, NodeConfig, NodeSockets, Stores};
 use crate::store::StoreLink;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long a worker may be at something before a pause gives up waiting for it.
-const STILL_WITHIN: Duration = Duration::from_secs(10);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A computer of its own for one run of a node: one worker thread, its own network and its own way to the store.
 #[derive(Debug)]
@@ -25,14 +25,14 @@ pub(super) struct Machine {
     stores: Stores,
     pause: Pause,
     /// Open and not yet served.
-    doors: Option<Doors>,
+    sockets: Option<NodeSockets>,
     node: Option<Node>,
     threads: Threads,
 }
 
 /// What is left of a machine that was switched off.
 #[derive(Debug)]
-pub(super) struct Remains {
+pub(super) struct KilledMachine {
     net: Net,
     ended: oneshot::Receiver<()>,
 }
@@ -47,27 +47,27 @@ impl Machine {
         let node = config.server_id;
         let threads = Threads::start(format!("hstream-node-{node}"), 1, Some(node))?;
         let net = Net::new();
-        let doors = {
+        let sockets = {
             let (config, net) = (config.clone(), net.clone());
-            run(&threads, async move { Doors::open(&config, &net) }).await?
+            run(&threads, async move { NodeSockets::open(&config, &net) }).await?
         };
-        let doors = doors.map_err(|source| TestClusterError::Start { node, source })?;
-        doors.fix_ports(config);
-        let client = doors.address;
+        let sockets = sockets.map_err(|source| TestClusterError::Start { node, source })?;
+        sockets.fix_ports(config);
+        let client = sockets.address;
         // There always is one, because there are seeds.
-        let internal = doors.internal.as_ref().map_or(client, |internal| internal.address);
+        let internal = sockets.internal.as_ref().map_or(client, |internal| internal.address);
         let link = StoreLink::new(store.log.clone(), store.meta.clone(), None);
         let stores = Stores { log: link.log(), meta: link.meta() };
         let (pause, node) = (Pause::default(), None);
-        Ok(Machine { net, link, client, internal, stores, pause, doors: Some(doors), node, threads })
+        Ok(Machine { net, link, client, internal, stores, pause, sockets: Some(sockets), node, threads })
     }
 
     /// Starts the node.
     pub(super) async fn start(&mut self, config: NodeConfig) -> Result<(), TestClusterError> {
         let node = config.server_id;
-        let Some(doors) = self.doors.take() else { return Ok(()) };
+        let Some(sockets) = self.sockets.take() else { return Ok(()) };
         let (net, stores) = (self.net.clone(), self.stores.clone());
-        let started = run(&self.threads, Node::open(config, net, doors, stores, None)).await?;
+        let started = run(&self.threads, Node::open(config, net, sockets, stores, None)).await?;
         self.node = Some(started.map_err(|source| TestClusterError::Start { node, source })?);
         Ok(())
     }
@@ -80,14 +80,14 @@ impl Machine {
     pub(super) async fn hold(&self) -> Result<(), TestClusterError> {
         let Some(runtime) = self.threads.handle() else { return Ok(()) };
         let still = self.pause.hold(runtime);
-        match tokio::time::timeout(STILL_WITHIN, still).await {
+        match tokio::time::timeout(PAUSE_TIMEOUT, still).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(TestClusterError::Died { what: "a node's runtime", reason: "it ended".into() }),
             Err(_) => {
                 self.pause.release();
                 Err(TestClusterError::Timeout {
                     what: "a pause".into(),
-                    within: STILL_WITHIN,
+                    within: PAUSE_TIMEOUT,
                     last: "the node's worker is still at what it was at".into(),
                 })
             }
@@ -113,24 +113,24 @@ impl Machine {
     }
 
     /// Switches it off as a power cut does: nothing it was at is finished, nobody is told, its sockets stay as they are.
-    pub(super) fn kill(self) -> Remains {
+    pub(super) fn kill(self) -> KilledMachine {
         self.net.kill();
         self.link.cut();
         self.end()
     }
 
     /// Ends the threads without a word to the node.
-    fn end(self) -> Remains {
-        let Machine { net, pause, doors, node, threads, .. } = self;
+    fn end(self) -> KilledMachine {
+        let Machine { net, pause, sockets, node, threads, .. } = self;
         // The node's own end comes after that of its tasks: it cannot tell them to clean up any more.
-        let ended = threads.end((doors, node));
+        let ended = threads.end((sockets, node));
         // Only now, so that a worker that was held finds that it is to end.
         pause.release();
-        Remains { net, ended }
+        KilledMachine { net, ended }
     }
 }
 
-impl Remains {
+impl KilledMachine {
     /// Waits until nothing of it runs.
     pub(super) async fn ended(&mut self) {
         // An error means that nobody could wait.

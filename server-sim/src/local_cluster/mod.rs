@@ -25,24 +25,24 @@
 mod builder;
 mod error;
 mod machine;
-mod offshore;
+mod node_slot;
 mod pause;
 mod ports;
-mod seat;
+mod remote_store;
 mod store;
 mod threads;
 mod waiting;
 
 pub use builder::TestClusterBuilder;
 pub use error::TestClusterError;
-pub use seat::NodeStatus;
+pub use node_slot::NodeStatus;
 
-use crate::api::introduction::within_process;
+use crate::api::forwarded_identity::in_process_metadata;
 use crate::cluster::{Members, NodeId};
 use crate::node::NodeConfig;
 use crate::test_folder::TestFolder;
 use futures::future::BoxFuture;
-use seat::Seat;
+use node_slot::NodeSlot;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
@@ -53,23 +53,23 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
 /// How long running calls may take to finish when a node is stopped.
-const GRACE: Duration = Duration::from_secs(10);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 /// Dropping a cluster gives up waiting for its end after this long.
-const DROP_WITHIN: Duration = Duration::from_secs(30);
+const DROP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster in this process. Dropping it ends all of it at once, waits for that and removes what it stored, unless the
 /// folder was given by the user; [`TestCluster::shutdown`] is the orderly way.
 #[derive(Debug)]
 pub struct TestCluster {
-    inner: Arc<Inner>,
+    inner: Arc<ClusterState>,
     /// Of the store and of what is done to the nodes.
     threads: Option<Threads>,
 }
 
 /// What is done to a cluster goes on if the caller gives up, so that no node is left half stopped.
 #[derive(Debug)]
-struct Inner {
-    seats: Vec<Seat>,
+struct ClusterState {
+    slots: Vec<NodeSlot>,
     store: SharedStore,
     /// Goes last.
     _folder: Option<TestFolder>,
@@ -92,7 +92,7 @@ impl TestCluster {
 
     /// Numbers of all nodes, whatever state they are in.
     pub fn nodes(&self) -> impl Iterator<Item = u32> + '_ {
-        self.inner.seats.iter().map(Seat::id)
+        self.inner.slots.iter().map(NodeSlot::id)
     }
 
     /// For clients: all nodes.
@@ -103,7 +103,7 @@ impl TestCluster {
 
     /// Where clients reach the nodes, in the order of their numbers. They stay the same for the life of the cluster.
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.inner.seats.iter().map(|seat| seat.client).collect()
+        self.inner.slots.iter().map(|slot| slot.client).collect()
     }
 
     /// Where clients reach this node.
@@ -111,7 +111,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub fn address(&self, node: u32) -> Result<SocketAddr, TestClusterError> {
-        Ok(self.inner.seat(node)?.client)
+        Ok(self.inner.slot(node)?.client)
     }
 
     /// Where other nodes reach this node, UDP and TCP.
@@ -119,13 +119,13 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub fn internal_address(&self, node: u32) -> Result<SocketAddr, TestClusterError> {
-        Ok(self.inner.seat(node)?.internal)
+        Ok(self.inner.slot(node)?.internal)
     }
 
     /// What the other nodes add to a call to this one, so that tests can call it as they do.
     #[doc(hidden)]
     pub fn metadata_of_nodes(&self, node: u32) -> MetadataMap {
-        within_process(NodeId(node))
+        in_process_metadata(NodeId(node))
     }
 
     /// Where this node answers HTTP, if it does.
@@ -133,7 +133,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub fn http_address(&self, node: u32) -> Result<Option<SocketAddr>, TestClusterError> {
-        Ok(self.inner.seat(node)?.http_address())
+        Ok(self.inner.slot(node)?.http_address())
     }
 
     /// How this node is.
@@ -141,7 +141,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub async fn status(&self, node: u32) -> Result<NodeStatus, TestClusterError> {
-        Ok(self.inner.seat(node)?.status().await)
+        Ok(self.inner.slot(node)?.status().await)
     }
 
     /// Whom this node sees, itself included; `None` unless it runs.
@@ -149,7 +149,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub async fn members(&self, node: u32) -> Result<Option<Members>, TestClusterError> {
-        Ok(self.inner.seat(node)?.view().await.map(|(members, _)| members))
+        Ok(self.inner.slot(node)?.view().await.map(|(members, _)| members))
     }
 
     /// Stops a node in an orderly way, as SIGTERM does: it hands over what it owns, ends its calls and says goodbye.
@@ -157,7 +157,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::Status`] unless it runs.
     pub fn stop(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |_, seat| Box::pin(seat.stop(GRACE))))
+        Box::pin(self.on(node, |_, slot| Box::pin(slot.stop(SHUTDOWN_GRACE))))
     }
 
     /// Switches a node off, as a power cut does: its sockets fall silent without being closed, nothing it was at is finished,
@@ -166,7 +166,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::Status`] unless it runs or is paused.
     pub fn kill(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |_, seat| Box::pin(seat.kill())))
+        Box::pin(self.on(node, |_, slot| Box::pin(slot.kill())))
     }
 
     /// Makes a node stand still: none of its tasks runs, no timer of it fires and no socket of it is looked at, while time
@@ -175,7 +175,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::Status`] unless it runs; [`TestClusterError::Timeout`] if it is too busy to be stopped.
     pub fn pause(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |_, seat| Box::pin(seat.pause())))
+        Box::pin(self.on(node, |_, slot| Box::pin(slot.pause())))
     }
 
     /// Lets a paused node go on. Nobody tells it that it was away.
@@ -183,7 +183,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::Status`] unless it is paused.
     pub fn resume(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |_, seat| Box::pin(seat.resume())))
+        Box::pin(self.on(node, |_, slot| Box::pin(slot.resume())))
     }
 
     /// Starts a node again that was stopped or killed; one that runs is stopped first. It has the same number and the same
@@ -192,7 +192,9 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::Status`] if it is paused; [`TestClusterError::Start`].
     pub fn restart(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |inner, seat| Box::pin(seat.restart(&inner.store, &inner.seats, GRACE))))
+        Box::pin(
+            self.on(node, |inner, slot| Box::pin(slot.restart(&inner.store, &inner.slots, SHUTDOWN_GRACE))),
+        )
     }
 
     /// Changes the configuration of a node from its next start on ([`TestCluster::restart`]), so that nodes can differ. Its
@@ -205,7 +207,7 @@ impl TestCluster {
         node: u32,
         change: impl FnOnce(&mut NodeConfig),
     ) -> Result<(), TestClusterError> {
-        self.inner.seat(node)?.reconfigure(change);
+        self.inner.slot(node)?.reconfigure(change);
         Ok(())
     }
 
@@ -226,15 +228,15 @@ impl TestCluster {
     /// [`TestClusterError::UnknownNode`].
     pub async fn partition_between(&self, one: &[u32], other: &[u32]) -> Result<(), TestClusterError> {
         for node in one.iter().chain(other) {
-            self.inner.seat(*node)?;
+            self.inner.slot(*node)?;
         }
         let (one, other) = (one.to_vec(), other.to_vec());
         self.run(async move |inner| {
-            let group = |nodes: &[u32]| nodes.iter().filter_map(|node| inner.seat(*node).ok()).collect();
-            let (one, other): (Vec<&Seat>, Vec<&Seat>) = (group(&one), group(&other));
+            let group = |nodes: &[u32]| nodes.iter().filter_map(|node| inner.slot(*node).ok()).collect();
+            let (one, other): (Vec<&NodeSlot>, Vec<&NodeSlot>) = (group(&one), group(&other));
             for (here, there) in [(&one, &other), (&other, &one)] {
-                for seat in here {
-                    seat.part_from(there).await;
+                for slot in here {
+                    slot.partition_from(there).await;
                 }
             }
             Ok(())
@@ -248,8 +250,8 @@ impl TestCluster {
     /// [`TestClusterError::Died`].
     pub async fn heal(&self) -> Result<(), TestClusterError> {
         self.run(async move |inner| {
-            for seat in &inner.seats {
-                seat.rejoin(&inner.seats).await;
+            for slot in &inner.slots {
+                slot.rejoin(&inner.slots).await;
             }
             Ok(())
         })
@@ -262,7 +264,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub fn cut_off_store(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |_, seat| Box::pin(seat.set_store(false))))
+        Box::pin(self.on(node, |_, slot| Box::pin(slot.set_store(false))))
     }
 
     /// Ends [`TestCluster::cut_off_store`].
@@ -270,7 +272,7 @@ impl TestCluster {
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
     pub fn heal_store(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
-        Box::pin(self.on(node, |_, seat| Box::pin(seat.set_store(true))))
+        Box::pin(self.on(node, |_, slot| Box::pin(slot.set_store(true))))
     }
 
     /// Stops the nodes that run one after the other, in an orderly way, and closes the store. Running calls get ten seconds
@@ -281,10 +283,10 @@ impl TestCluster {
 
     async fn stop_all(mut self) {
         let stopped = self.run(async move |inner| {
-            let deadline = Instant::now() + GRACE;
-            for seat in &inner.seats {
-                if seat.status().await == NodeStatus::Running {
-                    seat.stop(deadline.saturating_duration_since(Instant::now())).await?;
+            let deadline = Instant::now() + SHUTDOWN_GRACE;
+            for slot in &inner.slots {
+                if slot.status().await == NodeStatus::Running {
+                    slot.stop(deadline.saturating_duration_since(Instant::now())).await?;
                 }
             }
             Ok(())
@@ -301,16 +303,16 @@ impl TestCluster {
     async fn on(
         &self,
         node: u32,
-        work: impl for<'a> FnOnce(&'a Inner, &'a Seat) -> Work<'a> + Send + 'static,
+        work: impl for<'a> FnOnce(&'a ClusterState, &'a NodeSlot) -> NodeAction<'a> + Send + 'static,
     ) -> Result<(), TestClusterError> {
-        self.inner.seat(node)?;
-        self.run(async move |inner| work(&inner, inner.seat(node)?).await).await
+        self.inner.slot(node)?;
+        self.run(async move |inner| work(&inner, inner.slot(node)?).await).await
     }
 
     /// Runs work on the cluster's own threads.
     async fn run<T: Send + 'static, F>(
         &self,
-        work: impl FnOnce(Arc<Inner>) -> F,
+        work: impl FnOnce(Arc<ClusterState>) -> F,
     ) -> Result<T, TestClusterError>
     where
         F: Future<Output = Result<T, TestClusterError>> + Send + 'static,
@@ -322,14 +324,14 @@ impl TestCluster {
     }
 }
 
-type Work<'a> = BoxFuture<'a, Result<(), TestClusterError>>;
+type NodeAction<'a> = BoxFuture<'a, Result<(), TestClusterError>>;
 
 /// Hears when everything of a cluster has ended.
-struct Ended(tokio::sync::oneshot::Receiver<()>, mpsc::Receiver<()>);
+struct ShutdownSignal(tokio::sync::oneshot::Receiver<()>, mpsc::Receiver<()>);
 
 impl TestCluster {
     /// Ends all of it in a thread of its own; nothing the second time.
-    fn end(&mut self) -> Option<Ended> {
+    fn end(&mut self) -> Option<ShutdownSignal> {
         let threads = self.threads.take()?;
         let inner = self.inner.clone();
         let ((done, ended), (done_too, ended_too)) = (tokio::sync::oneshot::channel(), mpsc::channel());
@@ -337,7 +339,7 @@ impl TestCluster {
             if let Some(runtime) = threads.handle() {
                 runtime.block_on(async {
                     // All at once: together they take no longer than the slowest.
-                    futures::future::join_all(inner.seats.iter().map(Seat::end)).await;
+                    futures::future::join_all(inner.slots.iter().map(NodeSlot::end)).await;
                     inner.store.close().await;
                 });
             }
@@ -348,7 +350,7 @@ impl TestCluster {
             let _ = (done.send(()), done_too.send(()));
         };
         match std::thread::Builder::new().name("hstream-end".into()).spawn(end) {
-            Ok(_) => Some(Ended(ended, ended_too)),
+            Ok(_) => Some(ShutdownSignal(ended, ended_too)),
             Err(error) => {
                 tracing::warn!(%error, "no thread to end a test cluster in");
                 None
@@ -359,20 +361,20 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        if let Some(Ended(_, ended)) = self.end()
-            && ended.recv_timeout(DROP_WITHIN).is_err()
+        if let Some(ShutdownSignal(_, ended)) = self.end()
+            && ended.recv_timeout(DROP_TIMEOUT).is_err()
         {
-            tracing::warn!("a test cluster did not end within {DROP_WITHIN:?}");
+            tracing::warn!("a test cluster did not end within {DROP_TIMEOUT:?}");
         }
     }
 }
 
-impl Inner {
-    fn seat(&self, node: u32) -> Result<&Seat, TestClusterError> {
-        self.seats.iter().find(|seat| seat.id() == node).ok_or_else(|| TestClusterError::UnknownNode {
+impl ClusterState {
+    fn slot(&self, node: u32) -> Result<&NodeSlot, TestClusterError> {
+        self.slots.iter().find(|slot| slot.id() == node).ok_or_else(|| TestClusterError::UnknownNode {
             node,
-            first: self.seats.first().map_or(0, Seat::id),
-            last: self.seats.last().map_or(0, Seat::id),
+            first: self.slots.first().map_or(0, NodeSlot::id),
+            last: self.slots.last().map_or(0, NodeSlot::id),
         })
     }
 }

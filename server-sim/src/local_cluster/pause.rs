@@ -8,11 +8,11 @@ use tokio::sync::oneshot;
 /// and everything outside run on. It is what SIGSTOP, a long garbage collection or a frozen virtual machine look like.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pause {
-    inside: Arc<Inside>,
+    state: Arc<PauseState>,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct PauseState {
     held: Mutex<bool>,
     released: Condvar,
 }
@@ -20,21 +20,21 @@ struct Inside {
 impl Pause {
     /// Holds the runtime; the receiver hears when it stands still, which is when its worker is done with what it is at.
     pub(super) fn hold(&self, runtime: &Handle) -> oneshot::Receiver<()> {
-        *self.inside.held.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.state.held.lock().unwrap_or_else(PoisonError::into_inner) = true;
         let (still, heard) = oneshot::channel();
-        let inside = self.inside.clone();
+        let state = self.state.clone();
         runtime.spawn(async move {
             // Fails when nobody waits any more.
             let _ = still.send(());
-            let held = inside.held.lock().unwrap_or_else(PoisonError::into_inner);
-            let _held = inside.released.wait_while(held, |held| *held);
+            let held = state.held.lock().unwrap_or_else(PoisonError::into_inner);
+            let _held = state.released.wait_while(held, |held| *held);
         });
         heard
     }
 
     /// Lets it go on.
     pub(super) fn release(&self) {
-        *self.inside.held.lock().unwrap_or_else(PoisonError::into_inner) = false;
-        self.inside.released.notify_all();
+        *self.state.held.lock().unwrap_or_else(PoisonError::into_inner) = false;
+        self.state.released.notify_all();
     }
 }

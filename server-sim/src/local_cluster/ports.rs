@@ -7,16 +7,16 @@ use std::net::SocketAddr;
 
 /// Bound and never listening: whoever connects is refused, and nobody who asks for any free port is given one of these.
 #[derive(Debug, Default)]
-pub(super) struct KeptPorts(#[allow(dead_code, reason = "held open")] Vec<Socket>);
+pub(super) struct ReservedPorts(#[allow(dead_code, reason = "held open")] Vec<Socket>);
 
-impl KeptPorts {
+impl ReservedPorts {
     /// Those that a node of this configuration had. One that cannot be kept is only left to chance.
-    pub(super) fn of(config: &NodeConfig) -> KeptPorts {
+    pub(super) fn of(config: &NodeConfig) -> ReservedPorts {
         let extra = config.extra_listeners.iter().map(|listener| listener.port);
         let ports = [config.port, config.internal_port].into_iter().chain(extra);
         let addresses = ports.map(|port| SocketAddr::new(config.bind_address, port));
         let addresses = addresses.chain(config.http.map(|http| http.address));
-        KeptPorts(addresses.filter_map(|address| keep(address).ok()).collect())
+        ReservedPorts(addresses.filter_map(|address| keep(address).ok()).collect())
     }
 }
 

@@ -1,8 +1,8 @@
 //! The one store that all nodes of a test cluster share.
 
 use super::error::TestClusterError;
-use super::offshore::{OffshoreLog, OffshoreMeta};
-use crate::node::{NodeConfig, OwnStore, StartError, Stores, open_own, place_of};
+use super::remote_store::{RemoteLog, RemoteMeta};
+use crate::node::{NodeConfig, OwnStore, StartError, Stores, location_of, open_own};
 use crate::store::LogStore;
 use crate::stream::Streams;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// A disk that takes longer is left as it is; the next start recovers what is on it.
-const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A store whose work runs on the runtime of the cluster.
 #[derive(Debug)]
 pub(super) struct SharedStore {
     own: OwnStore,
     pub(super) log: Arc<dyn LogStore>,
-    pub(super) meta: Arc<OffshoreMeta>,
+    pub(super) meta: Arc<RemoteMeta>,
 }
 
 impl SharedStore {
@@ -27,18 +27,19 @@ impl SharedStore {
         let Stores { log, meta } = own.stores();
         if own.is_exclusive() {
             // No node does it: each has to take what it finds for another one's work.
-            let unusable =
-                |source| TestClusterError::Store(StartError::Catalogue { place: place_of(config), source });
+            let unusable = |source| {
+                TestClusterError::Store(StartError::Catalogue { place: location_of(config), source })
+            };
             let streams = Streams::open(log.clone(), meta.clone()).await.map_err(unusable)?;
             streams.reclaim().await.map_err(unusable)?;
         }
-        let log = OffshoreLog::over(log, Handle::current());
-        let meta = OffshoreMeta::new(meta, Handle::current());
+        let log = RemoteLog::over(log, Handle::current());
+        let meta = RemoteMeta::new(meta, Handle::current());
         Ok(SharedStore { own, log, meta })
     }
 
     pub(super) async fn close(&self) {
-        if tokio::time::timeout(CLOSE_WITHIN, self.own.close()).await.is_err() {
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.own.close()).await.is_err() {
             tracing::warn!("the store of the test cluster does not answer and is left as it is");
         }
     }

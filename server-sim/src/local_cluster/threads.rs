@@ -6,7 +6,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 /// Tasks of a runtime end at their next wait, work that blocks (reading a file) when it is done.
-const END_WITHIN: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A runtime. Dropping it waits for nothing, so that it can be dropped where waiting is not allowed.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Threads {
         let (done, ended) = oneshot::channel();
         let Some(runtime) = self.0.take() else { return ended };
         let end = move || {
-            runtime.shutdown_timeout(END_WITHIN);
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             drop(rest);
             // Fails when nobody waits.
             let _ = done.send(());

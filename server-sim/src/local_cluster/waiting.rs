@@ -1,13 +1,13 @@
 //! Waiting until a cluster is as a test needs it.
 
 use super::error::TestClusterError;
-use super::{Inner, TestCluster};
+use super::{ClusterState, TestCluster};
 use crate::cluster::{MemberState, Members, NodeId};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often is looked. Members change a few times a second.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl TestCluster {
     /// Waits until every node that runs serves and sees all others that run do so. Nodes that are parted from others never do.
@@ -58,7 +58,7 @@ impl TestCluster {
         within: Duration,
     ) -> Result<(), TestClusterError> {
         for known in seers.iter().chain([&node]) {
-            self.inner.seat(*known)?;
+            self.inner.slot(*known)?;
         }
         let seers = seers.to_vec();
         self.await_views(&format!("node {node} being seen as {state:?}"), within, move |views| {
@@ -79,13 +79,13 @@ impl TestCluster {
         holds: impl Fn(&[View]) -> Result<(), String> + Send + 'static,
     ) -> Result<(), TestClusterError> {
         let what = what.to_owned();
-        self.run(async move |inner: std::sync::Arc<Inner>| {
+        self.run(async move |inner: std::sync::Arc<ClusterState>| {
             let deadline = Instant::now() + within;
             loop {
                 let mut views = Vec::new();
-                for seat in &inner.seats {
-                    if let Some((members, ready)) = seat.view().await {
-                        views.push((seat.id(), members, ready));
+                for slot in &inner.slots {
+                    if let Some((members, ready)) = slot.view().await {
+                        views.push((slot.id(), members, ready));
                     }
                 }
                 match holds(&views) {
@@ -93,7 +93,7 @@ impl TestCluster {
                     Err(last) if Instant::now() >= deadline => {
                         return Err(TestClusterError::Timeout { what, within, last });
                     }
-                    Err(_) => tokio::time::sleep(LOOK).await,
+                    Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
                 }
             }
         })

@@ -7,21 +7,21 @@ use tracing::Level;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 
 /// Lines that wait to be written, at most. Further ones are dropped and counted.
-const WAITING: usize = 8192;
+const MAX_QUEUED_LINES: usize = 8192;
 
 /// Writes to `output` in the background until the second value is dropped. That waits for the last lines, for about a second if
 /// `output` stands still.
 pub(super) fn write_to<W: Write + Send + 'static>(output: W, color: bool) -> (NonBlocking, WorkerGuard) {
     let dropped = Arc::<OnceLock<ErrorCounter>>::default();
-    let counted = Counted { output, color, dropped: Arc::clone(&dropped), told: 0, failed: 0 };
-    let builder = NonBlockingBuilder::default().buffered_lines_limit(WAITING).thread_name("log");
+    let counted = DropReporter { output, color, dropped: Arc::clone(&dropped), told: 0, failed: 0 };
+    let builder = NonBlockingBuilder::default().buffered_lines_limit(MAX_QUEUED_LINES).thread_name("log");
     let (writer, end) = builder.finish(counted);
     let _ = dropped.set(writer.error_counter());
     (writer, end)
 }
 
 /// Says in the log how many lines are missing there.
-struct Counted<W> {
+struct DropReporter<W> {
     output: W,
     color: bool,
     /// Lines that found no room among those that wait.
@@ -33,7 +33,7 @@ struct Counted<W> {
 }
 
 /// Each write is one line.
-impl<W: Write> Write for Counted<W> {
+impl<W: Write> Write for DropReporter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Err(error) = self.output.write_all(line) {
             if self.failed == 0 {
@@ -104,14 +104,14 @@ mod tests {
         let (mut log, end) = write_to(written.clone(), false);
         // Nothing is written as long as the test holds this.
         let still = written.lock();
-        for number in 0..WAITING + 100 {
+        for number in 0..MAX_QUEUED_LINES + 100 {
             log.write_all(format!("{number}\n").as_bytes()).unwrap();
         }
         drop(still);
         drop(end);
         let mut lines = written.lines();
         let last = lines.pop().unwrap();
-        let missing = WAITING + 100 - lines.len();
+        let missing = MAX_QUEUED_LINES + 100 - lines.len();
         // One line or none was on its way.
         assert!((99..=100).contains(&missing), "{missing}");
         assert!(
@@ -139,7 +139,7 @@ mod tests {
             }
         }
         let written = Written::default();
-        let mut log = Counted {
+        let mut log = DropReporter {
             output: Full(written.clone(), 0),
             color: false,
             dropped: Arc::default(),

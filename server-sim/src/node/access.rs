@@ -203,7 +203,7 @@ impl Access {
     ///
     /// # Errors
     /// As [`Access::query`].
-    pub(crate) async fn seen_query(&self, id: &str) -> Result<query::Shown> {
+    pub(crate) async fn visible_query(&self, id: &str) -> Result<query::Shown> {
         let queries = self.query_for(id, query::Definition::check_see).await?;
         Ok(queries.get(id).await?.for_caller(&self.caller))
     }
@@ -219,7 +219,7 @@ impl Access {
     }
 
     /// The queries that the caller may see, in name order.
-    pub(crate) async fn seen_queries(&self) -> Vec<query::Shown> {
+    pub(crate) async fn visible_queries(&self) -> Vec<query::Shown> {
         let queries = self.node.as_server().queries.list().await.into_iter();
         let seen = queries.filter(|shown| shown.definition.check_see(&self.caller).is_ok());
         seen.map(|shown| shown.for_caller(&self.caller)).collect()
@@ -264,36 +264,38 @@ impl Access {
     }
 
     /// Whether the caller may see a stream.
-    pub(crate) fn sees(&self, stream: &str) -> bool {
+    pub(crate) fn can_see(&self, stream: &str) -> bool {
         self.caller.rights().allow_one(Right::Describe, stream)
     }
 
     /// The streams that begin so and that the caller may see, in the order of their names.
-    pub(crate) fn seen_streams(&self, prefix: &str) -> Vec<Arc<Stream>> {
+    pub(crate) fn visible_streams(&self, prefix: &str) -> Vec<Arc<Stream>> {
         let mut streams = self.node.as_server().streams.with_prefix(prefix);
-        streams.retain(|stream| self.sees(&stream.name));
+        streams.retain(|stream| self.can_see(&stream.name));
         streams
     }
 
     /// Which of them lack copies of their records, why, and what to do.
     pub(crate) fn copy_notices(&self) -> Vec<CopyNotice> {
         let Resources { log, streams, .. } = self.node.as_server();
-        copy_notices(&**log, streams, |stream| self.sees(stream))
+        copy_notices(&**log, streams, |stream| self.can_see(stream))
     }
 
     /// The same of subscriptions.
-    pub(crate) fn seen_subscriptions(&self, prefix: &str) -> Vec<Arc<Definition>> {
+    pub(crate) fn visible_subscriptions(&self, prefix: &str) -> Vec<Arc<Definition>> {
         let mut definitions = self.node.as_server().subscriptions.with_prefix(prefix);
-        definitions.retain(|definition| self.sees(&definition.stream_name));
+        definitions.retain(|definition| self.can_see(&definition.stream_name));
         definitions
     }
 
     /// What is counted of them.
-    pub(crate) fn seen_subscription_stats(&self) -> impl Iterator<Item = (String, Arc<SubscriptionStats>)> {
+    pub(crate) fn visible_subscription_stats(
+        &self,
+    ) -> impl Iterator<Item = (String, Arc<SubscriptionStats>)> {
         let subscriptions = &self.node.as_server().subscriptions;
         let all = self.caller.rights().allow_everywhere(Right::Describe);
         let is_seen = move |id: &str| {
-            all || subscriptions.get(id).is_ok_and(|definition| self.sees(&definition.stream_name))
+            all || subscriptions.get(id).is_ok_and(|definition| self.can_see(&definition.stream_name))
         };
         subscriptions.stats().into_iter().filter(move |(id, _)| is_seen(id))
     }
@@ -302,7 +304,7 @@ impl Access {
     ///
     /// # Errors
     /// What the store reports.
-    pub(crate) async fn seen_connectors(&self) -> Result<Vec<Shown>> {
+    pub(crate) async fn visible_connectors(&self) -> Result<Vec<Shown>> {
         let mut connectors = self.node.as_server().connectors.list().await?;
         connectors.retain(|shown| shown.definition.check_rights(&self.caller).is_ok());
         Ok(connectors)
@@ -312,12 +314,12 @@ impl Access {
     ///
     /// # Errors
     /// What the store reports.
-    pub(crate) async fn seen_readers(&self) -> Result<Vec<String>> {
+    pub(crate) async fn visible_readers(&self) -> Result<Vec<String>> {
         let Resources { readers, streams, .. } = self.node.as_server();
         if self.caller.rights().allow_everywhere(Right::Describe) {
             return readers.list().await;
         }
-        let is_seen = |shard| streams.by_shard(shard).is_some_and(|stream| self.sees(&stream.name));
+        let is_seen = |shard| streams.by_shard(shard).is_some_and(|stream| self.can_see(&stream.name));
         let readers = readers.list_with_shards().await?.into_iter();
         Ok(readers.filter(|(_, shard)| shard.is_some_and(is_seen)).map(|(id, _)| id).collect())
     }

@@ -16,9 +16,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// How long a batch that overtook its predecessors waits for them.
 const MAX_PARKED: Duration = Duration::from_secs(2);
 /// Appends that take no longer do not ask whether this node reaches its store.
-const USUAL: Duration = Duration::from_millis(500);
+const SLOW_APPEND: Duration = Duration::from_millis(500);
 /// A node without a lease may have one again in a moment, as after a pause; then its clients need not go elsewhere.
-const MOMENT: Duration = Duration::from_millis(200);
+const LEASE_GRACE: Duration = Duration::from_millis(200);
 
 /// Appends one batch for a caller, however it came, and counts that.
 ///
@@ -90,9 +90,9 @@ fn check(node: &Access, bytes: Option<Bytes>) -> Result<(Bytes, u32)> {
 async fn store(node: &Access, log: &dyn LogStore, shard: ShardId, batch: NewBatch) -> Result<Appended> {
     let deadline = Instant::now() + MAX_PARKED;
     let mut parked = None;
-    if node.is_outdone() {
-        tokio::time::sleep(MOMENT).await;
-        if node.is_outdone() {
+    if node.is_isolated() {
+        tokio::time::sleep(LEASE_GRACE).await;
+        if node.is_isolated() {
             let text =
                 "this node does not reach its store and another one does; nothing was stored, go on there";
             return Err(ServerError::new(Class::ServerNotAvailable, text));
@@ -132,13 +132,13 @@ async fn append_here(
     if !stamped {
         return append.await;
     }
-    if let Ok(appended) = timeout(USUAL, &mut append).await {
+    if let Ok(appended) = timeout(SLOW_APPEND, &mut append).await {
         return appended;
     }
     tokio::select! {
         biased;
         appended = append => appended,
-        () = node.outdone(MOMENT) => {
+        () = node.isolated(LEASE_GRACE) => {
             let text = "this node does not reach it and another one does; go on there, the batch may have been stored";
             Err(StoreError::Unreachable(text.into()))
         }

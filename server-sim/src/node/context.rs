@@ -81,24 +81,24 @@ impl NodeContext {
     pub(crate) async fn ends_reads(self: Arc<Self>) -> ServerError {
         let text = tokio::select! {
             () = self.stop.cancelled() => "the server is stopping; go on with another node or later",
-            () = self.outdone(self.config.cluster.lease / 2) => "this node does not reach its store; go on with another node",
+            () = self.isolated(self.config.cluster.lease / 2) => "this node does not reach its store; go on with another node",
         };
         ServerError::new(Class::ServerNotAvailable, text)
     }
 
     /// Whether this node has lost its lease and another one has not: it does not hear what is new in the store, and whoever
     /// waits for that here would wait until it is back.
-    pub(crate) fn is_outdone(&self) -> bool {
-        !self.ownership.session().term().is_valid() && outdone(&self.members())
+    pub(crate) fn is_isolated(&self) -> bool {
+        !self.ownership.session().term().is_valid() && isolated(&self.members())
     }
 
     /// Resolves when that is so, and still is after a while. If the store is gone for all, the others lose their leases a little
     /// later, and going there would not help.
-    pub(crate) async fn outdone(&self, still: Duration) {
+    pub(crate) async fn isolated(&self, still: Duration) {
         let mut members = self.members.clone();
-        while members.wait_for(outdone).await.is_ok() {
+        while members.wait_for(isolated).await.is_ok() {
             tokio::time::sleep(still).await;
-            if self.is_outdone() {
+            if self.is_isolated() {
                 return;
             }
         }
@@ -106,7 +106,7 @@ impl NodeContext {
     }
 }
 
-fn outdone(members: &Members) -> bool {
+fn isolated(members: &Members) -> bool {
     let lost = members.get(members.me).is_some_and(|me| me.phase == Phase::NoLease);
     lost && members.takers().next().is_some()
 }

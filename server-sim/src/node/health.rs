@@ -15,7 +15,7 @@ const NAMES: [&str; 2] = ["", h_stream_api_server::SERVICE_NAME];
 /// Probes at a time, and those that wait for changes.
 const MAX_PROBES: u32 = 1024;
 /// Largest request of a probe: it holds one name.
-const MAX_REQUEST: usize = 4096;
+const MAX_REQUEST_BYTES: usize = 4096;
 
 /// What probes are told.
 #[derive(Debug, Clone)]
@@ -62,6 +62,6 @@ impl Health {
     pub(super) fn service(&self, limits: &Limits) -> Limited<HealthServer<HealthService>> {
         let limits = Limits { max_short_calls: MAX_PROBES, max_long_calls: MAX_PROBES, ..limits.clone() };
         let service = HealthServer::new(HealthService::from_health_reporter(self.reporter.clone()));
-        CallLimits::new(&limits, MAX_REQUEST).layer(service)
+        CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(service)
     }
 }

@@ -40,12 +40,12 @@ impl Identity {
 
 /// Looks at the cluster of a call before its token: the right token of the wrong cluster would be refused with words that mislead.
 #[derive(Debug, Clone)]
-pub(super) struct Entrance<T> {
+pub(super) struct ClusterCheck<T> {
     pub(super) identity: Identity,
     pub(super) tokens: T,
 }
 
-impl<T: Interceptor> Interceptor for Entrance<T> {
+impl<T: Interceptor> Interceptor for ClusterCheck<T> {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         self.identity.check(request.metadata().as_ref())?;
         self.tokens.call(request)
@@ -62,7 +62,7 @@ mod tests {
     fn a_call_for_another_cluster_is_refused_before_its_token_is_looked_at() {
         let identity = Identity::default();
         let tokens = Tokens::new(["secret".to_owned()]);
-        let mut entrance = Entrance { identity: identity.clone(), tokens };
+        let mut entrance = ClusterCheck { identity: identity.clone(), tokens };
         let mut refusal = |cluster: Option<StoreId>| {
             let mut request = Request::new(());
             if let Some(cluster) = cluster {

@@ -1,10 +1,10 @@
 //! What a node answers to other nodes, on its internal port.
 
 use super::context::NodeContext;
-use super::front::MAX_REQUEST_BYTES;
+use super::startup_gate::MAX_REQUEST_BYTES;
 use crate::api::Api;
-use crate::api::answer::Answers;
-use crate::api::introduction::Introduced;
+use crate::api::forwarded_identity::VerifyForwarded;
+use crate::api::response::ResponseLayer;
 use crate::cluster::gossip::InternalService;
 use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Door, Threshold};
@@ -25,7 +25,7 @@ use tower::Layer as _;
 const MAX_CONNECTIONS: u32 = 1024;
 
 /// How long calls of other nodes may take to end once the node has stopped.
-const END_WITHIN: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The service for other nodes. Dropping it ends it at once.
 #[derive(Debug)]
@@ -46,15 +46,15 @@ impl InternalServer {
         let clients = HStreamApiServer::new(Api::new(node.clone()))
             .max_decoding_message_size(MAX_REQUEST_BYTES)
             .max_encoding_message_size(usize::MAX);
-        let clients = InterceptedService::new(clients, Introduced(node.clone()));
-        let (sender, opened) = mpsc::channel(super::OPENED);
+        let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
+        let (sender, opened) = mpsc::channel(super::ACCEPT_QUEUE_LEN);
         let door = Door { socket, key: None, tls: None };
         background::spawn(door.serve(Threshold::new(&limits, sender)));
         let stop = CancellationToken::new();
         let routes = Routes::new(service.into_server()).add_service(clients).prepare();
         // Consumers of other nodes are charged like those that come here themselves.
         let limited = CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(routes);
-        let services = Services::new(Answers { shared_store: false }.layer(limited));
+        let services = Services::new(ResponseLayer { shared_store: false }.layer(limited));
         // A node that died takes the consumers along that it passed on: until then they hold what they were sent.
         let keepalive = Keepalive { interval: KEEPALIVE, timeout: KEEPALIVE_TIMEOUT };
         InternalServer { server: transport::serve(services, opened, keepalive, stop.clone()), stop }
@@ -63,7 +63,7 @@ impl InternalServer {
     /// Ends it; calls under way get a moment to finish.
     pub(super) async fn close(&mut self) {
         self.stop.cancel();
-        if tokio::time::timeout(END_WITHIN, &mut self.server).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut self.server).await.is_err() {
             self.server.abort();
         }
     }

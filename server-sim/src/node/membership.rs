@@ -2,12 +2,12 @@
 
 use super::config::NodeConfig;
 use super::context::NodeContext;
-use super::doors::Internal;
 use super::health::Health;
 use super::internal::InternalServer;
+use super::lease_expiry;
+use super::listeners::InternalSockets;
 use super::progress::Progress;
 use super::start_error::StartError;
-use super::verdicts;
 use crate::cluster::bootstrap::{self, Bootstrap, BootstrapStart};
 use crate::cluster::gossip::{CallsForOthers, Gossip, GossipMeter, GossipStart};
 use crate::cluster::ownership::{Ownership, Session, SessionStart, renewed_by_others};
@@ -24,13 +24,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// A lease that nobody renews may look alive to others for a tenth longer, and for this long at least.
-const LEAST_DRIFT: Duration = Duration::from_millis(100);
+const MIN_LEASE_DRIFT: Duration = Duration::from_millis(100);
 
 /// What a start says while it takes its lease.
 const LEASE: &str = "it takes its lease, which an earlier run of this node may still have";
 /// How often a name is looked up that leads nowhere yet, and how often the log says so.
-const LOOK_UP_AGAIN: Duration = Duration::from_millis(500);
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+const RESOLVE_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What connects a node with its cluster, or holds the place of that in a node that is alone.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Membership {
     /// exclusive has a lease, whether it knows of others or not.
     pub(super) async fn begin(
         start: MembershipStart<'_>,
-        internal: Option<Internal>,
+        internal: Option<InternalSockets>,
     ) -> Result<Membership, StartError> {
         let MembershipStart { config, advertised, meta, exclusive, net, progress } = start;
         // An earlier run of this node, or another node on its store, may have to be waited for.
@@ -82,7 +82,7 @@ impl Membership {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: crate::COMMIT.to_owned(),
         };
-        let Some(Internal { calls, gossip: socket, address }) = internal else {
+        let Some(InternalSockets { calls, gossip: socket, address }) = internal else {
             let session = match exclusive {
                 true => Session::exclusive(node),
                 false => {
@@ -150,7 +150,7 @@ impl Membership {
             seeds: seeds.clone(),
             auto_init: cluster.auto_init,
             delay,
-            lapse: cluster.lease + (cluster.lease / 10).max(LEAST_DRIFT),
+            lapse: cluster.lease + (cluster.lease / 10).max(MIN_LEASE_DRIFT),
             meta: meta.clone(),
             members: self.members.clone(),
         };
@@ -161,10 +161,10 @@ impl Membership {
     pub(super) fn listen(
         &mut self,
         node: &Arc<NodeContext>,
-        for_others: Arc<dyn CallsForOthers>,
+        forwarded_calls: Arc<dyn CallsForOthers>,
     ) -> Option<InternalServer> {
         let Link::Cluster { gossip, calls, .. } = &mut self.link else { return None };
-        Some(InternalServer::start(calls.take()?, gossip.service().with_calls(for_others), node))
+        Some(InternalServer::start(calls.take()?, gossip.service().with_calls(forwarded_calls), node))
     }
 
     /// Looks for the others; from now on they hear how far this node is and under which session it serves.
@@ -175,16 +175,16 @@ impl Membership {
         health: &Health,
         stop: &CancellationToken,
     ) -> Result<(), StartError> {
-        let ear = match &self.link {
-            Link::Alone(members) => Ear::Alone(members.clone()),
-            Link::Cluster { gossip, .. } => Ear::Gossip(gossip.clone()),
+        let observer = match &self.link {
+            Link::Alone(members) => PhaseObserver::Alone(members.clone()),
+            Link::Cluster { gossip, .. } => PhaseObserver::Gossip(gossip.clone()),
         };
         let (health, stop) = (health.clone(), stop.clone());
-        background::spawn(tell(ear, health, bootstrap.phase(), self.session.clone(), stop.clone()));
+        background::spawn(tell(observer, health, bootstrap.phase(), self.session.clone(), stop.clone()));
         match &self.link {
             Link::Alone(_) => Ok(()),
             Link::Cluster { gossip, .. } => {
-                background::spawn(verdicts::confirm(gossip.clone(), ownership.clone(), stop.clone()));
+                background::spawn(lease_expiry::confirm(gossip.clone(), ownership.clone(), stop.clone()));
                 gossip.join().await.map_err(StartError::Gossip)
             }
         }
@@ -207,19 +207,19 @@ impl Membership {
 }
 
 /// Who hears what changes about this node.
-enum Ear {
+enum PhaseObserver {
     Gossip(Gossip),
     Alone(Arc<watch::Sender<Members>>),
 }
 
-impl Ear {
+impl PhaseObserver {
     async fn hear(&self, phase: Phase, generation: u64) {
         match self {
-            Ear::Gossip(gossip) => {
+            PhaseObserver::Gossip(gossip) => {
                 gossip.set_generation(generation).await;
                 gossip.set_phase(phase).await;
             }
-            Ear::Alone(members) => members.send_modify(|members| {
+            PhaseObserver::Alone(members) => members.send_modify(|members| {
                 if let Some(me) = Arc::make_mut(&mut members.nodes).get_mut(&members.me) {
                     (me.phase, me.generation) = (phase, generation);
                 }
@@ -230,7 +230,7 @@ impl Ear {
 
 /// Passes on what changes about this node.
 async fn tell(
-    ear: Ear,
+    observer: PhaseObserver,
     health: Health,
     mut phase: watch::Receiver<Phase>,
     session: Arc<Session>,
@@ -244,7 +244,7 @@ async fn tell(
         let valid = term.is_valid();
         let now = now.under_lease(valid);
         health.tell(now).await;
-        ear.hear(now, term.generation()).await;
+        observer.hear(now, term.generation()).await;
         tokio::select! {
             () = stop.cancelled() => return health.end().await,
             changed = phase.changed() => if changed.is_err() { return health.end().await },
@@ -313,7 +313,7 @@ async fn found<L: Future<Output = Result<Vec<SocketAddr>, String>>>(
             Ok(_) => "it has no address".to_owned(),
             Err(reason) => reason,
         };
-        if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
+        if said.is_none_or(|said| said.elapsed() >= LOG_INTERVAL) {
             said = Some(Instant::now());
             progress.note(format!("it waits until its own name can be looked up ({flag} {host}: {reason})"));
             tracing::warn!(
@@ -321,7 +321,7 @@ async fn found<L: Future<Output = Result<Vec<SocketAddr>, String>>>(
                  up. Behind a headless Service of Kubernetes that takes publishNotReadyAddresses: true"
             );
         }
-        tokio::time::sleep(LOOK_UP_AGAIN).await;
+        tokio::time::sleep(RESOLVE_INTERVAL).await;
     }
 }
 

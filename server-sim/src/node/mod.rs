@@ -4,18 +4,18 @@ pub(crate) mod access;
 pub(crate) mod append;
 mod config;
 pub(crate) mod context;
-mod doors;
-mod front;
+mod credential_reload;
 mod grpc_only;
 mod health;
 mod identity;
 mod internal;
+mod lease_expiry;
+mod listeners;
 mod membership;
 pub(crate) mod progress;
-mod renewal;
 mod start_error;
+mod startup_gate;
 mod stores;
-mod verdicts;
 
 pub use config::{HttpListen, NodeConfig};
 pub use start_error::StartError;
@@ -23,14 +23,14 @@ pub use stores::Stores;
 
 use access::Resources;
 use context::NodeContext;
-pub(crate) use doors::Doors;
-use front::Front;
 use internal::InternalServer;
+pub(crate) use listeners::NodeSockets;
 use membership::{Membership, MembershipStart};
+use startup_gate::ClientServer;
 use stores::open_embedded;
-pub(crate) use stores::{OwnStore, open_own, place_of};
+pub(crate) use stores::{OwnStore, location_of, open_own};
 
-use crate::api::ForOthers;
+use crate::api::ForwardedCalls;
 use crate::cluster::bootstrap;
 use crate::cluster::ownership::Ownership;
 use crate::cluster::{Members, NodeId, Peers};
@@ -60,7 +60,7 @@ const MAX_PARKED_APPENDS: usize = 256;
 const MAX_CHANGES: usize = 1024;
 
 /// Opened connections that wait to be served.
-const OPENED: usize = 64;
+const ACCEPT_QUEUE_LEN: usize = 64;
 
 /// How long closing the store may take on top of a shutdown's timeout.
 const STORE_GRACE: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub struct Node {
     /// Serves other nodes.
     internal: Option<InternalServer>,
     /// Serves clients.
-    front: Front,
+    client_server: ClientServer,
 }
 
 // A crate that polls a future of an `async fn` compiles its code once more. So the large ones are boxed here, and the binary and each test
@@ -93,12 +93,12 @@ impl Node {
     async fn start_alone(config: NodeConfig) -> Result<Node, StartError> {
         let net = Net::new();
         // First of all, so that a second server on the same port leaves the data alone.
-        let mut doors = Doors::open(&config, &net)?;
-        let front = Front::open(&config, &mut doors).await;
+        let mut sockets = NodeSockets::open(&config, &net)?;
+        let client_server = ClientServer::open(&config, &mut sockets).await;
         // It has a deadline of its own if it is shared.
-        let own = front.progress.work("it opens its store", open_own(&config)).await?;
+        let own = client_server.progress.work("it opens its store", open_own(&config)).await?;
         let stores = own.stores();
-        Node::open_behind(front, config, net, doors, stores, Some(own)).await
+        Node::open_behind(client_server, config, net, sockets, stores, Some(own)).await
     }
 
     /// Like [`Node::start`] with an embedded store on a disk of the caller's, for tests on one that fails
@@ -113,10 +113,10 @@ impl Node {
         open: impl FnOnce(&Path) -> Result<Arc<dyn Disk>, StoreError>,
     ) -> Result<Node, StartError> {
         let net = Net::new();
-        let doors = Doors::open(&config, &net)?;
+        let sockets = NodeSockets::open(&config, &net)?;
         let own = OwnStore::Embedded(open_embedded(&config, open).await?);
         let stores = own.stores();
-        Node::open(config, net, doors, stores, Some(own)).await
+        Node::open(config, net, sockets, stores, Some(own)).await
     }
 
     /// Starts a node over a store that others use, too, with `net` for all its sockets. The store stays open when the
@@ -130,8 +130,8 @@ impl Node {
         net: Net,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(async move {
-            let doors = Doors::open(&config, &net)?;
-            Node::open(config, net, doors, stores, None).await
+            let sockets = NodeSockets::open(&config, &net)?;
+            Node::open(config, net, sockets, stores, None).await
         })
     }
 
@@ -139,27 +139,27 @@ impl Node {
     pub(crate) fn open(
         config: NodeConfig,
         net: Net,
-        mut doors: Doors,
+        mut sockets: NodeSockets,
         stores: Stores,
         own: Option<OwnStore>,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(async move {
-            let front = Front::open(&config, &mut doors).await;
-            Node::open_behind(front, config, net, doors, stores, own).await
+            let client_server = ClientServer::open(&config, &mut sockets).await;
+            Node::open_behind(client_server, config, net, sockets, stores, own).await
         })
     }
 
     async fn open_behind(
-        front: Front,
+        client_server: ClientServer,
         config: NodeConfig,
         net: Net,
-        doors: Doors,
+        sockets: NodeSockets,
         stores: Stores,
         own: Option<OwnStore>,
     ) -> Result<Node, StartError> {
-        let Doors { address, advertised, internal, .. } = doors;
+        let NodeSockets { address, advertised, internal, .. } = sockets;
         bootstrap::started(NodeId(config.server_id), address.port());
-        if let Some(http) = &front.http {
+        if let Some(http) = &client_server.http {
             bootstrap::http(NodeId(config.server_id), &http.url());
         }
         for (key, address) in &advertised.extra {
@@ -175,12 +175,15 @@ impl Node {
             meta: &stores.meta,
             exclusive,
             net: &net,
-            progress: &front.progress,
+            progress: &client_server.progress,
         };
         let mut membership = Box::pin(Membership::begin(start, internal)).await?;
-        let served = Node::serve(&front, config, net, advertised, &stores, exclusive, &mut membership);
+        let served =
+            Node::serve(&client_server, config, net, advertised, &stores, exclusive, &mut membership);
         match Box::pin(served).await {
-            Ok((context, internal)) => Ok(Node { context, address, own, membership, internal, front }),
+            Ok((context, internal)) => {
+                Ok(Node { context, address, own, membership, internal, client_server })
+            }
             Err(error) => {
                 // Others would take it for dead, and whoever starts next would wait for it.
                 let leaving = async {
@@ -196,7 +199,7 @@ impl Node {
 
     /// Opens what is in the store, lets other nodes in and answers clients after them.
     async fn serve(
-        front: &Front,
+        client_server: &ClientServer,
         config: NodeConfig,
         net: Net,
         advertised: Advertised,
@@ -204,12 +207,12 @@ impl Node {
         exclusive: bool,
         membership: &mut Membership,
     ) -> Result<(Arc<NodeContext>, Option<InternalServer>), StartError> {
-        let unusable = |source| StartError::Catalogue { place: place_of(&config), source };
-        let (progress, lease) = (&front.progress, config.cluster.lease);
+        let unusable = |source| StartError::Catalogue { place: location_of(&config), source };
+        let (progress, lease) = (&client_server.progress, config.cluster.lease);
         let identity = || StoreId::for_clients(&*stores.meta, config.copy_name.as_deref());
         let identity = progress.read("it reads which cluster it is of", lease, identity).await?;
         let identity = identity.map_err(StartError::Metadata)?;
-        front.identity.set(identity);
+        client_server.identity.set(identity);
         let ownership =
             || Ownership::start(membership.session.clone(), stores.meta.clone(), membership.members.clone());
         let ownership = progress.read("it reads who serves what", lease, ownership).await?;
@@ -284,20 +287,25 @@ impl Node {
                 queries,
             },
             stats,
-            connections: front.connections.clone(),
-            calls: front.calls.clone(),
+            connections: client_server.connections.clone(),
+            calls: client_server.calls.clone(),
             parked_appends: Semaphore::new(MAX_PARKED_APPENDS),
             changes: Arc::new(Semaphore::new(MAX_CHANGES)),
             responses,
             deliveries: Budget::new(config.limits.response_memory, config.limits.stall),
-            stop: front.stop.clone(),
+            stop: client_server.stop.clone(),
             config,
         });
-        let for_others = Arc::new(ForOthers::new(context.clone()));
-        let internal = membership.listen(&context, for_others);
-        let joined = membership.join(&context.bootstrap, &context.ownership, &front.health, &front.stop);
+        let forwarded_calls = Arc::new(ForwardedCalls::new(context.clone()));
+        let internal = membership.listen(&context, forwarded_calls);
+        let joined = membership.join(
+            &context.bootstrap,
+            &context.ownership,
+            &client_server.health,
+            &client_server.stop,
+        );
         progress.wait("it looks for other nodes", lease, joined).await??;
-        front.serve(context.clone());
+        client_server.serve(context.clone());
         context.bootstrap.answers_clients();
         context.as_server().connectors.start();
         context.as_server().queries.start();
@@ -318,12 +326,12 @@ impl Node {
 
     /// URL for HTTP, if it answers that.
     pub fn http_url(&self) -> Option<String> {
-        self.front.http.as_ref().map(|http| http.url())
+        self.client_server.http.as_ref().map(|http| http.url())
     }
 
     /// Where it answers HTTP, if it does.
     pub fn http_address(&self) -> Option<SocketAddr> {
-        self.front.http.as_ref().map(|http| http.address)
+        self.client_server.http.as_ref().map(|http| http.address)
     }
 
     /// Every address of this node, with the ports that were taken.
@@ -362,11 +370,11 @@ impl Node {
         if consumers.is_err() {
             tracing::warn!("some consumers did not end in time");
         }
-        if timeout_at(deadline, &mut self.front.server).await.is_err() {
+        if timeout_at(deadline, &mut self.client_server.server).await.is_err() {
             tracing::warn!("some calls did not end in time and are cut off");
-            self.front.server.abort();
+            self.client_server.server.abort();
         }
-        if let Some(http) = &mut self.front.http {
+        if let Some(http) = &mut self.client_server.http {
             http.ended().await;
         }
         let close = async {

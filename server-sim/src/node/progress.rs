@@ -10,28 +10,28 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The log says this often what a start still waits for.
-pub(super) const REMIND: Duration = Duration::from_secs(5);
+pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest wait for something outside of this process; a start that waits longer ends, so that what watches over the process can
 /// begin anew.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Pause before the store is asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An error that may be gone at the next try.
-pub(super) trait Passing: std::fmt::Display {
+pub(super) trait Transient: std::fmt::Display {
     /// Whether the store has only not answered.
-    fn is_passing(&self) -> bool;
+    fn is_transient(&self) -> bool;
 }
 
-impl Passing for StoreError {
-    fn is_passing(&self) -> bool {
+impl Transient for StoreError {
+    fn is_transient(&self) -> bool {
         matches!(self, StoreError::Unreachable(_))
     }
 }
 
-impl Passing for ServerError {
-    fn is_passing(&self) -> bool {
+impl Transient for ServerError {
+    fn is_transient(&self) -> bool {
         matches!(self, ServerError::Plain { status: tonic::Code::Unavailable, .. })
     }
 }
@@ -74,21 +74,21 @@ impl Progress {
         async move {
             self.note(step);
             let began = Instant::now();
-            let mut remind = began + REMIND;
+            let mut remind = began + LOG_INTERVAL;
             loop {
                 tokio::select! {
                     biased;
                     done = &mut work => return done,
                     () = sleep_until(remind) => {
                         tracing::info!("this node is still starting: {step}, for {:?} now", began.elapsed());
-                        remind += REMIND;
+                        remind += LOG_INTERVAL;
                     }
                 }
             }
         }
     }
 
-    /// Waits for something outside of this process, for [`PATIENCE`] and what is to be waited for `besides`.
+    /// Waits for something outside of this process, for [`STEP_TIMEOUT`] and what is to be waited for `besides`.
     ///
     /// # Errors
     /// [`StartError::Stuck`] if that was not long enough.
@@ -100,7 +100,7 @@ impl Progress {
     ) -> impl Future<Output = Result<T, StartError>> {
         let work = self.work(step, work);
         async move {
-            let within = PATIENCE + besides;
+            let within = STEP_TIMEOUT + besides;
             let waited = tokio::time::timeout(within, work).await;
             waited.map_err(|_| StartError::Stuck { step, within })
         }
@@ -110,7 +110,7 @@ impl Progress {
     ///
     /// # Errors
     /// [`StartError::Stuck`] as [`Progress::wait`]; inside, what the store says otherwise.
-    pub(super) fn read<T, E: Passing, F: Future<Output = Result<T, E>>>(
+    pub(super) fn read<T, E: Transient, F: Future<Output = Result<T, E>>>(
         &self,
         step: &'static str,
         besides: Duration,
@@ -119,9 +119,9 @@ impl Progress {
         self.wait(step, besides, async move {
             loop {
                 match read().await {
-                    Err(error) if error.is_passing() => {
+                    Err(error) if error.is_transient() => {
                         tracing::warn!(%error, "this node is still starting: {step}, and asks again");
-                        sleep(ASK_AGAIN).await;
+                        sleep(RETRY_DELAY).await;
                     }
                     done => return done,
                 }
@@ -140,10 +140,10 @@ mod tests {
         let besides = Duration::from_secs(3);
         let never = progress.wait("it takes its lease", besides, std::future::pending::<()>());
         let error = never.await.unwrap_err().to_string();
-        assert_eq!(progress.began().elapsed(), PATIENCE + besides);
+        assert_eq!(progress.began().elapsed(), STEP_TIMEOUT + besides);
         assert!(error.contains("it takes its lease") && error.contains("123s"), "{error}");
         assert_eq!(progress.step(), "it takes its lease");
-        let long = progress.work("it reads its log", tokio::time::sleep(PATIENCE * 10));
+        let long = progress.work("it reads its log", tokio::time::sleep(STEP_TIMEOUT * 10));
         long.await;
     }
 

@@ -59,7 +59,7 @@ impl OwnStore {
 }
 
 /// Where the data of a node are, for those who read its errors.
-pub(crate) fn place_of(config: &NodeConfig) -> String {
+pub(crate) fn location_of(config: &NodeConfig) -> String {
     match &config.store {
         Some(store) => store.url.to_string(),
         None => config.data_dir.display().to_string(),

@@ -21,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 /// How often it is checked that the test's process still runs. A process that the test has forked may keep stdin open.
-const PARENT_CHECK: Duration = Duration::from_millis(250);
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a test asks for.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ async fn supervise(server: TestServer) -> Result<(), String> {
     answer(Ok(supervised.start().await?));
     // The test does not wait for this.
     tokio::task::spawn_blocking(move || test_folder::remove_left(&folders));
-    let mut check = tokio::time::interval(PARENT_CHECK);
+    let mut check = tokio::time::interval(PARENT_CHECK_INTERVAL);
     loop {
         let command = tokio::select! {
             command = commands.recv() => command,

@@ -5,9 +5,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 /// Nodes of one process have ports in steps of this.
-const STEP: u16 = 10;
+const PORT_STEP: u16 = 10;
 /// How often free ports are looked for that have this distance.
-const TRIES: usize = 64;
+const MAX_ATTEMPTS: usize = 64;
 
 /// Ports that no socket gets that asks for any free one. Servers listen on them, go away and come back.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Ports {
     /// # Errors
     /// What the operating system reports: the port is taken, the address is not of this machine.
     pub(super) fn keep(address: IpAddr, port: u16, nodes: u32) -> io::Result<Ports> {
-        let mut tries = if port == 0 && nodes > 1 { TRIES } else { 1 };
+        let mut tries = if port == 0 && nodes > 1 { MAX_ATTEMPTS } else { 1 };
         loop {
             tries -= 1;
             match Ports::keep_from(address, port, nodes) {
@@ -40,8 +40,9 @@ impl Ports {
         let first = port_of(&lowest)?;
         let mut kept = vec![lowest];
         for number in 1..nodes {
-            let port =
-                u16::try_from(number).ok().and_then(|number| number.checked_mul(STEP)?.checked_add(first));
+            let port = u16::try_from(number)
+                .ok()
+                .and_then(|number| number.checked_mul(PORT_STEP)?.checked_add(first));
             let port = port.ok_or_else(|| {
                 io::Error::other("the nodes need ports in steps of 10, and there are not so many")
             })?;

@@ -10,13 +10,13 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How long a server may take until it serves, recovery included.
-const STARTS_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long it may take to stop in order; then it is killed.
-const STOPS_WITHIN: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often is looked whether it has stopped.
-const STOP_CHECK: Duration = Duration::from_millis(2);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The end of its log that an error contains.
-const SHOWN_LOG: u64 = 2048;
+const LOG_TAIL_BYTES: u64 = 2048;
 
 /// A server that can be started again and again with one command.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Supervised {
             });
         }
         let pid = child.id();
-        match timeout(STARTS_WITHIN, told).await {
+        match timeout(START_TIMEOUT, told).await {
             Ok(Ok(lines)) if !lines.is_empty() => {
                 self.child = Some(child);
                 let (port, data_dir, log) = (self.port, self.data_dir.display(), self.log.display());
@@ -61,7 +61,7 @@ impl Supervised {
             }
             Err(_) => {
                 let _ = child.kill().and_then(|()| child.wait());
-                Err(format!("the server did not serve within {STARTS_WITHIN:?}\n{}", self.end_of_log()))
+                Err(format!("the server did not serve within {START_TIMEOUT:?}\n{}", self.end_of_log()))
             }
         }
     }
@@ -94,9 +94,9 @@ impl Supervised {
             self.signal(pid, Signal::TERM)?;
             // A paused one only sees the other signal then.
             self.signal(pid, Signal::CONT)?;
-            let end = Instant::now() + STOPS_WITHIN;
+            let end = Instant::now() + STOP_TIMEOUT;
             while self.ended()?.is_none() && Instant::now() < end {
-                sleep(STOP_CHECK).await;
+                sleep(STOP_POLL_INTERVAL).await;
             }
         }
         self.kill()?;
@@ -129,7 +129,7 @@ impl Supervised {
 fn end_of(log: &Path) -> std::io::Result<String> {
     let mut file = File::open(log)?;
     let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(SHOWN_LOG)))?;
+    file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES)))?;
     let mut end = Vec::new();
     file.read_to_end(&mut end)?;
     Ok(String::from_utf8_lossy(&end).into_owned())

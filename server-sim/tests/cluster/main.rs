@@ -3,15 +3,15 @@
 #[path = "../support/mod.rs"]
 mod wire;
 
-mod catalogue;
+mod catalog;
 mod faults;
 mod lookups;
+mod mixed_config;
+mod node_status;
 mod proxy;
 mod queries;
 mod releases;
-mod seen;
 mod serving;
 mod store;
 mod subscriptions;
 mod support;
-mod unlike;

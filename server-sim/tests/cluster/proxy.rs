@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 /// Three nodes, a stream with a subscription, who serves it, and somebody else.
-struct Scene {
+struct Fixture {
     cluster: TestCluster,
     clients: Vec<Client>,
     shard: u64,
@@ -25,14 +25,14 @@ struct Scene {
     other: u32,
 }
 
-impl Scene {
+impl Fixture {
     async fn new() -> Self {
         let cluster = crate::support::cluster(3).await;
         let mut clients = clients(&cluster).await;
         let shard = create(&mut clients[0], "s", 1).await[0];
         subscribe(&mut clients[0], "sub", "s").await;
         let owner = owner(&mut clients[0], "sub").await;
-        Scene { cluster, clients, shard, owner, other: another(owner, 3) }
+        Fixture { cluster, clients, shard, owner, other: another(owner, 3) }
     }
 
     fn at(&self, node: u32) -> Client {
@@ -53,7 +53,7 @@ impl Scene {
 
 #[tokio::test]
 async fn a_consumer_at_another_node_has_all_it_would_have_at_the_owner() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     scene.append(&["a", "b"]).await;
     let mut keys = MetadataMap::new();
     keys.insert(metadata::ACK_CONFIRMATION, "1".parse().unwrap());
@@ -89,7 +89,7 @@ async fn a_consumer_at_another_node_has_all_it_would_have_at_the_owner() {
 
 #[tokio::test]
 async fn the_owner_lists_the_client_and_not_the_node_in_between() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     // From an address and with a name that no node has.
     let port = scene.cluster.address(scene.other).unwrap().port();
     let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap();
@@ -116,7 +116,7 @@ async fn the_owner_lists_the_client_and_not_the_node_in_between() {
 
 #[tokio::test]
 async fn what_the_owner_refuses_is_refused_in_its_words() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let first = Consumer::attach(&scene.at(scene.owner), "sub", "c").await.unwrap();
     let through = refusal(Consumer::attach(&scene.at(scene.other), "sub", "c").await.map(|_| ()));
     let direct = refusal(Consumer::attach(&scene.at(scene.owner), "sub", "c").await.map(|_| ()));
@@ -137,7 +137,7 @@ async fn what_the_owner_refuses_is_refused_in_its_words() {
 
 #[tokio::test]
 async fn a_consumer_that_breaks_off_leaves_the_owner_at_once() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     assert_eq!(scene.consumers().await.len(), 1);
     drop(consumer);
@@ -147,7 +147,7 @@ async fn a_consumer_that_breaks_off_leaves_the_owner_at_once() {
 
 #[tokio::test]
 async fn what_a_consumer_acknowledges_before_it_cancels_its_call_reaches_the_owner() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let texts: Vec<String> = (0..200).map(|number| number.to_string()).collect();
     scene.append(&texts.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let link = Link::start(scene.cluster.address(scene.other).unwrap().port(), 1).await.unwrap();
@@ -182,7 +182,7 @@ async fn what_a_consumer_acknowledges_before_it_cancels_its_call_reaches_the_own
 
 #[tokio::test]
 async fn when_the_owner_dies_the_consumer_is_told_to_look_again_and_finds_it_elsewhere() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     scene.append(&["a", "b"]).await;
     let mut consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     assert_eq!(consumer.take().await, ["a"]);
@@ -216,7 +216,7 @@ async fn when_the_owner_dies_the_consumer_is_told_to_look_again_and_finds_it_els
 /// The owner hears nothing of it: the connection between the two nodes is as silent as the one to the consumer.
 #[tokio::test]
 async fn when_the_node_in_between_dies_its_consumers_leave_the_owner_within_seconds() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let _consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     assert_eq!(scene.consumers().await.len(), 1);
     scene.cluster.kill(scene.other).await.unwrap();
@@ -228,7 +228,7 @@ async fn when_the_node_in_between_dies_its_consumers_leave_the_owner_within_seco
 
 #[tokio::test]
 async fn a_consumer_whose_node_in_between_died_is_served_by_the_owner_at_once() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let mut keys = MetadataMap::new();
     keys.insert(metadata::CONSUMER_INSTANCE, "this one".parse().unwrap());
     let (mut lost, _) =
@@ -247,7 +247,7 @@ async fn a_consumer_whose_node_in_between_died_is_served_by_the_owner_at_once() 
 
 #[tokio::test]
 async fn a_consumer_that_does_not_read_holds_nobody_up() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     // Another subscription with the same owner.
     let mut name = 0;
     let twin = loop {
@@ -275,7 +275,7 @@ async fn a_consumer_that_does_not_read_holds_nobody_up() {
 
 #[tokio::test]
 async fn a_call_that_was_passed_on_is_not_passed_on_again() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let held = Consumer::attach(&scene.at(scene.owner), "sub", "c").await.unwrap();
     // As another node would call one that is not the owner.
     let address = scene.cluster.internal_address(scene.other).unwrap();
@@ -346,7 +346,7 @@ async fn tokens_are_asked_for_on_the_way_and_at_the_owner() {
 
 #[tokio::test]
 async fn a_node_that_stops_lets_the_consumers_it_passes_on_go() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let mut consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     scene.cluster.stop(scene.other).await.unwrap();
     let end = tokio::time::timeout(Duration::from_secs(20), consumer.end()).await.unwrap();

@@ -13,15 +13,15 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 /// A cluster with a query that numbers rows, and a client.
-struct Scene {
+struct Fixture {
     _folder: TempDir,
     cluster: TestCluster,
     client: Client,
     rows: Vec<String>,
 }
 
-impl Scene {
-    async fn new() -> Scene {
+impl Fixture {
+    async fn new() -> Fixture {
         let folder = TempDir::new().unwrap();
         let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(Numbering) as _));
         let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, ..NodeConfig::default() };
@@ -31,7 +31,7 @@ impl Scene {
         let client = Client::connect(&cluster.url()).await.unwrap();
         client.create_stream("rows", StreamOptions::new().shard_count(2)).await.unwrap();
         client.create_query("q", "CREATE STREAM numbered AS SELECT * FROM rows;").await.unwrap();
-        Scene { _folder: folder, cluster, client, rows: Vec::new() }
+        Fixture { _folder: folder, cluster, client, rows: Vec::new() }
     }
 
     async fn owner(&self) -> u32 {
@@ -68,7 +68,7 @@ impl Scene {
 
 #[tokio::test]
 async fn each_result_is_written_once_whatever_becomes_of_the_node_that_runs_the_query() {
-    let mut scene = Scene::new().await;
+    let mut scene = Fixture::new().await;
     scene.append(30).await;
     scene.check("at first").await;
     let owner = scene.owner().await;

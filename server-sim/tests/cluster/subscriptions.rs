@@ -10,20 +10,20 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// A cluster with a stream of one shard and a subscription, and a client.
-struct Scene {
+struct Fixture {
     cluster: TestCluster,
     client: Client,
     appended: u32,
 }
 
-impl Scene {
-    async fn new() -> Scene {
+impl Fixture {
+    async fn new() -> Fixture {
         let cluster = cluster(3).await;
         let client = Client::connect(&cluster.url()).await.unwrap();
         client.create_stream("s", StreamOptions::new().shard_count(1)).await.unwrap();
         let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
         client.create_subscription("sub", "s", options).await.unwrap();
-        Scene { cluster, client, appended: 0 }
+        Fixture { cluster, client, appended: 0 }
     }
 
     /// Appends so many records with the next numbers, one batch each.
@@ -87,7 +87,7 @@ async fn take(consumer: &Consumer, wanted: std::ops::Range<u32>) -> Vec<u32> {
 
 #[tokio::test]
 async fn a_subscription_moves_when_its_owner_is_killed_and_what_was_committed_does_not_come_again() {
-    let mut scene = Scene::new().await;
+    let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(20).await;
     take(&consumer, 0..20).await;
@@ -107,7 +107,7 @@ async fn a_subscription_moves_when_its_owner_is_killed_and_what_was_committed_do
 /// What it has in memory is old, and its store does not answer; its consumers and those who ask it hear of that all the same.
 #[tokio::test]
 async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_is_over() {
-    let mut scene = Scene::new().await;
+    let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(5).await;
     take(&consumer, 0..5).await;
@@ -157,7 +157,7 @@ async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_
 
 #[tokio::test]
 async fn an_owner_that_was_paused_wakes_up_and_serves_nothing_any_more() {
-    let mut scene = Scene::new().await;
+    let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(5).await;
     take(&consumer, 0..5).await;
@@ -203,7 +203,7 @@ async fn an_owner_that_was_paused_wakes_up_and_serves_nothing_any_more() {
 
 #[tokio::test]
 async fn a_node_cut_off_from_the_store_stops_serving_within_its_lease_and_comes_back() {
-    let mut scene = Scene::new().await;
+    let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(5).await;
     take(&consumer, 0..5).await;
@@ -239,7 +239,7 @@ async fn a_node_cut_off_from_the_store_stops_serving_within_its_lease_and_comes_
 
 #[tokio::test]
 async fn nothing_is_lost_and_little_comes_twice_while_every_node_in_turn_is_restarted() {
-    let mut scene = Scene::new().await;
+    let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     let mut taken = Vec::new();
     for node in [1, 2, 3] {

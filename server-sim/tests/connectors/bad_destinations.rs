@@ -85,7 +85,7 @@ async fn a_stubborn_destination_and_its_children_are_killed() {
         {"at": 46, "do": "sleep"},
     ]});
     let node = sink(own, often()).await;
-    hstream_testkit::eventually("its child", super::io_node::WITHIN, || async {
+    hstream_testkit::eventually("its child", super::io_node::TIMEOUT, || async {
         (node.processes().len() >= 2).then_some(())
     })
     .await;

@@ -214,7 +214,7 @@ async fn a_stubborn_source_and_its_children_are_killed() {
         {"at": 46, "do": "sleep"},
     ]);
     node.source("people", with(events), json!({})).await;
-    hstream_testkit::eventually("its child", super::io_node::WITHIN, || async {
+    hstream_testkit::eventually("its child", super::io_node::TIMEOUT, || async {
         (node.processes().len() >= 2).then_some(())
     })
     .await;

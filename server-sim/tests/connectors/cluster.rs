@@ -1,6 +1,6 @@
 //! Connectors in a cluster over NATS: owners die, stop or stand still, and not every node has every program.
 
-use super::io_node::{TARGET, WITHIN, allowed, id_of, up_to};
+use super::io_node::{TARGET, TIMEOUT, allowed, id_of, up_to};
 use super::kills::{check, endless, plan};
 use super::notes::{Notes, processes_below};
 use crate::support::{Client as Wire, append, connect, payloads, read_all, shards};
@@ -17,33 +17,33 @@ use tempfile::TempDir;
 use tonic::Code;
 
 /// A node and what it is started with.
-struct Seat {
+struct NodeSlot {
     options: ServerOptions,
     process: Option<ServerProcess>,
 }
 
 /// What the operator of a node allows.
 #[derive(Clone, Copy, PartialEq)]
-enum Has {
+enum AllowedPrograms {
     Nothing,
     Source,
     Both,
 }
 
 struct Cluster {
-    seats: Vec<Seat>,
+    seats: Vec<NodeSlot>,
     client: Client,
     notes: Notes,
     folder: TempDir,
     _nats: Nats,
 }
 
-fn flags(has: Has, tasks: &Path) -> Vec<String> {
+fn flags(has: AllowedPrograms, tasks: &Path) -> Vec<String> {
     let mut flags = allowed(tasks);
     match has {
-        Has::Nothing => drop(flags.drain(..4)),
-        Has::Source => drop(flags.drain(2..4)),
-        Has::Both => {}
+        AllowedPrograms::Nothing => drop(flags.drain(..4)),
+        AllowedPrograms::Source => drop(flags.drain(2..4)),
+        AllowedPrograms::Both => {}
     }
     flags
 }
@@ -55,12 +55,12 @@ async fn start(options: ServerOptions) -> ServerProcess {
 
 impl Cluster {
     /// Nodes 1, 2, … with these programs and short leases. The client knows them all.
-    async fn start(nodes: &[Has]) -> Cluster {
+    async fn start(nodes: &[AllowedPrograms]) -> Cluster {
         let servers = vec![env!("CARGO_BIN_EXE_hstream-server").into(); nodes.len()];
         Cluster::start_releases(nodes, servers).await
     }
 
-    async fn start_releases(nodes: &[Has], servers: Vec<PathBuf>) -> Cluster {
+    async fn start_releases(nodes: &[AllowedPrograms], servers: Vec<PathBuf>) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let nats = Nats::start(NatsOptions::for_nodes()).expect("a NATS server");
         let internal: Vec<u16> = nodes.iter().map(|_| free_port()).collect();
@@ -83,7 +83,7 @@ impl Cluster {
         let addresses: Vec<String> = options.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect();
         let client = Client::connect(&format!("hstream://{}", addresses.join(","))).await.expect("a client");
         let seats = options.into_iter().zip(processes);
-        let seats = seats.map(|(options, process)| Seat { options, process: Some(process) }).collect();
+        let seats = seats.map(|(options, process)| NodeSlot { options, process: Some(process) }).collect();
         Cluster { seats, client, notes: Notes::in_folder(folder.path()), folder, _nats: nats }
     }
 
@@ -153,7 +153,7 @@ impl Cluster {
     }
 
     async fn until_records(&self, stream: &str, count: usize) -> usize {
-        eventually("further records", WITHIN, || async {
+        eventually("further records", TIMEOUT, || async {
             Some(self.records(stream).await.len()).filter(|len| *len >= count)
         })
         .await
@@ -165,7 +165,7 @@ impl Cluster {
     }
 
     async fn until(&self, name: &str, what: &str, holds: impl Fn(&ConnectorInfo) -> bool) -> ConnectorInfo {
-        eventually(what, WITHIN, || async {
+        eventually(what, TIMEOUT, || async {
             self.client.get_connector(name).await.ok().filter(|now| holds(now))
         })
         .await
@@ -179,7 +179,7 @@ impl Cluster {
     }
 
     async fn until_programs(&self, count: usize) {
-        eventually("the right number of programs", WITHIN, || async {
+        eventually("the right number of programs", TIMEOUT, || async {
             (self.programs() == count).then_some(())
         })
         .await;
@@ -190,14 +190,14 @@ impl Cluster {
 async fn connectors_go_on_when_their_owner_dies_or_stands_still() {
     let (rounds, mut random) = plan();
     let rounds = rounds.min(20).div_ceil(2);
-    let mut cluster = Cluster::start(&[Has::Both; 3]).await;
+    let mut cluster = Cluster::start(&[AllowedPrograms::Both; 3]).await;
     cluster.source("people", endless()).await;
     cluster.until_records("people_items", 1).await;
 
     for round in 0..rounds {
         let before = cluster.records("people_items").await.len();
         let before = cluster.until_records("people_items", before + random.random_range(1..60)).await;
-        let at = eventually("an owner", WITHIN, || cluster.owner("people")).await;
+        let at = eventually("an owner", TIMEOUT, || cluster.owner("people")).await;
         let pauses = random.random_bool(0.5);
         println!("round {round}: node {at} {}", if pauses { "stands still" } else { "is killed" });
         let node = cluster.process(at);
@@ -209,7 +209,7 @@ async fn connectors_go_on_when_their_owner_dies_or_stands_still() {
             node.kill().expect("it is killed");
             None
         };
-        eventually("another owner", WITHIN, || async {
+        eventually("another owner", TIMEOUT, || async {
             cluster.owner("people").await.filter(|now| *now != at)
         })
         .await;
@@ -236,13 +236,13 @@ async fn connectors_go_on_when_their_owner_dies_or_stands_still() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planned_stop_moves_connectors_in_order() {
-    let mut cluster = Cluster::start(&[Has::Both; 2]).await;
+    let mut cluster = Cluster::start(&[AllowedPrograms::Both; 2]).await;
     cluster.source("people", endless()).await;
     cluster.until_records("people_items", 1).await;
     cluster.sink("lake", "people_items").await;
     for _ in 0..2 {
         let before = cluster.until_records("people_items", 50).await;
-        let at = eventually("an owner", WITHIN, || cluster.owner("people")).await;
+        let at = eventually("an owner", TIMEOUT, || cluster.owner("people")).await;
         let node = cluster.process(at);
         tokio::task::spawn_blocking(move || node.stop()).await.expect("no panic").expect("it stops");
         cluster.until_records("people_items", before + 50).await;
@@ -255,7 +255,7 @@ async fn a_planned_stop_moves_connectors_in_order() {
     // The source says where it is after every seventh record, and each run goes on from the last time it did.
     let again = records.len() - ids.len();
     assert!(again <= 2 * 6, "{again} records are there again: a state was not saved");
-    let delivered = eventually("all records in the lake", WITHIN, || async {
+    let delivered = eventually("all records in the lake", TIMEOUT, || async {
         Some(cluster.delivered("lake")).filter(|ids| ids.len() >= records.len())
     })
     .await;
@@ -265,7 +265,8 @@ async fn a_planned_stop_moves_connectors_in_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_nodes_with_the_program_run_a_connector() {
-    let mut cluster = Cluster::start(&[Has::Nothing, Has::Source, Has::Both]).await;
+    let mut cluster =
+        Cluster::start(&[AllowedPrograms::Nothing, AllowedPrograms::Source, AllowedPrograms::Both]).await;
     // A look-up does not know which program is meant.
     for node in 1..=3 {
         let mut wire = cluster.wire(node).await;
@@ -287,7 +288,7 @@ async fn only_nodes_with_the_program_run_a_connector() {
         cluster.sink(&name, "once_items").await;
         assert_eq!(cluster.owner(&name).await, Some(3), "only node 3 has the program of {name}");
     }
-    eventually("all records", WITHIN, || async { (cluster.delivered("lake0").len() == 20).then_some(()) })
+    eventually("all records", TIMEOUT, || async { (cluster.delivered("lake0").len() == 20).then_some(()) })
         .await;
 
     // Every node tells the same.
@@ -335,7 +336,7 @@ async fn nodes_of_the_release_before_never_get_a_connector() {
         return;
     };
     let new: PathBuf = env!("CARGO_BIN_EXE_hstream-server").into();
-    let nodes = [Has::Nothing, Has::Both, Has::Both];
+    let nodes = [AllowedPrograms::Nothing, AllowedPrograms::Both, AllowedPrograms::Both];
     let mut cluster = Cluster::start_releases(&nodes, vec![old, new.clone(), new]).await;
     let mut named = BTreeSet::new();
     for node in [2, 3] {

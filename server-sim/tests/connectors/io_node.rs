@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 /// No event of a test takes longer, unless something hangs.
-pub const WITHIN: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the operator calls both programs.
 pub const TARGET: &str = "fixture";
@@ -218,7 +218,7 @@ impl IoNode {
         what: &str,
         mut holds: impl FnMut(&Connector) -> bool,
     ) -> Connector {
-        let end = Instant::now() + WITHIN;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let now = self.get(name).await;
             if holds(&now) {
@@ -263,7 +263,7 @@ impl IoNode {
 
     /// Waits until a stream has at least so many records; their ids.
     pub async fn until_ids(&self, stream: &str, count: usize) -> Vec<u64> {
-        let end = Instant::now() + WITHIN;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let ids = self.ids(stream).await;
             if ids.len() >= count {
@@ -302,7 +302,7 @@ impl IoNode {
 
     /// Waits until the destination has written so many different records; all that it has written.
     pub async fn until_delivered(&self, name: &str, count: usize) -> Vec<Delivered> {
-        let end = Instant::now() + WITHIN;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let delivered = self.delivered(name);
             let ids: std::collections::BTreeSet<&String> =
@@ -339,7 +339,7 @@ impl IoNode {
     }
 
     pub async fn until_no_process_is_left(&self) {
-        hstream_testkit::eventually("the end of all processes of connectors", WITHIN, || async {
+        hstream_testkit::eventually("the end of all processes of connectors", TIMEOUT, || async {
             self.processes().is_empty().then_some(())
         })
         .await;

@@ -1,7 +1,7 @@
 //! Kills at random: a connector, its node, the node with all of its connectors. Every record arrives, and extra ones come only
 //! after a kill.
 
-use super::io_node::{IoNode, Stored, WITHIN, id_of, up_to};
+use super::io_node::{IoNode, Stored, TIMEOUT, id_of, up_to};
 use super::notes::Notes;
 use hstream_testkit::{Postgres, Store, eventually};
 use rand::rngs::StdRng;
@@ -146,7 +146,7 @@ async fn a_table_has_every_record_once_whatever_is_killed() {
         0 => 0,
         _ => postgres.query("SELECT count(*) FROM people_items")[0][0].parse().expect("a number"),
     };
-    eventually("all rows", WITHIN, || async { (count() >= stored.len()).then_some(()) }).await;
+    eventually("all rows", TIMEOUT, || async { (count() >= stored.len()).then_some(()) }).await;
     let rows = postgres.query("SELECT id, name FROM people_items");
     let rows = rows.into_iter().map(|row| (row[0].parse().expect("a number"), row[1].clone()));
     assert_eq!(sorted(rows), members(&stored));

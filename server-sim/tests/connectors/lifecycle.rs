@@ -83,7 +83,7 @@ async fn a_changed_configuration_takes_effect_at_once_if_it_brings_its_secrets()
     assert!(refused.message().contains("must contain its secrets"), "{refused}");
     changed["password"] = json!("hunter2");
     node.alter("people", &json!({"config": changed})).await.expect("it is changed");
-    let runs = hstream_testkit::eventually("a run with the new one", super::io_node::WITHIN, || async {
+    let runs = hstream_testkit::eventually("a run with the new one", super::io_node::TIMEOUT, || async {
         Some(node.notes.starts("people", "read")).filter(|runs| runs.len() == 2)
     })
     .await;
@@ -132,7 +132,7 @@ async fn connectors_of_a_killed_node_go_on_with_it() {
     node.kill();
     // A program ends with its node; a child of it that ignores signals stays until the node is back.
     let child: u32 = node.notes.text("people", "child").trim().parse().expect("a number");
-    hstream_testkit::eventually("the end of its programs", super::io_node::WITHIN, || async {
+    hstream_testkit::eventually("the end of its programs", super::io_node::TIMEOUT, || async {
         (node.processes() == [child]).then_some(())
     })
     .await;

@@ -1,6 +1,6 @@
 //! The server's memory stays where it was, however fast a source and however slow a destination is.
 
-use super::io_node::{IoNode, WITHIN, append_texts, counted};
+use super::io_node::{IoNode, TIMEOUT, append_texts, counted};
 use crate::support::create;
 use hstream_testkit::{Flow, Link, Store, Way, nats::Nats};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ async fn stays_flat(
     what: &str,
     mut done: impl AsyncFnMut() -> bool,
 ) {
-    let end = Instant::now() + WITHIN;
+    let end = Instant::now() + TIMEOUT;
     let mut most = 0;
     while !done().await {
         most = most.max(node.memory().saturating_sub(idle));

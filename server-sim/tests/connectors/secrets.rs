@@ -1,6 +1,6 @@
 //! What a program is given besides its configuration, and where a secret can be seen.
 
-use super::io_node::{IoNode, WITHIN};
+use super::io_node::{IoNode, TIMEOUT};
 use hstreamdb_proto::api::ListConnectorsRequest;
 use serde_json::{Value, json};
 use std::fs;
@@ -35,7 +35,7 @@ async fn a_secret_is_seen_by_the_program_only() {
 async fn a_program_gets_a_short_environment_and_a_folder_of_its_own() {
     let node = IoNode::start().await;
     node.source("people", json!({"events": [{"at": 5, "do": "sleep"}]}), json!({})).await;
-    let start = hstream_testkit::eventually("the run", WITHIN, || async {
+    let start = hstream_testkit::eventually("the run", TIMEOUT, || async {
         node.notes.starts("people", "read").into_iter().next()
     })
     .await;

@@ -1,6 +1,6 @@
 //! From a program into streams: texts, keys, names, states of every kind, intervals.
 
-use super::io_node::{IoNode, WITHIN, append_items, up_to};
+use super::io_node::{IoNode, TIMEOUT, append_items, up_to};
 use crate::support::create;
 use serde_json::{Value, json};
 
@@ -133,7 +133,7 @@ async fn a_new_configuration_is_stored_from_every_command_at_once() {
     // The configuration that the check sends has no events, so the read that follows sends none.
     let own = json!({"ticket": "first", "events": [renewed("second", "check", 0)]});
     node.source("people", own, json!({"interval": "1s"})).await;
-    hstream_testkit::eventually("the first run", WITHIN, || async {
+    hstream_testkit::eventually("the first run", TIMEOUT, || async {
         (!node.notes.starts("people", "read").is_empty()).then_some(())
     })
     .await;

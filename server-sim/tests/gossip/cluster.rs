@@ -4,7 +4,7 @@ use crate::DEADLINE;
 use crate::namespaces::Namespaces;
 use crate::node::View;
 use crate::process::Process;
-use crate::relay::Way;
+use crate::relay::PathConditions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ pub struct Cluster {
     paused: BTreeSet<u32>,
     relay: Process,
     answered: usize,
-    usual: Way,
+    usual: PathConditions,
     count: u32,
     // Last, so that it is dropped after the processes in it.
     _namespaces: Namespaces,
@@ -26,7 +26,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Nodes `1..=count`, all of which list all as seeds. Nothing, with a printed reason, where namespaces cannot be made.
-    pub fn start(count: u32, way: Way) -> Option<Cluster> {
+    pub fn start(count: u32, way: PathConditions) -> Option<Cluster> {
         let namespaces = match Namespaces::create(count) {
             Ok(namespaces) => namespaces,
             Err(reason) => {
@@ -64,14 +64,14 @@ impl Cluster {
         self.answered = wanted;
     }
 
-    fn set(&mut self, from: u32, to: u32, way: Way) {
+    fn set(&mut self, from: u32, to: u32, way: PathConditions) {
         self.relay.tell(&way.command(from, to));
         self.await_relay();
     }
 
     /// Lets nothing through in that direction.
     pub fn block(&mut self, from: u32, to: u32) {
-        self.set(from, to, Way { blocked: true, ..self.usual });
+        self.set(from, to, PathConditions { blocked: true, ..self.usual });
     }
 
     /// Makes every way as it was at the start.

@@ -11,7 +11,7 @@ mod process;
 mod relay;
 
 use cluster::Cluster;
-use relay::Way;
+use relay::PathConditions;
 use std::time::{Duration, Instant};
 
 /// How long anything may take that happens within seconds on a machine with time.
@@ -21,10 +21,10 @@ const SUSPICION: Duration = Duration::from_secs(3);
 /// Longest that a probe of a dead node was ever awaited by one of five nodes: nine intervals, and the one of the verdict.
 const FIRST_PROBE: Duration = Duration::from_secs(5);
 /// Factor for a machine on which other tests run, too.
-const GENEROUS: u32 = 3;
+const SLACK_FACTOR: u32 = 3;
 
 /// A network such as nobody would run a cluster on.
-const BAD: Way = Way { delay_ms: 20, jitter_ms: 10, loss: 0.05, blocked: false };
+const BAD: PathConditions = PathConditions { delay_ms: 20, jitter_ms: 10, loss: 0.05, blocked: false };
 
 #[test]
 fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
@@ -36,7 +36,7 @@ fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
     cluster.until_all("node 3 down", |seen| seen.state(3) == "Down");
     let noticed = killed.elapsed();
     println!("a node killed with SIGKILL is down for all four others after {noticed:?}");
-    assert!(noticed <= GENEROUS * (FIRST_PROBE + SUSPICION), "only after {noticed:?}");
+    assert!(noticed <= SLACK_FACTOR * (FIRST_PROBE + SUSPICION), "only after {noticed:?}");
     assert!(noticed >= SUSPICION / 2, "nobody can have been so sure after {noticed:?}");
 
     let left = Instant::now();
@@ -54,7 +54,7 @@ fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
 
 #[test]
 fn a_process_that_stands_still_is_suspected_and_comes_back() {
-    let Some(mut cluster) = Cluster::start(5, Way::GOOD) else { return };
+    let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
 
     // Too short for a verdict: it goes on as soon as somebody suspects it.
@@ -84,7 +84,7 @@ fn a_process_that_stands_still_is_suspected_and_comes_back() {
 
 #[test]
 fn a_node_that_one_other_cannot_hear_is_kept_alive_by_the_rest() {
-    let Some(mut cluster) = Cluster::start(5, Way::GOOD) else { return };
+    let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
     // What node 2 says does not reach node 1; the other direction works.
     let before = cluster.seen(1).indirect_probes;
@@ -103,7 +103,7 @@ fn a_node_that_one_other_cannot_hear_is_kept_alive_by_the_rest() {
 
 #[test]
 fn both_sides_of_a_partition_find_each_other_again() {
-    let Some(mut cluster) = Cluster::start(5, Way::GOOD) else { return };
+    let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
     let (left, right) = ([1, 2], [3, 4, 5]);
     for (one, other) in left.iter().flat_map(|one| right.map(|other| (*one, other))) {

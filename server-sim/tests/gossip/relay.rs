@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 /// What happens to what one node says to another; the way back is another one.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Way {
+pub struct PathConditions {
     pub delay_ms: u64,
     /// More or less than the delay by up to that.
     pub jitter_ms: u64,
@@ -24,33 +24,33 @@ pub struct Way {
     pub blocked: bool,
 }
 
-impl Way {
+impl PathConditions {
     /// A network as it should be.
-    pub const GOOD: Way = Way { delay_ms: 0, jitter_ms: 0, loss: 0.0, blocked: false };
+    pub const GOOD: PathConditions = PathConditions { delay_ms: 0, jitter_ms: 0, loss: 0.0, blocked: false };
 
     /// As a command to the relay.
     pub fn command(self, from: u32, to: u32) -> String {
-        let Way { delay_ms, jitter_ms, loss, blocked } = self;
+        let PathConditions { delay_ms, jitter_ms, loss, blocked } = self;
         format!("{from} {to} {delay_ms} {jitter_ms} {loss} {blocked}")
     }
 
-    fn read(command: &str) -> ((u32, u32), Way) {
+    fn read(command: &str) -> ((u32, u32), PathConditions) {
         let mut words = command.split(' ');
         let mut next = || words.next().unwrap();
         let pair = (next().parse().unwrap(), next().parse().unwrap());
         let (delay_ms, jitter_ms) = (next().parse().unwrap(), next().parse().unwrap());
         let (loss, blocked) = (next().parse().unwrap(), next().parse().unwrap());
-        (pair, Way { delay_ms, jitter_ms, loss, blocked })
+        (pair, PathConditions { delay_ms, jitter_ms, loss, blocked })
     }
 }
 
 #[derive(Debug)]
-struct Ways {
-    ways: HashMap<(u32, u32), Way>,
+struct Paths {
+    ways: HashMap<(u32, u32), PathConditions>,
     rng: StdRng,
 }
 
-type Shared = Arc<Mutex<Ways>>;
+type Shared = Arc<Mutex<Paths>>;
 
 /// What happens to a datagram: nothing, or it arrives after a while.
 fn draw(ways: &Shared, pair: (u32, u32)) -> Option<Duration> {
@@ -62,7 +62,7 @@ fn draw(ways: &Shared, pair: (u32, u32)) -> Option<Duration> {
     Some(delay(way, &mut ways.rng))
 }
 
-fn delay(way: Way, rng: &mut StdRng) -> Duration {
+fn delay(way: PathConditions, rng: &mut StdRng) -> Duration {
     let (least, most) = (way.delay_ms.saturating_sub(way.jitter_ms), way.delay_ms + way.jitter_ms);
     Duration::from_millis(rng.random_range(least..=most))
 }
@@ -78,8 +78,8 @@ pub fn run() {
 
 async fn relay(nodes: u32, seed: u64) {
     let pairs = (1..=nodes).flat_map(|from| (1..=nodes).map(move |to| (from, to)));
-    let ways = pairs.map(|pair| (pair, Way::GOOD)).collect();
-    let ways = Arc::new(Mutex::new(Ways { ways, rng: StdRng::seed_from_u64(seed) }));
+    let ways = pairs.map(|pair| (pair, PathConditions::GOOD)).collect();
+    let ways = Arc::new(Mutex::new(Paths { ways, rng: StdRng::seed_from_u64(seed) }));
     let mut sockets = HashMap::new();
     for node in 1..=nodes {
         sockets.insert(node, Arc::new(UdpSocket::bind((known_as(node), PORT)).await.unwrap()));
@@ -92,7 +92,7 @@ async fn relay(nodes: u32, seed: u64) {
     say("ready");
     let commands = tokio::task::spawn_blocking(move || {
         for command in std::io::stdin().lines() {
-            let (pair, way) = Way::read(&command.unwrap());
+            let (pair, way) = PathConditions::read(&command.unwrap());
             ways.lock().unwrap().ways.insert(pair, way);
             say("done");
         }

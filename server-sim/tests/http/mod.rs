@@ -1,9 +1,9 @@
 //! The HTTP port of a node, over real connections.
 
 mod console;
+mod cross_origin;
 mod large;
 mod metrics;
-mod pages;
 mod request;
 mod rest;
 

@@ -5,7 +5,7 @@ mod queries;
 use std::process::Command;
 
 /// What the manual does not show: free ports, and a server that ends with the test.
-const SURROUNDINGS: &str = r#"
+const PRELUDE: &str = r#"
 set -eu -o pipefail
 hstream-server() { exec "$BINARY" "$@" --port 0 --http-port 0 > server.log 2>&1; }
 trap 'kill $(jobs -p)' EXIT
@@ -28,7 +28,7 @@ fn examples_of_the_http_manual_work_one_after_another() {
     assert!(examples.len() > 4);
     let dir = tempfile::tempdir().unwrap();
     let output = Command::new("bash")
-        .args(["-c", &format!("{SURROUNDINGS}{}", examples.join("\n"))])
+        .args(["-c", &format!("{PRELUDE}{}", examples.join("\n"))])
         .env("BINARY", env!("CARGO_BIN_EXE_hstream-server"))
         .current_dir(dir.path())
         .output()

@@ -6,9 +6,9 @@ mod subscribing;
 mod support;
 
 mod backup;
-mod copies;
+mod concurrent_starts;
 mod deploy;
 mod loss;
 mod quota;
-mod starts;
+mod replicas;
 mod takeover;

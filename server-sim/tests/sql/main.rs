@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(folder: &Path, port: u16) -> ServerProcess {
     let binary = env!("CARGO_BIN_EXE_hstream-server").into();
@@ -79,14 +79,14 @@ async fn results_and_views_are_exact_although_the_server_is_killed_again_and_aga
         }
     });
     for _ in 0..kills {
-        tokio::time::timeout(SOON, new_results(&client, "late", 20)).await.expect("the query goes on");
+        tokio::time::timeout(TIMEOUT, new_results(&client, "late", 20)).await.expect("the query goes on");
         server.kill().unwrap();
         server = start(folder.path(), port.number());
     }
     killed.store(true, Ordering::Relaxed);
     let last = appending.await.unwrap();
     let expected: Vec<u64> = (1..=last).filter(|number| number % 3 == 0).collect();
-    let late = eventually("all results are there", SOON, async || {
+    let late = eventually("all results are there", TIMEOUT, async || {
         let late = results(&client, "late").await;
         (late.len() >= expected.len()).then_some(late)
     })
@@ -129,7 +129,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
         run(&format!("INSERT INTO s1 (a, b) VALUES ({a}, {b});")).await;
     }
     let last = json!({"result": 4});
-    let sums = eventually("the last sum is there", SOON, async || {
+    let sums = eventually("the last sum is there", TIMEOUT, async || {
         let sums = results(&client, "sink").await;
         sums.iter().any(|row| Value::Object(row.clone()) == last).then_some(sums)
     })
@@ -144,7 +144,8 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
         run("INSERT INTO s4 (a, b) VALUES (1, 4);").await;
     }
     let last = json!({"SUM(a)": 4, "cnt": 4, "b": 4});
-    while Value::Object(tokio::time::timeout(SOON, rows.next()).await.unwrap().unwrap().unwrap()) != last {}
+    while Value::Object(tokio::time::timeout(TIMEOUT, rows.next()).await.unwrap().unwrap().unwrap()) != last {
+    }
     rows.close().await.unwrap();
 
     // Records that are no objects are passed over.
@@ -153,7 +154,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
     run("INSERT INTO mixed VALUES CAST ('{\"a\": 1}' AS JSONB);").await;
     run("INSERT INTO mixed (x) VALUES (TRUE);").await;
     for expected in [json!({"a": 1}), json!({"x": true})] {
-        let row = tokio::time::timeout(SOON, rows.next()).await.unwrap().unwrap().unwrap();
+        let row = tokio::time::timeout(TIMEOUT, rows.next()).await.unwrap().unwrap().unwrap();
         assert_eq!(Value::Object(row), expected);
     }
     rows.close().await.unwrap();

@@ -1,6 +1,6 @@
 //! Push queries of our client: who sees them, what they leave behind, and their rows when servers fail.
 
-use crate::SOON;
+use crate::TIMEOUT;
 use crate::with_tokens::{ADMIN, Server};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
@@ -28,7 +28,7 @@ async fn append(client: &Client, stream: &str, numbers: Range<u64>) {
 /// The next rows are exactly these numbers.
 async fn expect(rows: &mut Rows, numbers: Range<u64>) {
     for n in numbers {
-        let row = timeout(SOON, rows.next()).await.unwrap_or_else(|_| panic!("row {n} does not come"));
+        let row = timeout(TIMEOUT, rows.next()).await.unwrap_or_else(|_| panic!("row {n} does not come"));
         assert_eq!(row.unwrap().unwrap()["n"], n);
     }
 }
@@ -118,7 +118,7 @@ async fn rows_continue_through_kills(store: Store) {
     }
     let mut last = 0;
     while last < rounds * 100 {
-        let count = timeout(SOON, counts.next()).await.unwrap().unwrap().unwrap()["n"].as_u64().unwrap();
+        let count = timeout(TIMEOUT, counts.next()).await.unwrap().unwrap().unwrap()["n"].as_u64().unwrap();
         assert!(count > last && count <= rounds * 100, "{count} after {last}");
         last = count;
     }
@@ -152,7 +152,7 @@ async fn rows_continue_and_the_query_is_removed_whichever_node_fails() {
         append(&client, "orders", first + 10..first + 20).await;
         expect(&mut rows, first..first + 20).await;
         cluster.restart(node).await.unwrap();
-        cluster.await_ready(SOON).await.unwrap();
+        cluster.await_ready(TIMEOUT).await.unwrap();
     }
     rows.close().await.unwrap();
     client.delete_stream("orders", DeleteStreamOptions::new()).await.unwrap();
@@ -191,6 +191,6 @@ async fn idle_and_unread_queries_outlast_their_expiry_time_and_a_restart() {
     append(&client, "busy", 150..151).await;
     expect(&mut idle, 0..1).await;
     expect(&mut unread, 0..151).await;
-    let read = timeout(SOON, reader.next_batch()).await.unwrap().unwrap().unwrap();
+    let read = timeout(TIMEOUT, reader.next_batch()).await.unwrap().unwrap().unwrap();
     assert_eq!(read.records().unwrap()[0].deserialize::<Value>().unwrap(), json!({"n": 0}));
 }

@@ -1,7 +1,7 @@
 //! Queries, connectors and open calls when the token file changes.
 
 use crate::with_tokens::{ADMIN, Body, Server};
-use crate::{SOON, results};
+use crate::{TIMEOUT, results};
 use hstream_testkit::eventually;
 use hstreamdb::{AuthToken, Client, Consumer, Error, ErrorKind, Reader, Record, Rows, SubscriptionOptions};
 use serde_json::{Value, json};
@@ -37,12 +37,15 @@ impl Readers {
     /// Each receives the order with this number next.
     async fn receive(&mut self, n: u64) {
         let expected = json!({"n": n});
-        let consumed = timeout(SOON, self.consumer.next_batch()).await.unwrap().unwrap().unwrap();
+        let consumed = timeout(TIMEOUT, self.consumer.next_batch()).await.unwrap().unwrap().unwrap();
         self.consumer.ack_batch(&consumed).unwrap();
-        for batch in [timeout(SOON, self.reader.next_batch()).await.unwrap().unwrap().unwrap(), consumed] {
+        for batch in [timeout(TIMEOUT, self.reader.next_batch()).await.unwrap().unwrap().unwrap(), consumed] {
             assert_eq!(batch.records().unwrap()[0].deserialize::<Value>().unwrap(), expected);
         }
-        assert_eq!(Value::Object(timeout(SOON, self.rows.next()).await.unwrap().unwrap().unwrap()), expected);
+        assert_eq!(
+            Value::Object(timeout(TIMEOUT, self.rows.next()).await.unwrap().unwrap().unwrap()),
+            expected
+        );
         for body in [&mut self.http_rows, &mut self.http_records] {
             let line = body.line().await.unwrap();
             assert!(line.contains(&expected.to_string()), "{line}");
@@ -52,9 +55,9 @@ impl Readers {
     /// The errors with which the client's calls end, and the ends of the HTTP responses.
     async fn ends(mut self) -> ([Error; 3], [String; 2]) {
         let errors = [
-            timeout(SOON, self.reader.next_batch()).await.unwrap().unwrap_err(),
-            timeout(SOON, self.consumer.next_batch()).await.unwrap().unwrap_err(),
-            timeout(SOON, self.rows.next()).await.unwrap().unwrap_err(),
+            timeout(TIMEOUT, self.reader.next_batch()).await.unwrap().unwrap_err(),
+            timeout(TIMEOUT, self.consumer.next_batch()).await.unwrap().unwrap_err(),
+            timeout(TIMEOUT, self.rows.next()).await.unwrap().unwrap_err(),
         ];
         (errors, [self.http_rows.rest().await, self.http_records.rest().await])
     }
@@ -84,7 +87,7 @@ async fn written(server: &Server, admin: &Client) -> (usize, usize) {
 }
 
 async fn tasks_reach(server: &Server, admin: &Client, orders: usize) {
-    eventually("the query and the sink have written all orders", SOON, async || {
+    eventually("the query and the sink have written all orders", TIMEOUT, async || {
         (written(server, admin).await == (orders, orders)).then_some(())
     })
     .await;
@@ -93,7 +96,7 @@ async fn tasks_reach(server: &Server, admin: &Client, orders: usize) {
 
 /// Waits until both queries and the sink give this reason.
 async fn tasks_say(admin: &Client, reason: &str) {
-    eventually(&format!("the tasks say {reason:?}"), SOON, async || {
+    eventually(&format!("the tasks say {reason:?}"), TIMEOUT, async || {
         let queries = Value::from(admin.execute_query("SHOW QUERIES;").await.unwrap()).to_string();
         let sink = admin.get_connector("export").await.unwrap().docker_status;
         (queries.matches(reason).count() == 2 && sink.contains(reason)).then_some(())
@@ -104,7 +107,7 @@ async fn tasks_say(admin: &Client, reason: &str) {
 async fn until_accepted(server: &Server, token: &str) {
     let connect =
         async || Client::builder().url(server.url()).auth_token(token).unwrap().connect().await.ok();
-    eventually("the server has read the token file", SOON, connect).await;
+    eventually("the server has read the token file", TIMEOUT, connect).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,14 +122,15 @@ async fn work_stops_with_its_reason_when_the_right_goes_and_tasks_continue_when_
     readers.receive(1).await;
     tasks_reach(&server, &admin, 1).await;
     let shard = admin.list_shards("orders").await.unwrap()[0].id;
-    let polled = client.polled_reader("orders", shard).timeout(2 * SOON).open().await.unwrap();
+    let polled = client.polled_reader("orders", shard).timeout(2 * TIMEOUT).open().await.unwrap();
     assert_eq!(polled.read(1).await.unwrap().len(), 1);
     let long_poll = tokio::spawn(async move { polled.read(1).await });
 
     server.set_tokens(&format!("team name=c {WITHOUT_ORDERS}\n"));
     let reason = "c may not read orders";
     let (errors, http_ends) = readers.ends().await;
-    for error in errors.into_iter().chain([timeout(SOON, long_poll).await.unwrap().unwrap().unwrap_err()]) {
+    for error in errors.into_iter().chain([timeout(TIMEOUT, long_poll).await.unwrap().unwrap().unwrap_err()])
+    {
         assert!(error.kind() == ErrorKind::PermissionDenied && error.to_string().contains(reason), "{error}");
     }
     for end in http_ends {
@@ -136,13 +140,13 @@ async fn work_stops_with_its_reason_when_the_right_goes_and_tasks_continue_when_
     append(&admin, 2).await;
     // A new query of the administrator has seen the order by now, and so would the stopped ones.
     let mut witness = admin.query("SELECT n FROM orders WHERE n = 2 WITH (START = EARLIEST)").await.unwrap();
-    timeout(SOON, witness.next()).await.unwrap().unwrap().unwrap();
+    timeout(TIMEOUT, witness.next()).await.unwrap().unwrap().unwrap();
     assert_eq!(written(&server, &admin).await, (1, 1));
 
     server.set_tokens(&format!("team name=c {GRANTED}\n"));
     tasks_reach(&server, &admin, 2).await;
     for _ in 0..2 {
-        timeout(SOON, unaffected.next_batch()).await.unwrap().unwrap().unwrap();
+        timeout(TIMEOUT, unaffected.next_batch()).await.unwrap().unwrap().unwrap();
     }
     assert_eq!(unaffected.gap_count(), 0);
 }
@@ -196,7 +200,7 @@ async fn tasks_of_a_token_with_all_rights_outlive_it_and_a_client_that_rotates_t
     until_accepted(&server, "third").await;
     append(&admin, 1).await;
     tasks_reach(&server, &admin, 1).await;
-    assert_eq!(timeout(SOON, rows.next()).await.unwrap().unwrap().unwrap()["n"], 1);
-    assert_eq!(timeout(SOON, reader.next_batch()).await.unwrap().unwrap().unwrap().len(), 1);
+    assert_eq!(timeout(TIMEOUT, rows.next()).await.unwrap().unwrap().unwrap()["n"], 1);
+    assert_eq!(timeout(TIMEOUT, reader.next_batch()).await.unwrap().unwrap().unwrap().len(), 1);
     client.close(Duration::from_secs(10)).await.unwrap();
 }

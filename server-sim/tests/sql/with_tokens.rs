@@ -1,6 +1,6 @@
 //! A server process with a token file, an HTTP port and the connector programs of the server's tests.
 
-use crate::SOON;
+use crate::TIMEOUT;
 use hstream_testkit::{Port, ServerOptions, ServerProcess};
 use hstreamdb::Client;
 use serde_json::json;
@@ -86,7 +86,7 @@ pub struct Body(Lines<BufReader<TcpStream>>);
 
 impl Body {
     pub async fn line(&mut self) -> Option<String> {
-        tokio::time::timeout(SOON, self.0.next_line()).await.expect("a line in time").unwrap()
+        tokio::time::timeout(TIMEOUT, self.0.next_line()).await.expect("a line in time").unwrap()
     }
 
     /// Everything up to the end of the response.

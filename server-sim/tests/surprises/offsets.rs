@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 const BATCHES: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Place {
+enum Position {
     Absent,
     /// The offset is there, but says nothing.
     Empty,
@@ -23,9 +23,9 @@ enum Place {
     Elsewhere,
 }
 
-use Place::*;
+use Position::*;
 
-const PLACES: [Place; 11] =
+const POSITIONS: [Position; 11] =
     [Absent, Empty, Earliest, Latest, Record(0), Record(2), Time(0), Time(2), Before, After, Elsewhere];
 
 struct Filled {
@@ -55,7 +55,7 @@ impl Filled {
         filled
     }
 
-    fn time(&self, place: Place) -> Option<i64> {
+    fn time(&self, place: Position) -> Option<i64> {
         match place {
             Time(number) => Some(self.times[number]),
             Before => Some(self.times[0] - 1),
@@ -64,7 +64,7 @@ impl Filled {
         }
     }
 
-    fn of_shard(&self, place: Place) -> Option<ShardOffset> {
+    fn of_shard(&self, place: Position) -> Option<ShardOffset> {
         let at_time = |timestamp_in_ms| {
             shard_offset::Offset::TimestampOffset(TimestampOffset { timestamp_in_ms, strict_accuracy: true })
         };
@@ -83,7 +83,7 @@ impl Filled {
         Some(ShardOffset { offset })
     }
 
-    fn of_stream(&self, place: Place) -> Option<StreamOffset> {
+    fn of_stream(&self, place: Position) -> Option<StreamOffset> {
         let offset = match self.of_shard(place)?.offset {
             Some(shard_offset::Offset::SpecialOffset(special)) => {
                 Some(stream_offset::Offset::SpecialOffset(special))
@@ -97,7 +97,7 @@ impl Filled {
     }
 
     /// Number of the first batch to read, as published servers resolve a start; 901 for another shard.
-    fn start(&self, place: Place) -> Result<usize, i32> {
+    fn start(&self, place: Position) -> Result<usize, i32> {
         Ok(match place {
             Absent | Empty | Earliest | Before => 0,
             Latest | After => BATCHES,
@@ -107,7 +107,7 @@ impl Filled {
     }
 
     /// How many batches lie before the end; 901 for an end before the start.
-    fn selected(&self, from: Place, until: Place) -> Result<Vec<String>, i32> {
+    fn selected(&self, from: Position, until: Position) -> Result<Vec<String>, i32> {
         let start = self.start(from)?;
         let oldest = matches!(from, Absent | Empty | Earliest);
         let (nominal, end) = match until {
@@ -162,8 +162,8 @@ async fn every_start_with_every_end_selects_what_published_servers_select() {
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
     let filled = Filled::fill(client, shard).await;
-    for from in PLACES {
-        for until in PLACES {
+    for from in POSITIONS {
+        for until in POSITIONS {
             let expected = filled.selected(from, until);
             let case = format!("from {from:?} until {until:?}");
             let follows = matches!(until, Absent | Empty);
@@ -202,7 +202,7 @@ async fn a_whole_stream_takes_conflicts_for_nothing_to_read() {
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
     let filled = Filled::fill(client, shard).await;
-    let places = PLACES.into_iter().filter(|place| !matches!(place, Record(_) | Elsewhere));
+    let places = POSITIONS.into_iter().filter(|place| !matches!(place, Record(_) | Elsewhere));
     for from in places.clone() {
         for until in places.clone().filter(|until| !matches!(until, Absent | Empty)) {
             let request = ReadStreamRequest {
@@ -230,7 +230,8 @@ async fn a_polled_reader_starts_where_its_offset_was_when_it_was_created() {
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
     let filled = Filled::fill(client, shard).await;
-    let places: Vec<Place> = PLACES.into_iter().filter(|place| !matches!(place, Absent | Empty)).collect();
+    let places: Vec<Position> =
+        POSITIONS.into_iter().filter(|place| !matches!(place, Absent | Empty)).collect();
     for (number, place) in places.iter().enumerate() {
         let request = CreateShardReaderRequest {
             stream_name: "s".into(),

@@ -1,7 +1,7 @@
 //! Queries, views and push queries through an upgrade.
 
 use crate::support::{connect, poll};
-use crate::{DEADLINE, Seat, old_server, seats};
+use crate::{DEADLINE, NodeSlot, old_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Offset, Record, Row, Rows, plain_row};
@@ -179,7 +179,7 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     assert_eq!(admin.list_queries().await.unwrap().len(), listed);
 }
 
-async fn until_all_run(seats: &[Seat]) {
+async fn until_all_run(seats: &[NodeSlot]) {
     for seat in seats {
         let mut node = connect(seat.options.port).await;
         poll("every node sees three that run", async || {

@@ -3,16 +3,16 @@
 //! happened against the delivery contract ([`history`]).
 #![warn(missing_docs)]
 
-mod cutting;
+mod breakable_stream;
 mod faults;
 pub mod history;
-mod leash;
 mod link;
 mod messages;
 pub mod nats;
 mod poll;
 mod port;
 mod postgres;
+mod reaper;
 mod rpc_proxy;
 pub mod sample;
 mod server;
@@ -20,11 +20,11 @@ mod signal;
 mod store;
 
 pub use faults::Fault;
-pub use leash::hold as end_with_this_process;
 pub use link::{Ending, Flow, Link, LinkStats, Way};
 pub use poll::eventually;
 pub use port::{Port, free_port};
 pub use postgres::Postgres;
+pub use reaper::hold as end_with_this_process;
 pub use rpc_proxy::RpcProxy;
 pub use server::{ServerOptions, ServerProcess, announce_ready, server_binary};
 pub use store::Store;

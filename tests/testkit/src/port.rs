@@ -42,10 +42,10 @@ impl Port {
 
 /// The number of a [`Port`] that is kept until this process ends.
 pub fn free_port() -> u16 {
-    static KEPT: Mutex<Vec<Port>> = Mutex::new(Vec::new());
+    static RESERVED: Mutex<Vec<Port>> = Mutex::new(Vec::new());
     let port = Port::keep();
     let number = port.number();
-    KEPT.lock().unwrap_or_else(PoisonError::into_inner).push(port);
+    RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(port);
     number
 }
 

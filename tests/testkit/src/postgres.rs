@@ -1,6 +1,6 @@
 //! A real PostgreSQL server in a folder of its own.
 
-use crate::{free_port, leash};
+use crate::{free_port, reaper};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::{
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 /// Names the folder of the programs; without it they are looked for on the PATH and where Debian puts them.
 const VARIABLE: &str = "HSTREAM_POSTGRES_BIN";
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between the columns and rows that `psql` prints: neither stands in values.
 const SEPARATORS: [char; 2] = ['\x1f', '\x1e'];
 
@@ -84,9 +84,9 @@ impl Postgres {
         }
         server.stderr(fs::File::create(folder.path().join("log"))?);
         let process = server.spawn()?;
-        leash::hold(process.id());
+        reaper::hold(process.id());
         let mut server = Postgres { process, port, folder };
-        let end = Instant::now() + READY_WITHIN;
+        let end = Instant::now() + READY_TIMEOUT;
         while let Err(error) = server.ask("SELECT 1") {
             if let Some(status) = server.process.try_wait()? {
                 let log = fs::read_to_string(server.folder.path().join("log")).unwrap_or_default();
@@ -147,7 +147,7 @@ impl Postgres {
 impl Drop for Postgres {
     fn drop(&mut self) {
         let _ = self.process.kill();
-        leash::release(self.process.id());
+        reaper::release(self.process.id());
         let _ = self.process.wait();
     }
 }

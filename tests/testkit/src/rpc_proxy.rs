@@ -52,16 +52,16 @@ struct Shared {
 }
 
 /// An append that is being kept back.
-struct Late(Arc<Shared>);
+struct DelayedAppend(Arc<Shared>);
 
-impl Late {
+impl DelayedAppend {
     fn new(shared: Arc<Shared>) -> Self {
         shared.late.fetch_add(1, Ordering::AcqRel);
-        Late(shared)
+        DelayedAppend(shared)
     }
 }
 
-impl Drop for Late {
+impl Drop for DelayedAppend {
     fn drop(&mut self) {
         self.0.late.fetch_sub(1, Ordering::AcqRel);
     }
@@ -119,7 +119,7 @@ impl RpcProxy {
         let service = Proxy { shared: shared.clone() };
         let task = tokio::spawn(async move {
             let connections = futures::StreamExt::map(TcpListenerStream::new(listener), move |connection| {
-                connection.map(|stream| crate::cutting::CuttingStream::new(stream, cuts.clone()))
+                connection.map(|stream| crate::breakable_stream::BreakableStream::new(stream, cuts.clone()))
             });
             // Ends only when the task is aborted.
             let _ = tonic::transport::Server::builder()
@@ -265,7 +265,7 @@ impl Proxy {
         }
         let response = match (method, fault) {
             ("Append" | "AppendBatches", Fault::Hang) => {
-                let _late = Late::new(self.shared.clone());
+                let _late = DelayedAppend::new(self.shared.clone());
                 std::future::pending().await
             }
             ("Append" | "AppendBatches", Fault::Late(most)) => self.forward_late(request, most).await?,
@@ -317,7 +317,7 @@ impl Proxy {
         };
         let request = http::Request::from_parts(head, Body::new(MessageBody::holding(message)));
         let mut proxy = self.clone();
-        let late = Late::new(self.shared.clone());
+        let late = DelayedAppend::new(self.shared.clone());
         let forwarded = tokio::spawn(async move {
             let pause = rand::random_range(0..=most);
             tokio::time::sleep(Duration::from_millis(pause.into())).await;

@@ -1,7 +1,7 @@
 //! A real `hstream-server` process.
 
 use crate::{
-    Store, leash,
+    Store, reaper,
     signal::{pause, signal},
 };
 use anyhow::{Context as _, Result, bail, ensure};
@@ -15,11 +15,11 @@ use std::{
 };
 
 /// How long a server may take until it is ready, recovery included.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a server may take to stop in order.
-const STOPS_WITHIN: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Log lines kept for error messages.
-const KEPT_LINES: usize = 20;
+const LOG_TAIL_LINES: usize = 20;
 
 /// What a server process is started with.
 #[derive(Debug, Clone)]
@@ -126,7 +126,7 @@ impl ServerProcess {
             .stderr(Stdio::piped())
             .spawn()
             .with_context(|| format!("cannot start {}", command.get_program().to_string_lossy()))?;
-        leash::hold(child.id());
+        reaper::hold(child.id());
         let stderr = child.stderr.take().context("no stderr")?;
         let (sender, lines) = mpsc::sync_channel::<String>(1024);
         // Keeps reading for the life of the process so that the server never blocks on a full pipe.
@@ -191,9 +191,9 @@ impl ServerProcess {
     /// When it has ended before, or does not end in time.
     pub fn stop(mut self) -> Result<()> {
         signal(self.child.id(), "TERM")?;
-        let end = Instant::now() + STOPS_WITHIN;
+        let end = Instant::now() + STOP_TIMEOUT;
         while self.child.try_wait()?.is_none() {
-            ensure!(Instant::now() < end, "the server did not stop within {STOPS_WITHIN:?}");
+            ensure!(Instant::now() < end, "the server did not stop within {STOP_TIMEOUT:?}");
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(())
@@ -205,7 +205,7 @@ impl ServerProcess {
     /// When the process cannot be killed or awaited.
     pub fn kill(mut self) -> Result<()> {
         self.child.kill()?;
-        leash::release(self.child.id());
+        reaper::release(self.child.id());
         self.child.wait()?;
         Ok(())
     }
@@ -219,7 +219,7 @@ impl Drop for ServerProcess {
 
 fn end(child: &mut Child) {
     let _ = child.kill();
-    leash::release(child.id());
+    reaper::release(child.id());
     let _ = child.wait();
 }
 
@@ -230,7 +230,7 @@ pub fn announce_ready(port: u16) {
 
 /// Waits until so many nodes are ready; their ports.
 fn await_ready(lines: &mpsc::Receiver<String>, nodes: usize) -> Result<Vec<u16>> {
-    let end = Instant::now() + READY_WITHIN;
+    let end = Instant::now() + READY_TIMEOUT;
     let mut seen: Vec<String> = Vec::new();
     let (mut ports, mut ready) = (Vec::new(), 0);
     loop {
@@ -243,13 +243,13 @@ fn await_ready(lines: &mpsc::Receiver<String>, nodes: usize) -> Result<Vec<u16>>
                     ports.sort_unstable();
                     return Ok(ports);
                 }
-                if seen.len() == KEPT_LINES {
+                if seen.len() == LOG_TAIL_LINES {
                     seen.remove(0);
                 }
                 seen.push(line);
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                bail!("the server was not ready within {READY_WITHIN:?}; it said:\n{}", seen.join("\n"))
+                bail!("the server was not ready within {READY_TIMEOUT:?}; it said:\n{}", seen.join("\n"))
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => {
                 bail!("the server ended before it was ready; it said:\n{}", seen.join("\n"))

@@ -7,13 +7,13 @@ use std::{
 };
 
 /// How long a process may take until all of its threads stand still.
-const STOPS_WITHIN: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// SIGSTOP, and waits until no thread of the process runs any more: the signal alone only asks for that.
 pub(crate) fn pause(pid: u32) -> Result<()> {
     signal(pid, "STOP")?;
-    let end = Instant::now() + STOPS_WITHIN;
-    while !stands_still(pid) {
+    let end = Instant::now() + STOP_TIMEOUT;
+    while !is_stopped(pid) {
         ensure!(Instant::now() < end, "process {pid} goes on although it was sent SIGSTOP");
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -21,7 +21,7 @@ pub(crate) fn pause(pid: u32) -> Result<()> {
 }
 
 /// Where there is no `/proc` nobody can tell.
-fn stands_still(pid: u32) -> bool {
+fn is_stopped(pid: u32) -> bool {
     let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return true };
     threads.flatten().all(|thread| {
         let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();

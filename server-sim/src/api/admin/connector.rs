@@ -1,7 +1,7 @@
 //! Connectors, for operators.
 
 use super::super::{cluster, placement};
-use super::answer::Answer;
+use super::output::CommandOutput;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::io::{ConnectorStatus as _, Shown};
@@ -15,15 +15,15 @@ pub(super) enum Connector {
     /// All connectors
     List,
     /// One connector
-    Describe(One),
+    Describe(ConnectorArg),
     /// Run a connector again
-    Resume(One),
+    Resume(ConnectorArg),
     /// Delete a connector
-    Delete(One),
+    Delete(ConnectorArg),
 }
 
 #[derive(Debug, Args)]
-pub(super) struct One {
+pub(super) struct ConnectorArg {
     /// The connector's name
     #[arg(short, long)]
     id: String,
@@ -32,10 +32,12 @@ pub(super) struct One {
 const HEADERS: [&str; 7] = ["Connector Name", "Type", "Target", "Task ID", "Status", "CreatedTime", "Node"];
 
 impl Connector {
-    pub(super) async fn run(self, node: &Access) -> Result<Answer> {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
-            Connector::List => Ok(Answer::table(HEADERS, node.seen_connectors().await?.iter().map(row))),
-            Connector::Describe(One { id }) => {
+            Connector::List => {
+                Ok(CommandOutput::table(HEADERS, node.visible_connectors().await?.iter().map(row)))
+            }
+            Connector::Describe(ConnectorArg { id }) => {
                 let shown = node.connector(&id).await?.connectors.get(&id).await?;
                 let [name, kind, target, task, status, created, node] = row(&shown);
                 let config = shown.definition.shown().to_string();
@@ -43,21 +45,21 @@ impl Connector {
                     [name, kind, target, task, status, created, node, shown.status.line(now_ms()), config];
                 let [name, kind, target, task, status, created, node] = HEADERS;
                 let headers = [name, kind, target, task, status, created, node, "Progress", "Config"];
-                Ok(Answer::table(headers, [row]))
+                Ok(CommandOutput::table(headers, [row]))
             }
-            Connector::Resume(One { id }) => {
+            Connector::Resume(ConnectorArg { id }) => {
                 let Resources { connectors, .. } = node.connector(&id).await?;
                 connectors.get(&id).await?;
                 here(node, &id).await?;
                 connectors.resume(&id).await?;
-                Ok(Answer::ok())
+                Ok(CommandOutput::ok())
             }
-            Connector::Delete(One { id }) => {
+            Connector::Delete(ConnectorArg { id }) => {
                 let Resources { connectors, .. } = node.connector(&id).await?;
                 connectors.get(&id).await?;
                 here(node, &id).await?;
                 connectors.delete(&id).await?;
-                Ok(Answer::ok())
+                Ok(CommandOutput::ok())
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Which node serves what.
 
 use super::super::lookup;
-use super::answer::Answer;
+use super::output::CommandOutput;
 use crate::error::Result;
 use crate::listener::ListenerKey;
 use crate::node::access::Access;
@@ -44,9 +44,12 @@ impl Kind {
 }
 
 impl Lookup {
-    pub(super) async fn run(self, node: &Access, through: Option<ListenerKey>) -> Result<Answer> {
+    pub(super) async fn run(self, node: &Access, through: Option<ListenerKey>) -> Result<CommandOutput> {
         let request = LookupResourceRequest { res_type: self.kind.to_wire() as i32, res_id: self.id.clone() };
         let owner = lookup::resource(node, through, request).await?;
-        Ok(Answer::table(["Resource ID", "Host", "Port"], [[self.id, owner.host, owner.port.to_string()]]))
+        Ok(CommandOutput::table(
+            ["Resource ID", "Host", "Port"],
+            [[self.id, owner.host, owner.port.to_string()]],
+        ))
     }
 }

@@ -1,6 +1,6 @@
 //! What is stored about resources.
 
-use super::answer::Answer;
+use super::output::CommandOutput;
 use super::sub;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
@@ -17,20 +17,20 @@ pub(super) enum Meta {
     List {
         /// The kind
         #[arg(short, long, ignore_case = true)]
-        resource: Listed,
+        resource: ListKind,
     },
     /// One entry
-    Get(One),
+    Get(ResourceArg),
     /// Where everything is stored
     Info,
     /// The node that a resource was given to
-    GetTask(One),
+    GetTask(ResourceArg),
     /// Remove what deleted connectors left
     CleanConnectors,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct One {
+pub(super) struct ResourceArg {
     /// The kind
     #[arg(short, long, ignore_case = true)]
     resource: Kind,
@@ -41,7 +41,7 @@ pub(super) struct One {
 
 /// Kinds that can be listed.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-pub(super) enum Listed {
+pub(super) enum ListKind {
     Subscription,
     QueryInfo,
     ViewInfo,
@@ -70,36 +70,38 @@ pub(super) enum Kind {
 }
 
 impl Meta {
-    pub(super) async fn run(self, node: &Access) -> Result<Answer> {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Meta::List { resource } => list(node, resource).await,
-            Meta::Get(One { resource: Kind::Subscription, id }) => match subscription(node, &id) {
+            Meta::Get(ResourceArg { resource: Kind::Subscription, id }) => match subscription(node, &id) {
                 Ok(definition) => Ok(sub::describe(node, [definition])),
-                Err(error) if error.class() == Some(Class::SubscriptionNotFound) => Ok(Answer::not_found()),
+                Err(error) if error.class() == Some(Class::SubscriptionNotFound) => {
+                    Ok(CommandOutput::not_found())
+                }
                 Err(error) => Err(error),
             },
-            Meta::Get(One { resource: Kind::Connector, id }) => {
-                let all = node.seen_connectors().await?;
+            Meta::Get(ResourceArg { resource: Kind::Connector, id }) => {
+                let all = node.visible_connectors().await?;
                 Ok(found(names(all.iter().filter(|one| one.definition.name == id))))
             }
-            Meta::Get(One { resource: Kind::ConnectorInfo, id }) => {
-                let all = node.seen_connectors().await?;
+            Meta::Get(ResourceArg { resource: Kind::ConnectorInfo, id }) => {
+                let all = node.visible_connectors().await?;
                 Ok(found(infos(all.iter().filter(|one| one.definition.task == id))))
             }
             // No other kind has entries here.
-            Meta::Get(_) => Ok(Answer::not_found()),
-            Meta::GetTask(One { resource, id }) => task(node, resource, id).await,
+            Meta::Get(_) => Ok(CommandOutput::not_found()),
+            Meta::GetTask(ResourceArg { resource, id }) => task(node, resource, id).await,
             Meta::Info => {
                 node.everything(Right::Describe)?;
                 let row = match &node.config.store {
                     Some(store) => ["nats".to_owned(), store.url.to_string()],
                     None => ["file".to_owned(), node.config.data_dir.display().to_string()],
                 };
-                Ok(Answer::table(["Meta Type", "Connection Info"], [row]))
+                Ok(CommandOutput::table(["Meta Type", "Connection Info"], [row]))
             }
             Meta::CleanConnectors => {
                 node.everything(Right::Manage)?.connectors.clean().await?;
-                Ok(Answer::ok())
+                Ok(CommandOutput::ok())
             }
         }
     }
@@ -111,7 +113,7 @@ fn subscription(node: &Access, id: &str) -> Result<Arc<Definition>> {
 
 /// The node that a resource belongs to, once one has begun to serve it. A node that is alone owns everything and stores
 /// nothing about that.
-async fn task(node: &Access, kind: Kind, id: String) -> Result<Answer> {
+async fn task(node: &Access, kind: Kind, id: String) -> Result<CommandOutput> {
     let kind = match kind {
         Kind::Subscription => Owned::Subscription,
         Kind::ShardReader => Owned::ShardReader,
@@ -123,38 +125,38 @@ async fn task(node: &Access, kind: Kind, id: String) -> Result<Answer> {
     };
     let owner = node.ownership.stored_owner_of(kind, &id).await?;
     Ok(match owner {
-        Some(owner) => Answer::table(["Resource ID", "Node ID"], [[id, owner.to_string()]]),
-        None => Answer::not_found(),
+        Some(owner) => CommandOutput::table(["Resource ID", "Node ID"], [[id, owner.to_string()]]),
+        None => CommandOutput::not_found(),
     })
 }
 
-async fn list(node: &Access, kind: Listed) -> Result<Answer> {
+async fn list(node: &Access, kind: ListKind) -> Result<CommandOutput> {
     Ok(match kind {
-        Listed::Subscription => sub::describe(node, node.seen_subscriptions("")),
-        Listed::QueryInfo | Listed::ViewInfo => Answer::Plain(String::new()),
-        Listed::QvRelation => Answer::table(["Query ID", "View ID"], []),
-        Listed::Connectors => names(node.seen_connectors().await?.iter()),
-        Listed::ConnectorInfos => infos(node.seen_connectors().await?.iter()),
+        ListKind::Subscription => sub::describe(node, node.visible_subscriptions("")),
+        ListKind::QueryInfo | ListKind::ViewInfo => CommandOutput::Plain(String::new()),
+        ListKind::QvRelation => CommandOutput::table(["Query ID", "View ID"], []),
+        ListKind::Connectors => names(node.visible_connectors().await?.iter()),
+        ListKind::ConnectorInfos => infos(node.visible_connectors().await?.iter()),
     })
 }
 
-fn names<'a>(connectors: impl Iterator<Item = &'a Shown>) -> Answer {
+fn names<'a>(connectors: impl Iterator<Item = &'a Shown>) -> CommandOutput {
     let row = |one: &Shown| [one.definition.name.clone(), one.definition.task.clone()];
-    Answer::table(["Connector Name", "Task ID"], connectors.map(row))
+    CommandOutput::table(["Connector Name", "Task ID"], connectors.map(row))
 }
 
-fn infos<'a>(connectors: impl Iterator<Item = &'a Shown>) -> Answer {
+fn infos<'a>(connectors: impl Iterator<Item = &'a Shown>) -> CommandOutput {
     let row = |Shown { definition, status, .. }: &Shown| {
         let (kind, status) = (definition.kind.name().to_owned(), status.word().to_owned());
         [definition.task.clone(), definition.name.clone(), kind, definition.target.clone(), status]
     };
-    Answer::table(["Task ID", "Connector Name", "Type", "Target", "Status"], connectors.map(row))
+    CommandOutput::table(["Task ID", "Connector Name", "Type", "Target", "Status"], connectors.map(row))
 }
 
 /// A table, unless nothing is in it.
-fn found(answer: Answer) -> Answer {
+fn found(answer: CommandOutput) -> CommandOutput {
     match &answer {
-        Answer::Table { rows, .. } if rows.is_empty() => Answer::not_found(),
+        CommandOutput::Table { rows, .. } if rows.is_empty() => CommandOutput::not_found(),
         _ => answer,
     }
 }

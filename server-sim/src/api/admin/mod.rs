@@ -3,20 +3,20 @@
 //! A command is a line of words that begins with `server`. Each family of commands is a file: its grammar as a
 //! `clap` enum, and what its commands do. A new command is a variant and a match arm there.
 
-mod answer;
-mod beyond;
 mod connector;
 mod interval;
 mod lookup;
 mod meta;
 mod node;
+mod output;
 mod query;
 mod stats;
 mod stream;
 mod sub;
+mod sub_extensions;
 mod view;
 
-use answer::Answer;
+use output::CommandOutput;
 
 use super::cluster;
 use crate::cluster::NodeId;
@@ -87,12 +87,12 @@ pub(super) async fn command(
     node.cluster()?;
     let answer = match parse(&request.command)? {
         Ok(command) => run(node, through, command).await?,
-        Err(help) => Answer::Plain(help),
+        Err(help) => CommandOutput::Plain(help),
     };
     Ok(wire::AdminCommandResponse { result: answer.to_json() })
 }
 
-async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> Result<Answer> {
+async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> Result<CommandOutput> {
     match command {
         Command::Stats(command) => command.run(node),
         Command::ResetStats => stats::reset(node),

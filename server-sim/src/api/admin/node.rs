@@ -1,7 +1,7 @@
 //! The nodes of the cluster: their states, `init` and `ready`.
 
-use super::answer::Answer;
 use super::cluster;
+use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::{MemberState, NodeId};
@@ -10,15 +10,15 @@ use crate::node::access::Access;
 use hstreamdb_proto::api::NodeState;
 use tonic::Code;
 
-pub(super) fn status(node: &Access, through: Option<&str>) -> Answer {
+pub(super) fn status(node: &Access, through: Option<&str>) -> CommandOutput {
     let rows = cluster::nodes(node).into_iter().filter_map(|(member, state)| {
         let address = member.advertised.through(through).into_iter().next()?;
-        Some([member.id.to_string(), word(state).to_owned(), address.to_string()])
+        Some([member.id.to_string(), state_name(state).to_owned(), address.to_string()])
     });
-    Answer::table(["Node ID", "State", "Address"], rows)
+    CommandOutput::table(["Node ID", "State", "Address"], rows)
 }
 
-fn word(state: NodeState) -> &'static str {
+fn state_name(state: NodeState) -> &'static str {
     match state {
         NodeState::Starting => "Starting",
         NodeState::Running => "Running",
@@ -28,7 +28,7 @@ fn word(state: NodeState) -> &'static str {
 }
 
 /// A dead node does not come back: the others list it no more.
-pub(super) async fn forget(node: &Access, id: NodeId) -> Result<Answer> {
+pub(super) async fn forget(node: &Access, id: NodeId) -> Result<CommandOutput> {
     node.everything(Right::Manage)?;
     let refused = |text: String| Err(ServerError::plain(Code::FailedPrecondition, text));
     let state = node.members().get(id).map(|member| member.state);
@@ -40,11 +40,11 @@ pub(super) async fn forget(node: &Access, id: NodeId) -> Result<Answer> {
         }
         None => return refused(format!("there is no node {id} in this cluster")),
     }
-    Ok(Answer::ok())
+    Ok(CommandOutput::ok())
 }
 
 /// Founds the cluster, or finds it founded.
-pub(super) async fn init(node: &Access) -> Result<Answer> {
+pub(super) async fn init(node: &Access) -> Result<CommandOutput> {
     node.everything(Right::Manage)?;
     node.bootstrap.init().await.map_err(|error| {
         let text = error.to_string();
@@ -53,13 +53,13 @@ pub(super) async fn init(node: &Access) -> Result<Answer> {
             _ => ServerError::plain(Code::FailedPrecondition, text),
         }
     })?;
-    Ok(Answer::Plain("Server successfully received init signal".to_owned()))
+    Ok(CommandOutput::Plain("Server successfully received init signal".to_owned()))
 }
 
-pub(super) fn ready(node: &Access) -> Answer {
+pub(super) fn ready(node: &Access) -> CommandOutput {
     if node.bootstrap.is_ready() {
-        Answer::Plain("Cluster is ready".to_owned())
+        CommandOutput::Plain("Cluster is ready".to_owned())
     } else {
-        Answer::Error("Cluster is not ready!".to_owned())
+        CommandOutput::Error("Cluster is not ready!".to_owned())
     }
 }

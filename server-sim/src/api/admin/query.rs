@@ -1,6 +1,6 @@
 //! Queries.
 
-use super::answer::Answer;
+use super::output::CommandOutput;
 use crate::api::query::{self, state};
 use crate::error::{Class, Result};
 use crate::node::access::Access;
@@ -13,43 +13,43 @@ pub(super) enum Query {
     /// All queries
     List,
     /// Whether a query runs
-    Status(One),
+    Status(QueryArg),
     /// One query
-    Describe(One),
+    Describe(QueryArg),
     /// Run a query again
-    Resume(One),
+    Resume(QueryArg),
 }
 
 #[derive(Debug, Args)]
-pub(super) struct One {
+pub(super) struct QueryArg {
     /// The query's id
     #[arg(short, long)]
     id: String,
 }
 
 impl Query {
-    pub(super) async fn run(self, node: &Access) -> Result<Answer> {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Query::List => {
-                let queries = node.seen_queries().await;
+                let queries = node.visible_queries().await;
                 let rows = queries
                     .iter()
-                    .map(|shown| [id(shown), kind(shown), word(shown), created(shown), sql(shown)]);
-                Ok(Answer::table(["Query ID", "Type", "Status", "CreatedTime", "SQL"], rows))
+                    .map(|shown| [id(shown), kind(shown), state_name(shown), created(shown), sql(shown)]);
+                Ok(CommandOutput::table(["Query ID", "Type", "Status", "CreatedTime", "SQL"], rows))
             }
-            Query::Status(One { id: name }) => match find(node, &name).await {
+            Query::Status(QueryArg { id: name }) => match find(node, &name).await {
                 Ok(shown) => {
                     let runs = state(&shown) == TaskStatusPb::TaskRunning;
                     let consumer = if runs { "Running" } else { "Closed" }.to_owned();
-                    let row = [id(&shown), word(&shown), consumer];
-                    Ok(Answer::table(["Query ID", "Thread Status", "Consumer Status"], [row]))
+                    let row = [id(&shown), state_name(&shown), consumer];
+                    Ok(CommandOutput::table(["Query ID", "Thread Status", "Consumer Status"], [row]))
                 }
                 Err(error) if error.class() == Some(Class::QueryNotFound) => {
-                    Ok(Answer::Error(format!("query {name} is not found")))
+                    Ok(CommandOutput::Error(format!("query {name} is not found")))
                 }
                 Err(error) => Err(error),
             },
-            Query::Describe(One { id: name }) => {
+            Query::Describe(QueryArg { id: name }) => {
                 let shown = find(node, &name).await?;
                 let definition = &shown.definition;
                 let sources: Vec<&str> =
@@ -60,27 +60,30 @@ impl Query {
                 let row = [
                     id(&shown),
                     kind(&shown),
-                    word(&shown),
+                    state_name(&shown),
                     sources,
                     result,
                     created(&shown),
                     at(&shown),
                     sql(&shown),
                 ];
-                Ok(Answer::table(headers, [row]))
+                Ok(CommandOutput::table(headers, [row]))
             }
-            Query::Resume(One { id: name }) => {
+            Query::Resume(QueryArg { id: name }) => {
                 find(node, &name).await?;
                 query::resume(node, ResumeQueryRequest { id: name.clone() }).await?;
                 let shown = find(node, &name).await?;
-                Ok(Answer::table(["Query ID", "Status", "Node"], [[id(&shown), word(&shown), at(&shown)]]))
+                Ok(CommandOutput::table(
+                    ["Query ID", "Status", "Node"],
+                    [[id(&shown), state_name(&shown), at(&shown)]],
+                ))
             }
         }
     }
 }
 
 async fn find(node: &Access, id: &str) -> Result<Shown> {
-    node.seen_query(id).await
+    node.visible_query(id).await
 }
 
 fn id(shown: &Shown) -> String {
@@ -91,7 +94,7 @@ fn kind(shown: &Shown) -> String {
     query::kind(&shown.definition).as_str_name().to_owned()
 }
 
-fn word(shown: &Shown) -> String {
+fn state_name(shown: &Shown) -> String {
     state(shown).as_str_name().to_owned()
 }
 

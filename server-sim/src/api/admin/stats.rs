@@ -4,8 +4,8 @@ use super::super::stats::{
     CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_COUNTERS, check_intervals, connector_counter, counter, names,
     of_connectors, of_streams, of_subscriptions, quote, series,
 };
-use super::answer::Answer;
 use super::interval::Interval;
+use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::Result;
 use crate::node::access::{Access, Resources};
@@ -48,7 +48,7 @@ fn parse_part(text: &str) -> Result<f64, String> {
 }
 
 impl Stats {
-    pub(super) fn run(self, node: &Access) -> Result<Answer> {
+    pub(super) fn run(self, node: &Access) -> Result<CommandOutput> {
         let name = self.name.as_str();
         Ok(match self.category {
             Category::StreamCounter => match counter(StreamStats::COUNTERS, name) {
@@ -67,7 +67,7 @@ impl Stats {
             Category::ViewCounter => none_exist("view_name", name, VIEW_COUNTERS),
             Category::Stream => match series(StreamStats::SERIES, name) {
                 Some(series) => {
-                    let streams = node.seen_streams("").into_iter();
+                    let streams = node.visible_streams("").into_iter();
                     self.rates("stream_name", |intervals| {
                         let rates = |id| match node.stats.find_stream(id) {
                             Some(stats) => stats.rates(series, intervals),
@@ -80,7 +80,7 @@ impl Stats {
             },
             Category::Subscription => match series(SubscriptionStats::SERIES, name) {
                 Some(series) => self.rates("subscription_id", |intervals| {
-                    let stats = node.seen_subscription_stats();
+                    let stats = node.visible_subscription_stats();
                     stats.map(|(id, stats)| (id, stats.rates(series, intervals))).collect()
                 })?,
                 None => unknown(name, first(SubscriptionStats::SERIES)),
@@ -97,7 +97,7 @@ impl Stats {
                         [] => &[0.5, 0.75, 0.95, 0.99],
                         asked => asked,
                     };
-                    Answer::Table {
+                    CommandOutput::Table {
                         headers: parts.iter().map(|part| percent(*part)).collect(),
                         rows: vec![
                             parts.iter().map(|part| histogram.percentile(*part).to_string()).collect(),
@@ -110,7 +110,11 @@ impl Stats {
     }
 
     /// A table with a column per interval.
-    fn rates(&self, of: &str, read: impl FnOnce(&[Duration]) -> Vec<(String, Vec<f64>)>) -> Result<Answer> {
+    fn rates(
+        &self,
+        of: &str,
+        read: impl FnOnce(&[Duration]) -> Vec<(String, Vec<f64>)>,
+    ) -> Result<CommandOutput> {
         let intervals = match &self.intervals[..] {
             [] => ["1min", "5min", "10min"].iter().filter_map(|text| text.parse().ok()).collect(),
             asked => asked.to_vec(),
@@ -122,29 +126,29 @@ impl Stats {
             // Rounded down, as published servers do.
             std::iter::once(object).chain(rates.iter().map(|rate| (*rate as u64).to_string())).collect()
         };
-        Ok(Answer::Table {
+        Ok(CommandOutput::Table {
             headers: std::iter::once(of.to_owned()).chain(columns).collect(),
             rows: read(&durations).into_iter().map(row).collect(),
         })
     }
 }
 
-pub(super) fn reset(node: &Access) -> Result<Answer> {
+pub(super) fn reset(node: &Access) -> Result<CommandOutput> {
     let Resources { connectors, subscriptions, .. } = node.everything(Right::Manage)?;
     node.stats.reset();
     connectors.reset_counters();
     for (_, stats) in subscriptions.stats() {
         stats.reset();
     }
-    Ok(Answer::ok())
+    Ok(CommandOutput::ok())
 }
 
-fn counters(of: &str, name: &str, values: Vec<(String, u64)>) -> Answer {
-    Answer::table([of, name], values.into_iter().map(|(object, value)| [object, value.to_string()]))
+fn counters(of: &str, name: &str, values: Vec<(String, u64)>) -> CommandOutput {
+    CommandOutput::table([of, name], values.into_iter().map(|(object, value)| [object, value.to_string()]))
 }
 
 /// The table of a part that this server does not have.
-fn none_exist(of: &str, name: &str, known: &[&str]) -> Answer {
+fn none_exist(of: &str, name: &str, known: &[&str]) -> CommandOutput {
     if known.contains(&name) { counters(of, name, Vec::new()) } else { unknown(name, known.iter().copied()) }
 }
 
@@ -152,8 +156,8 @@ fn first<'a, T>(table: &'a [(&'a str, T)]) -> impl Iterator<Item = &'a str> {
     table.iter().map(|(name, _)| *name)
 }
 
-fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Answer {
-    Answer::Error(format!("there is no statistic {}; there are {}", quote(name), names(known)))
+fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> CommandOutput {
+    CommandOutput::Error(format!("there is no statistic {}; there are {}", quote(name), names(known)))
 }
 
 /// `p99`, `p99.9`.

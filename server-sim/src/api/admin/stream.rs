@@ -1,7 +1,7 @@
 //! Streams.
 
 use super::super::stream as calls;
-use super::answer::Answer;
+use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -44,10 +44,10 @@ pub(super) enum Stream {
 }
 
 impl Stream {
-    pub(super) async fn run(self, node: &Access) -> Result<Answer> {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Stream::List => {
-                let streams = node.seen_streams("");
+                let streams = node.visible_streams("");
                 Ok(table(streams.iter().map(|stream| (stream.name.clone(), stream.replication_factor))))
             }
             Stream::Create { name, replication_factor, backlog_duration, shards } => {
@@ -58,14 +58,16 @@ impl Stream {
                     shard_count: shards,
                     creation_time: None,
                 };
-                calls::create_chosen(node, stream, replication_factor.is_some()).await.map(|_| Answer::ok())
+                calls::create_chosen(node, stream, replication_factor.is_some())
+                    .await
+                    .map(|_| CommandOutput::ok())
             }
             Stream::Check => {
                 let rows = node.copy_notices().into_iter().map(|notice| {
                     let streams = notice.streams.len().to_string();
                     [if notice.is_reachable { "Yes" } else { "No" }.to_owned(), streams, notice.text]
                 });
-                Ok(Answer::table(["Reachable", "Streams", "Notice"], rows))
+                Ok(CommandOutput::table(["Reachable", "Streams", "Notice"], rows))
             }
             Stream::Describe { name } => {
                 let found = node.stream(Right::Describe, &name)?.streams.find(&name).await?;
@@ -74,13 +76,13 @@ impl Stream {
             }
             Stream::Delete { name, force } => {
                 let request = wire::DeleteStreamRequest { stream_name: name, force, ignore_non_exist: false };
-                calls::delete(node, request).await.map(|()| Answer::ok())
+                calls::delete(node, request).await.map(|()| CommandOutput::ok())
             }
         }
     }
 }
 
-fn table(streams: impl IntoIterator<Item = (String, u32)>) -> Answer {
+fn table(streams: impl IntoIterator<Item = (String, u32)>) -> CommandOutput {
     let rows = streams.into_iter().map(|(name, factor)| [name, factor.to_string()]);
-    Answer::table(["Stream Name", "Replication Factor"], rows)
+    CommandOutput::table(["Stream Name", "Replication Factor"], rows)
 }

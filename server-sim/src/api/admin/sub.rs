@@ -1,8 +1,8 @@
 //! Subscriptions.
 
 use super::super::{counts, subscription as calls};
-use super::answer::Answer;
-use super::beyond::Beyond;
+use super::output::CommandOutput;
+use super::sub_extensions::SubExtension;
 use crate::auth::Right;
 use crate::error::{Class, Result};
 use crate::node::access::{Access, Resources};
@@ -48,7 +48,7 @@ pub(super) enum Sub {
         force: bool,
     },
     #[command(flatten)]
-    Beyond(Beyond),
+    Beyond(SubExtension),
     /// Delete all subscriptions
     #[command(name = "deleteall")]
     DeleteAll {
@@ -65,17 +65,17 @@ pub(super) enum Offset {
 }
 
 impl Sub {
-    pub(super) async fn run(self, node: &Access) -> Result<Answer> {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Sub::List => {
-                let rows = node.seen_subscriptions("").into_iter().map(|definition| {
+                let rows = node.visible_subscriptions("").into_iter().map(|definition| {
                     [
                         definition.id.clone(),
                         node.as_server().subscriptions.stream_name(&definition),
                         created(&definition),
                     ]
                 });
-                Ok(Answer::table(["Subscription ID", "Stream Name", "CreatedTime"], rows))
+                Ok(CommandOutput::table(["Subscription ID", "Stream Name", "CreatedTime"], rows))
             }
             Sub::Create { id, stream, ack_timeout, max_unacked_records, offset } => {
                 let offset = match offset {
@@ -92,7 +92,9 @@ impl Sub {
                 };
                 counts::check_subscription(&subscription)?;
                 let Resources { subscriptions, .. } = node.stream(Right::Read, &subscription.stream_name)?;
-                calls::create(subscriptions, &MetadataMap::new(), subscription).await.map(|_| Answer::ok())
+                calls::create(subscriptions, &MetadataMap::new(), subscription)
+                    .await
+                    .map(|_| CommandOutput::ok())
             }
             Sub::Beyond(command) => command.run(node).await,
             Sub::Describe { id } => {
@@ -101,10 +103,10 @@ impl Sub {
             }
             Sub::Delete { id, force } => {
                 let request = DeleteSubscriptionRequest { subscription_id: id, force };
-                calls::delete(node, request).await.map(|()| Answer::ok())
+                calls::delete(node, request).await.map(|()| CommandOutput::ok())
             }
             Sub::DeleteAll { force } => {
-                let mut outcome = Ok(Answer::ok());
+                let mut outcome = Ok(CommandOutput::ok());
                 // One that has to stay is no reason to keep the others.
                 let Resources { subscriptions, .. } = node.everything(Right::Read)?;
                 for definition in subscriptions.with_prefix("") {
@@ -121,7 +123,10 @@ impl Sub {
 }
 
 /// Everything an operator may want to know about subscriptions.
-pub(super) fn describe(node: &Access, definitions: impl IntoIterator<Item = Arc<Definition>>) -> Answer {
+pub(super) fn describe(
+    node: &Access,
+    definitions: impl IntoIterator<Item = Arc<Definition>>,
+) -> CommandOutput {
     let headers = ["Subscription ID", "Stream Name", "Timeout", "Max Unacked", "CreatedTime", "Sub Offset"];
     let row = |definition: Arc<Definition>| {
         [
@@ -136,7 +141,7 @@ pub(super) fn describe(node: &Access, definitions: impl IntoIterator<Item = Arc<
             },
         ]
     };
-    Answer::table(headers, definitions.into_iter().map(row))
+    CommandOutput::table(headers, definitions.into_iter().map(row))
 }
 
 /// When a subscription was created, in RFC 3339.

@@ -1,6 +1,6 @@
 //! Views.
 
-use super::answer::Answer;
+use super::output::CommandOutput;
 use crate::api::view::to_wire;
 use crate::node::access::Access;
 use clap::Subcommand;
@@ -13,16 +13,16 @@ pub(super) enum View {
 }
 
 impl View {
-    pub(super) async fn run(self, node: &Access) -> Answer {
+    pub(super) async fn run(self, node: &Access) -> CommandOutput {
         match self {
             View::List => {
-                let queries = node.seen_queries().await;
+                let queries = node.visible_queries().await;
                 let views = queries.iter().filter(|shown| shown.definition.is_view).map(to_wire);
                 let rows = views.map(|view| {
                     let status = TaskStatusPb::try_from(view.status).unwrap_or(TaskStatusPb::TaskUnknown);
                     [view.view_id, status.as_str_name().to_owned(), view.created_time.to_string()]
                 });
-                Answer::table(["View ID", "Status", "CreatedTime"], rows)
+                CommandOutput::table(["View ID", "Status", "CreatedTime"], rows)
             }
         }
     }

@@ -7,7 +7,7 @@ mod relay;
 
 use super::origin::Origin;
 use super::status::status;
-use super::{announce, placement, subscription};
+use super::{placement, subscription, with_capabilities};
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, ServerError};
@@ -76,7 +76,7 @@ async fn route(node: &Access, call: Call) -> Result<Response<Responses>, Status>
 
 /// A call that another node passed on. It is never passed on again: two nodes that disagree about the owner would send it
 /// to and fro.
-pub(super) async fn fetch_for_other(
+pub(super) async fn fetch_forwarded(
     node: &Access,
     request: Request<Streaming<StreamingFetchRequest>>,
 ) -> Result<Response<Responses>, Status> {
@@ -107,7 +107,7 @@ impl Call {
         }
         let acknowledged = serving.acknowledge(&self.first, self.origin.incarnation).await;
         acknowledged.map_err(status)?;
-        Ok(announce(Response::new(futures::stream::empty().boxed())))
+        Ok(with_capabilities(Response::new(futures::stream::empty().boxed())))
     }
 
     fn attach(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
@@ -126,7 +126,7 @@ impl Call {
         let (short_ids, reports) = (caller.short_ids, caller.reports);
         let fetch = serving.attach(&self.first, self.rest, caller).map_err(status)?;
         let incarnation = fetch.incarnation();
-        let mut response = announce(Response::new(fetch.boxed()));
+        let mut response = with_capabilities(Response::new(fetch.boxed()));
         response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         if short_ids {
             response.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));

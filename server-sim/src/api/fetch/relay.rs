@@ -4,7 +4,7 @@
 //! deliveries, so a consumer that does not read holds up its owner and nobody else. The call ends when either side does,
 //! and as soon as the owner is found dead.
 
-use super::super::other_node::OtherNode;
+use super::super::peer::Peer;
 use super::{Call, Requests, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};
@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 /// How long the owner may take until it serves: it may have to wait until the one before it certainly does not.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const OWNER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long the owner may take to read the last requests of a consumer that has gone.
-const LAST_REQUESTS: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How the end of the call comes to the consumer, or a message with what it is charged.
 type Relayed = Result<(StreamingFetchResponse, Charge), Status>;
@@ -39,18 +39,18 @@ pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Re
             "node {owner} serves the subscription, and this node does not know it yet"
         )));
     };
-    let owner = OtherNode::new(node, &member, "serves the subscription");
+    let owner = Peer::new(node, &member, "serves the subscription");
     let mut client = owner.client().map_err(unavailable)?;
 
     let broken = CancellationToken::new();
-    let keys = owner.introduced(&call.origin).map_err(unavailable)?;
+    let keys = owner.with_identity(&call.origin).map_err(unavailable)?;
     let direct = member.advertised.through(call.origin.listener.as_deref()).first().map(ToString::to_string);
     let mut request = Request::new(forward(call.first, call.rest, broken.clone()));
     *request.metadata_mut() = keys;
     let answer = tokio::select! {
-        answer = tokio::time::timeout(ANSWER_WITHIN, client.streaming_fetch(request)) => match answer {
-            Ok(answer) => answer.map_err(|status| told(&owner, status))?,
-            Err(_) => return Err(unavailable(owner.unreached(&format!("no answer within {ANSWER_WITHIN:?}")))),
+        answer = tokio::time::timeout(OWNER_TIMEOUT, client.streaming_fetch(request)) => match answer {
+            Ok(answer) => answer.map_err(|status| client_status(&owner, status))?,
+            Err(_) => return Err(unavailable(owner.unreachable_status(&format!("no answer within {OWNER_TIMEOUT:?}")))),
         },
         why = owner.lost() => return Err(unavailable(why)),
         () = broken.cancelled() => return Err(Status::cancelled("the consumer went away")),
@@ -88,7 +88,7 @@ fn forward(
 /// Passes on what the owner sends, until either side ends. Dropping `messages` cancels the call at the owner, and with it what
 /// is on its way there.
 async fn pass_back(
-    owner: OtherNode,
+    owner: Peer,
     mut messages: Streaming<StreamingFetchResponse>,
     broken: CancellationToken,
     sender: mpsc::Sender<Relayed>,
@@ -101,7 +101,7 @@ async fn pass_back(
                 Ok(None) => return,
                 Err(status) => {
                     // Fails if nobody listens.
-                    let _ = sender.send(Err(told(&owner, status))).await;
+                    let _ = sender.send(Err(client_status(&owner, status))).await;
                     return;
                 }
             };
@@ -122,7 +122,7 @@ async fn pass_back(
     }
     // The consumer may have acknowledged just before it went. The owner ends the call when it has read that.
     let read = async { while let Ok(Some(_)) = messages.message().await {} };
-    let _ = tokio::time::timeout(LAST_REQUESTS, read).await;
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, read).await;
 }
 
 fn responses(receiver: mpsc::Receiver<Relayed>) -> Responses {
@@ -140,6 +140,6 @@ fn responses(receiver: mpsc::Receiver<Relayed>) -> Responses {
 }
 
 /// What the owner said, as it was said; what the way to it did is ours to tell.
-fn told(owner: &OtherNode, status: Status) -> Status {
-    owner.failed_on_the_way(&status).map_or(status, unavailable)
+fn client_status(owner: &Peer, status: Status) -> Status {
+    owner.is_transport_failure(&status).map_or(status, unavailable)
 }

@@ -1,10 +1,10 @@
 //! What all nodes count, put together: whichever node serves the page, it shows the whole cluster.
 
-use crate::api::figures;
-use crate::api::introduction::introduce;
+use crate::api::forwarded_identity::attach_identity;
+use crate::api::node_stats;
 use crate::auth::{Principal, Rights};
 use crate::cluster::{Member, MemberState, NodeId};
-use crate::http::Link;
+use crate::http::Loopback;
 use crate::http::token::Caller;
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
@@ -21,23 +21,23 @@ use tokio::time::{Instant, timeout};
 use tonic::Code;
 
 /// Pages that ask within this time share an answer.
-const FRESH: Duration = Duration::from_millis(900);
+const CACHE_TTL: Duration = Duration::from_millis(900);
 /// How long a node may take to tell its figures, which may have to wait for the store. The page does not wait longer for one that
 /// hangs.
-const WITHIN: Duration = Duration::from_secs(3);
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Most bytes of one node's figures: those of half a million streams.
-const MAX_BYTES: usize = 32 << 20;
+const MAX_REPORT_BYTES: usize = 32 << 20;
 
 /// The figures that were asked for last.
 #[derive(Debug, Default)]
-pub(super) struct Cluster {
-    last: Mutex<Option<(Instant, Arc<Seen>)>>,
+pub(super) struct StatsCache {
+    last: Mutex<Option<(Instant, Arc<ClusterStats>)>>,
 }
 
 /// The figures of all nodes at one moment.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
-    pub(super) nodes: BTreeMap<NodeId, Told>,
+pub(super) struct ClusterStats {
+    pub(super) nodes: BTreeMap<NodeId, NodeReport>,
     /// By identity.
     pub(super) streams: HashMap<u64, StreamFigures>,
     /// With the node that serves it.
@@ -47,14 +47,14 @@ pub(super) struct Seen {
 
 /// What one node has told, or why it has not.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Told {
-    Figures(NodeFigures),
+pub(super) enum NodeReport {
+    Figures(NodeSummary),
     Nothing(String),
 }
 
 /// One node in figures.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct NodeFigures {
+pub(super) struct NodeSummary {
     pub(super) traffic: StreamFigures,
     pub(super) subscriptions: usize,
     pub(super) connectors: usize,
@@ -64,24 +64,22 @@ pub(super) struct NodeFigures {
     pub(super) free_bytes: Option<u64>,
 }
 
-impl Cluster {
+impl StatsCache {
     /// The present figures. Nodes that are down are not asked.
-    pub(super) async fn figures(&self, node: &Access, caller: &Caller) -> Arc<Seen> {
+    pub(super) async fn figures(&self, node: &Access, caller: &Caller) -> Arc<ClusterStats> {
         // A request that waits here takes the answer of the one before.
         let mut last = self.last.lock().await;
         if let Some((when, seen)) = &*last
-            && when.elapsed() < FRESH
+            && when.elapsed() < CACHE_TTL
         {
             return seen.clone();
         }
         let members = node.members();
         let there = |member: &&Member| matches!(member.state, MemberState::Alive | MemberState::Suspect);
-        let asked = members
-            .nodes
-            .values()
-            .filter(there)
-            .map(async |member| (member.id, ask(node, member, caller, FiguresRequest::default()).await));
-        let mut seen = Seen::default();
+        let asked = members.nodes.values().filter(there).map(async |member| {
+            (member.id, fetch_report(node, member, caller, FiguresRequest::default()).await)
+        });
+        let mut seen = ClusterStats::default();
         for (id, told) in join_all(asked).await {
             seen.add(id, told);
         }
@@ -95,22 +93,22 @@ impl Cluster {
 ///
 /// # Errors
 /// Why it does not tell them, as a clause.
-pub(super) async fn ask(
+pub(super) async fn fetch_report(
     node: &NodeContext,
     member: &Member,
     caller: &Caller,
     question: FiguresRequest,
 ) -> Result<Figures, String> {
     if member.id == node.me() {
-        return figures::of_node(node, &question).await.map_err(|error| error.to_string());
+        return node_stats::of_node(node, &question).await.map_err(|error| error.to_string());
     }
     let channel = node.peers.channel(member.internal).map_err(|error| error.to_string())?;
-    let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_BYTES);
-    let mut request = Link::request(caller, question);
+    let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
+    let mut request = Loopback::request(caller, question);
     // All readers share the figures, and each is shown a part of them.
     let server = Principal::new("console", Rights::ALL);
-    introduce(node, member.id, member.internal, &server, request.metadata_mut())?;
-    match timeout(WITHIN, client.get_figures(request)).await {
+    attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
+    match timeout(NODE_TIMEOUT, client.get_figures(request)).await {
         Ok(Ok(figures)) => Ok(figures.into_inner()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
             Err(format!("its release {} is too old for that", member.version))
@@ -120,13 +118,13 @@ pub(super) async fn ask(
     }
 }
 
-impl Seen {
+impl ClusterStats {
     fn add(&mut self, id: NodeId, told: Result<Figures, String>) {
         let Figures { streams, subscriptions, connectors, up_ms, is_read_only, log_bytes, free_bytes } =
             match told {
                 Ok(figures) => figures,
                 Err(why) => {
-                    self.nodes.insert(id, Told::Nothing(why));
+                    self.nodes.insert(id, NodeReport::Nothing(why));
                     return;
                 }
             };
@@ -137,7 +135,7 @@ impl Seen {
             all.id = stream.id;
             add(all, stream);
         }
-        let figures = NodeFigures {
+        let figures = NodeSummary {
             traffic,
             subscriptions: subscriptions.len(),
             connectors: connectors.len(),
@@ -146,7 +144,7 @@ impl Seen {
             log_bytes,
             free_bytes,
         };
-        self.nodes.insert(id, Told::Figures(figures));
+        self.nodes.insert(id, NodeReport::Figures(figures));
         let subscriptions = subscriptions.into_iter().map(|figures| (figures.id.clone(), (id, figures)));
         self.subscriptions.extend(subscriptions);
         self.connectors.extend(connectors.into_iter().map(|figures| (figures.name.clone(), figures)));
@@ -179,7 +177,7 @@ mod tests {
 
     #[test]
     fn what_several_nodes_take_of_one_stream_is_one_sum() {
-        let mut seen = Seen::default();
+        let mut seen = ClusterStats::default();
         let told = |streams| Ok(Figures { streams, ..Figures::default() });
         seen.add(NodeId(1), told(vec![stream(7, 2.0), stream(8, 1.0)]));
         seen.add(NodeId(2), told(vec![stream(7, 3.0)]));
@@ -187,8 +185,8 @@ mod tests {
         assert_eq!((seen.streams[&7].id, seen.streams[&7].records_in), (7, 5.0));
         assert_eq!((seen.traffic(|_| true).records_in, seen.traffic(|_| true).bytes_out), (6.0, 3.0));
         assert_eq!(seen.traffic(|id| id == 8).records_in, 1.0);
-        assert_eq!(seen.nodes[&NodeId(3)], Told::Nothing("it does not answer".into()));
-        let Told::Figures(second) = &seen.nodes[&NodeId(2)] else { panic!("it has told them") };
+        assert_eq!(seen.nodes[&NodeId(3)], NodeReport::Nothing("it does not answer".into()));
+        let NodeReport::Figures(second) = &seen.nodes[&NodeId(2)] else { panic!("it has told them") };
         assert_eq!(second.traffic.records_in, 3.0);
     }
 }

@@ -1,10 +1,10 @@
 //! Connectors: what they do, and why not.
 
-use super::cluster::Seen;
+use super::cluster::ClusterStats;
 use super::listing::{Listing, Page};
 use super::view::View;
-use super::within;
-use crate::api::figures;
+use super::with_store_timeout;
+use crate::api::node_stats;
 use crate::http::problem::Problem;
 use crate::io::Shown;
 use crate::node::access::Access;
@@ -46,10 +46,10 @@ pub(super) struct Row {
 }
 
 /// Its owner knows best; every node knows what that wrote down last.
-fn row(shown: &Shown, seen: &Seen) -> Row {
+fn row(shown: &Shown, seen: &ClusterStats) -> Row {
     let told = seen.connectors.get(&shown.definition.name).cloned();
     let ConnectorFigures { name, status, line, error, failures, restarts, next_ms, records, bytes } =
-        told.unwrap_or_else(|| figures::connector(shown));
+        told.unwrap_or_else(|| node_stats::connector(shown));
     Row {
         name,
         kind: shown.definition.kind.name(),
@@ -68,7 +68,7 @@ fn row(shown: &Shown, seen: &Seen) -> Row {
 
 /// All there are. Who runs them stands in the store.
 pub(super) async fn all(node: &Access) -> Result<Vec<Shown>, Problem> {
-    within(node.seen_connectors()).await
+    with_store_timeout(node.visible_connectors()).await
 }
 
 pub(super) async fn list(
@@ -112,7 +112,8 @@ pub(super) async fn show(
     View { node, seen, .. }: View,
     Path(name): Path<String>,
 ) -> Result<Json<Detail>, Problem> {
-    let shown = within(async { node.connector(&name).await?.connectors.get(&name).await }).await?;
+    let shown =
+        with_store_timeout(async { node.connector(&name).await?.connectors.get(&name).await }).await?;
     Ok(Json(Detail {
         row: row(&shown, &seen),
         created_ms: shown.definition.created_ms,

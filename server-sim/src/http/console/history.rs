@@ -11,17 +11,17 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// How often this node looks whether its log takes appends.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What this node has seen of every node.
 #[derive(Debug)]
 pub(super) struct History {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Conditions>>,
     _follows: DropGuard,
 }
 
 #[derive(Debug, Default)]
-struct Seen(BTreeMap<NodeId, Condition>);
+struct Conditions(BTreeMap<NodeId, Condition>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Condition {
@@ -36,7 +36,7 @@ struct Condition {
 impl History {
     /// Follows the nodes of the cluster until this is dropped.
     pub(super) fn follow(context: &HttpContext) -> History {
-        let (seen, stop) = (Arc::new(Mutex::new(Seen::default())), CancellationToken::new());
+        let (seen, stop) = (Arc::new(Mutex::new(Conditions::default())), CancellationToken::new());
         let (kept, ended, node) = (seen.clone(), stop.clone(), context.node.clone());
         let follow = async move {
             let of = Arc::downgrade(node.wait().await);
@@ -48,7 +48,7 @@ impl History {
                 lock(&kept).note(&now, !node.as_server().log.figures().is_writable, now_ms());
                 drop(node);
                 // The log sends no notice when it stops accepting appends.
-                if let Ok(Err(_)) = timeout(LOOK_EVERY, members.changed()).await {
+                if let Ok(Err(_)) = timeout(POLL_INTERVAL, members.changed()).await {
                     return;
                 }
             }
@@ -71,11 +71,11 @@ impl History {
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+fn lock(seen: &Mutex<Conditions>) -> MutexGuard<'_, Conditions> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Seen {
+impl Conditions {
     fn note(&mut self, members: &Members, is_read_only: bool, now_ms: u64) {
         self.0.retain(|id, _| members.get(*id).is_some());
         for member in members.nodes.values() {
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_change_is_remembered_and_what_was_there_before_has_no_time() {
-        let mut seen = Seen::default();
+        let mut seen = Conditions::default();
         let address = "127.0.0.1:1".parse().unwrap();
         let mut member = Member::alive(NodeId(1), address, Phase::Running);
         let mut noted = |member: &Member, is_read_only, now| {

@@ -4,7 +4,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Rows of one page.
-const ROWS: usize = 50;
+const PAGE_ROWS: usize = 50;
 
 /// What a page asks for. `S` says by what a list is sorted.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -52,9 +52,9 @@ impl<S> Listing<S> {
 /// One page of a list.
 pub(super) fn cut<R>(rows: Vec<R>, page: usize) -> Page<R> {
     let total = rows.len();
-    let pages = total.div_ceil(ROWS).max(1);
+    let pages = total.div_ceil(PAGE_ROWS).max(1);
     let page = page.clamp(1, pages);
-    Page { total, page, pages, rows: rows.into_iter().skip((page - 1) * ROWS).take(ROWS).collect() }
+    Page { total, page, pages, rows: rows.into_iter().skip((page - 1) * PAGE_ROWS).take(PAGE_ROWS).collect() }
 }
 
 impl<R> Page<R> {

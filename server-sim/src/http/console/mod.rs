@@ -7,19 +7,19 @@
 //! | `history` | since when nodes are as they are |
 //! | `view` | what most views are made of |
 //! | `listing` | lists that are filtered, sorted and cut into pages |
-//! | `newest`, `log_end` | the end of a shard, and of a connector's log |
+//! | `shard_tail`, `log_tail` | the end of a shard, and of a connector's log |
 //! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records` | what its views show |
 
 mod cluster;
 mod connectors;
 mod history;
 mod listing;
-mod log_end;
-mod newest;
+mod log_tail;
 mod overview;
 mod page;
 mod queries;
 mod records;
+mod shard_tail;
 mod streams;
 mod subscriptions;
 mod view;
@@ -31,7 +31,7 @@ use crate::store::now_ms;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Extension, Router};
-use cluster::Cluster;
+use cluster::StatsCache;
 use history::History;
 use serde_json::Value;
 use std::sync::Arc;
@@ -40,24 +40,24 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Calls at a time that read records. Further ones wait.
-const READS: usize = 4;
+const MAX_CONCURRENT_READS: usize = 4;
 
 /// How long the store may take to answer.
-const STORE_WITHIN: Duration = Duration::from_secs(5);
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the calls of all pages share.
 #[derive(Debug)]
 struct Console {
-    cluster: Cluster,
+    cluster: StatsCache,
     history: History,
     reads: Semaphore,
 }
 
 pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
     let console = Arc::new(Console {
-        cluster: Cluster::default(),
+        cluster: StatsCache::default(),
         history: History::follow(context),
-        reads: Semaphore::new(READS),
+        reads: Semaphore::new(MAX_CONCURRENT_READS),
     });
     Router::new()
         .route("/console/overview", get(overview::show))
@@ -69,7 +69,7 @@ pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
         .route("/console/subscriptions/{id}", get(subscriptions::show))
         .route("/console/connectors", get(connectors::list))
         .route("/console/connectors/{name}", get(connectors::show))
-        .route("/console/connectors/{name}/log", get(log_end::show))
+        .route("/console/connectors/{name}/log", get(log_tail::show))
         .route("/console/queries", get(queries::list))
         .route("/console/queries/{name}", get(queries::show))
         .layer(Extension(console))
@@ -77,8 +77,8 @@ pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
 }
 
 /// Waits for an answer that the store may be asked for. The page shows what is missing instead of waiting with it.
-async fn within<T>(asked: impl Future<Output = Result<T, ServerError>>) -> Result<T, Problem> {
-    match timeout(STORE_WITHIN, asked).await {
+async fn with_store_timeout<T>(asked: impl Future<Output = Result<T, ServerError>>) -> Result<T, Problem> {
+    match timeout(STORE_TIMEOUT, asked).await {
         Ok(answer) => answer.map_err(|error| problem(&error)),
         Err(_) => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the store does not answer")),
     }

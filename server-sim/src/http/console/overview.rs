@@ -1,12 +1,12 @@
 //! The first view: how the cluster is, and what needs a look.
 
-use super::cluster::{NodeFigures, Seen, Told};
+use super::cluster::{ClusterStats, NodeReport, NodeSummary};
 use super::connectors::all;
 use super::now_ms;
 use super::queries::{self, Row};
 use super::streams::Traffic;
 use super::view::View;
-use crate::api::figures;
+use crate::api::node_stats;
 use crate::cluster::{Member, MemberState, Phase};
 use crate::http::problem::Problem;
 use crate::io::Shown;
@@ -16,9 +16,9 @@ use serde::Serialize;
 use std::collections::HashSet;
 
 /// Connectors, queries and subscriptions that are named; the others are counted.
-const NAMED: usize = 5;
+const MAX_NAMED_ALERTS: usize = 5;
 /// A subscription without consumers or a query whose oldest record waits longer than this needs a look.
-const WAITS_LONG_MS: u64 = 60_000;
+const LAG_ALERT_MS: u64 = 60_000;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
@@ -37,12 +37,12 @@ pub(super) struct Overview {
     connectors: Option<usize>,
     queries: Option<usize>,
     traffic: Traffic,
-    missing_copies: Vec<MissingCopies>,
-    failed_connectors: Troubles,
-    failed_queries: Troubles,
+    missing_copies: Vec<MissingReplicas>,
+    failed_connectors: Alerts,
+    failed_queries: Alerts,
     /// Those that run, and have not read a record for a while that waits for them.
-    slow_queries: Troubles,
-    waiting_subscriptions: Troubles,
+    slow_queries: Alerts,
+    waiting_subscriptions: Alerts,
 }
 
 #[derive(Debug, Serialize)]
@@ -66,20 +66,20 @@ struct Node {
 
 /// Streams that lack copies of their records.
 #[derive(Debug, Serialize)]
-struct MissingCopies {
+struct MissingReplicas {
     is_reachable: bool,
     text: String,
 }
 
 /// Things that need a look, the worst ones by name.
 #[derive(Debug, Default, PartialEq, Serialize)]
-struct Troubles {
+struct Alerts {
     total: usize,
-    first: Vec<Trouble>,
+    first: Vec<Alert>,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
-struct Trouble {
+struct Alert {
     name: String,
     why: String,
     records: u64,
@@ -91,16 +91,16 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
     let (connectors, queries) = tokio::join!(all(&node), queries::all(&node));
     let (connectors, queries) = (connectors.ok(), queries.ok());
     let rows = queries.iter().flatten().map(|shown| Row::of(shown, &seen)).collect::<Vec<_>>();
-    let streams: HashSet<u64> = node.seen_streams("").iter().map(|stream| stream.id.0).collect();
-    let subscriptions = node.seen_subscriptions("");
+    let streams: HashSet<u64> = node.visible_streams("").iter().map(|stream| stream.id.0).collect();
+    let subscriptions = node.visible_subscriptions("");
     let subscriptions: HashSet<&str> =
         subscriptions.iter().map(|definition| definition.id.as_str()).collect();
     let describe = |member: &Member| {
         let told = seen.nodes.get(&member.id);
         let (mut shown, id) = (Node::of(member), member.id);
         match told {
-            Some(Told::Figures(figures)) => shown.fill(figures),
-            Some(Told::Nothing(why)) => shown.missing = Some(why.clone()),
+            Some(NodeReport::Figures(figures)) => shown.fill(figures),
+            Some(NodeReport::Nothing(why)) => shown.missing = Some(why.clone()),
             None if members.is_gone(id) => {}
             None => shown.missing = Some("it has just come".to_owned()),
         }
@@ -119,7 +119,7 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         connectors: connectors.as_ref().map(Vec::len),
         queries: queries.as_ref().map(Vec::len),
         traffic: Traffic::of(&seen.traffic(|id| streams.contains(&id))),
-        missing_copies: node.copy_notices().into_iter().map(MissingCopies::from).collect(),
+        missing_copies: node.copy_notices().into_iter().map(MissingReplicas::from).collect(),
         failed_connectors: failed(&connectors.unwrap_or_default(), &seen),
         failed_queries: aborted(&rows),
         slow_queries: slow(&rows, now_ms()),
@@ -127,9 +127,9 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
     }))
 }
 
-impl From<CopyNotice> for MissingCopies {
+impl From<CopyNotice> for MissingReplicas {
     fn from(CopyNotice { is_reachable, text, .. }: CopyNotice) -> Self {
-        MissingCopies { is_reachable, text }
+        MissingReplicas { is_reachable, text }
     }
 }
 
@@ -163,7 +163,7 @@ impl Node {
         }
     }
 
-    fn fill(&mut self, figures: &NodeFigures) {
+    fn fill(&mut self, figures: &NodeSummary) {
         self.up_ms = Some(figures.up_ms);
         self.traffic = Some(Traffic::of(&figures.traffic));
         self.subscriptions = Some(figures.subscriptions);
@@ -174,57 +174,57 @@ impl Node {
     }
 }
 
-fn failed(all: &[Shown], seen: &Seen) -> Troubles {
+fn failed(all: &[Shown], seen: &ClusterStats) -> Alerts {
     let known = all.iter().map(|shown| {
-        let own = || figures::connector(shown);
+        let own = || node_stats::connector(shown);
         seen.connectors.get(&shown.definition.name).cloned().unwrap_or_else(own)
     });
     let failed: Vec<_> = known.filter(|connector| connector.status == "FAILED").collect();
-    let (total, failed) = (failed.len(), failed.into_iter().take(NAMED));
-    let trouble = failed.map(|connector| Trouble {
+    let (total, failed) = (failed.len(), failed.into_iter().take(MAX_NAMED_ALERTS));
+    let trouble = failed.map(|connector| Alert {
         name: connector.name,
         why: connector.line,
         records: connector.records,
         since_ms: None,
     });
-    Troubles { total, first: trouble.collect() }
+    Alerts { total, first: trouble.collect() }
 }
 
 /// Queries that do not go on by themselves.
-fn aborted(all: &[Row]) -> Troubles {
+fn aborted(all: &[Row]) -> Alerts {
     let aborted = || all.iter().filter(|query| query.status == "ABORTED");
-    let first = aborted().take(NAMED).map(|query| Trouble {
+    let first = aborted().take(MAX_NAMED_ALERTS).map(|query| Alert {
         name: query.name.clone(),
         why: query.trouble.clone().unwrap_or_default(),
         records: query.records_behind,
         since_ms: None,
     });
-    Troubles { total: aborted().count(), first: first.collect() }
+    Alerts { total: aborted().count(), first: first.collect() }
 }
 
 /// Queries that are to run while a record has waited for long, those whose record has waited longest first.
-fn slow(all: &[Row], now_ms: u64) -> Troubles {
+fn slow(all: &[Row], now_ms: u64) -> Alerts {
     let is_slow = |query: &&Row| {
         ["RUNNING", "RESUMING"].contains(&query.status)
             && query.oldest_ms.is_some_and(|oldest| waits_long(oldest, now_ms))
     };
     let mut slow: Vec<&Row> = all.iter().filter(is_slow).collect();
     slow.sort_by_key(|query| query.oldest_ms);
-    let first = slow.iter().take(NAMED).map(|query| Trouble {
+    let first = slow.iter().take(MAX_NAMED_ALERTS).map(|query| Alert {
         name: query.name.clone(),
         why: query.trouble.clone().unwrap_or_default(),
         records: query.records_behind,
         since_ms: query.oldest_ms,
     });
-    Troubles { total: slow.len(), first: first.collect() }
+    Alerts { total: slow.len(), first: first.collect() }
 }
 
 fn waits_long(oldest_ms: u64, now_ms: u64) -> bool {
-    now_ms.saturating_sub(oldest_ms) > WAITS_LONG_MS
+    now_ms.saturating_sub(oldest_ms) > LAG_ALERT_MS
 }
 
 /// Subscriptions that no consumer reads while records wait, those that have waited longest first.
-fn waiting(is_seen: impl Fn(&str) -> bool, seen: &Seen, now_ms: u64) -> Troubles {
+fn waiting(is_seen: impl Fn(&str) -> bool, seen: &ClusterStats, now_ms: u64) -> Alerts {
     let waits = |oldest_ms: u64| oldest_ms > 0 && waits_long(oldest_ms, now_ms);
     let mut waiting: Vec<_> = seen
         .subscriptions
@@ -234,13 +234,13 @@ fn waiting(is_seen: impl Fn(&str) -> bool, seen: &Seen, now_ms: u64) -> Troubles
         .filter(|subscription| subscription.consumer_count == 0 && waits(subscription.oldest_ms))
         .collect();
     waiting.sort_unstable_by_key(|subscription| (subscription.oldest_ms, &subscription.id));
-    let first = waiting.iter().take(NAMED).map(|subscription| Trouble {
+    let first = waiting.iter().take(MAX_NAMED_ALERTS).map(|subscription| Alert {
         name: subscription.id.clone(),
         why: "no consumer reads it".to_owned(),
         records: subscription.records_behind,
         since_ms: Some(subscription.oldest_ms),
     });
-    Troubles { total: waiting.len(), first: first.collect() }
+    Alerts { total: waiting.len(), first: first.collect() }
 }
 
 #[cfg(test)]
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn subscriptions_that_wait_without_a_consumer_are_named_oldest_first() {
-        let mut seen = Seen::default();
+        let mut seen = ClusterStats::default();
         for (id, oldest_ms, consumer_count) in
             [("new", 950_000, 0), ("old", 10, 0), ("older", 5, 0), ("read", 1, 2), ("done", 0, 0)]
         {

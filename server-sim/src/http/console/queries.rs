@@ -1,9 +1,9 @@
 //! Queries: how far they are, what they dropped, and why they wait.
 
-use super::cluster::Seen;
+use super::cluster::ClusterStats;
 use super::listing::{Listing, Page};
 use super::view::View;
-use super::within;
+use super::with_store_timeout;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use crate::query::Shown;
@@ -42,7 +42,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of(shown: &Shown, seen: &Seen) -> Row {
+    pub(super) fn of(shown: &Shown, seen: &ClusterStats) -> Row {
         let Shown { definition, report, node, behind } = shown;
         let result = &definition.result;
         Row {
@@ -64,7 +64,7 @@ impl Row {
 
 /// All that the reader of the page may see.
 pub(super) async fn all(node: &Access) -> Result<Vec<Shown>, Problem> {
-    within(async { Ok(node.seen_queries().await) }).await
+    with_store_timeout(async { Ok(node.visible_queries().await) }).await
 }
 
 pub(super) async fn list(
@@ -120,7 +120,7 @@ pub(super) async fn show(
     View { node, seen, .. }: View,
     Path(name): Path<String>,
 ) -> Result<Json<Detail>, Problem> {
-    let shown = within(node.seen_query(&name)).await?;
+    let shown = with_store_timeout(node.visible_query(&name)).await?;
     let Shown { definition, report, .. } = &shown;
     let reasons = report.dropped.iter().map(|(reason, dropped)| Reason {
         reason: reason.clone(),

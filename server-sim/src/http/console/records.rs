@@ -1,7 +1,7 @@
 //! Records: the newest ones of a stream, and one as a whole.
 
-use super::newest::newest as newest_batches;
-use super::{Console, problem, within};
+use super::shard_tail::shard_tail as newest_batches;
+use super::{Console, problem, with_store_timeout};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::HttpContext;
@@ -26,22 +26,22 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 /// Records of a list.
-const RECORDS: usize = 50;
+const MAX_RECORDS: usize = 50;
 /// Shards that are read for one.
-const SHARDS: usize = 64;
+const MAX_SHARDS: usize = 64;
 /// Of which so many at a time.
-const AT_A_TIME: usize = 8;
+const MAX_CONCURRENT_SHARDS: usize = 8;
 /// Most bytes that are read for a list, over all shards; one batch of each is read whatever its size.
-const LIST_BYTES: usize = 8 << 20;
+const MAX_LIST_BYTES: usize = 8 << 20;
 /// Bytes of a payload in a list, and of one alone.
-const SHORT: usize = 1024;
-const LONG: usize = 1 << 20;
+const MAX_PREVIEW_BYTES: usize = 1024;
+const MAX_DETAIL_BYTES: usize = 1 << 20;
 /// Bytes of binary data that are shown.
-const BINARY: usize = 4096;
+const MAX_BINARY_BYTES: usize = 4096;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(super) struct RecordParams {
     /// Only this one.
     shard: Option<ShardId>,
     /// The state of the list that the page has.
@@ -89,13 +89,13 @@ pub(super) async fn newest(
     Extension(caller): Extension<Caller>,
     Extension(console): Extension<Arc<Console>>,
     Path(name): Path<String>,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<RecordParams>,
 ) -> Result<Response, Problem> {
     let node = context.node()?.for_caller(caller.principal);
     let unread = |error: StoreError| problem(&error.into());
     let resources = node.stream(Right::Read, &name).map_err(|error| problem(&error))?;
     let Resources { streams, uncounted_log: log, .. } = resources;
-    let found = within(streams.find(&name)).await?;
+    let found = with_store_timeout(streams.find(&name)).await?;
     let of = found.ok_or_else(|| problem(&ServerError::new(Class::StreamNotFound, name)))?;
     let wanted = of.shards.iter().map(|shard| shard.id);
     let wanted = wanted.filter(|shard| asked.shard.is_none_or(|only| only == *shard));
@@ -106,8 +106,8 @@ pub(super) async fn newest(
             ends.push((shard, tail));
         }
     }
-    let is_part = ends.len() > SHARDS;
-    ends.truncate(SHARDS);
+    let is_part = ends.len() > MAX_SHARDS;
+    ends.truncate(MAX_SHARDS);
     let mut hasher = DefaultHasher::new();
     ends.hash(&mut hasher);
     let state = format!("{:x}", hasher.finish());
@@ -116,9 +116,9 @@ pub(super) async fn newest(
     }
     // It is never closed.
     let _turn = console.reads.acquire().await.ok();
-    let bytes = LIST_BYTES / ends.len().max(1);
+    let bytes = MAX_LIST_BYTES / ends.len().max(1);
     let read = stream::iter(ends).map(|(shard, _)| async move {
-        let batches = newest_batches(&**log, shard, RECORDS as u64, bytes).await?;
+        let batches = newest_batches(&**log, shard, MAX_RECORDS as u64, bytes).await?;
         // A time that a clock gave while it was ahead makes no batch newer than those behind it.
         let mut next_ms = u64::MAX;
         Ok::<_, StoreError>(batches.into_iter().rev().map(move |batch| {
@@ -126,17 +126,17 @@ pub(super) async fn newest(
             (next_ms, shard, batch)
         }))
     });
-    let read = async { Ok(read.buffer_unordered(AT_A_TIME).try_collect::<Vec<_>>().await?) };
-    let read = within(read).await?;
+    let read = async { Ok(read.buffer_unordered(MAX_CONCURRENT_SHARDS).try_collect::<Vec<_>>().await?) };
+    let read = with_store_timeout(read).await?;
     let mut batches: Vec<(u64, ShardId, StoredBatch)> = read.into_iter().flatten().collect();
     batches.sort_unstable_by_key(|(time_ms, _, batch)| std::cmp::Reverse((*time_ms, batch.lsn)));
     let charge = context.memory.content(largest(batches.iter().map(|(_, _, batch)| batch))).await?;
     let records = open(move || {
         let _charge = charge;
-        let mut records = Vec::with_capacity(RECORDS);
+        let mut records = Vec::with_capacity(MAX_RECORDS);
         for (_, shard, batch) in batches {
-            take_newest(shard, &batch, RECORDS - records.len(), &mut records);
-            if records.len() >= RECORDS {
+            take_newest(shard, &batch, MAX_RECORDS - records.len(), &mut records);
+            if records.len() >= MAX_RECORDS {
                 break;
             }
         }
@@ -177,7 +177,7 @@ pub(super) async fn show(
             Err(error) => Err(error.into()),
         }
     };
-    let batches = within(read).await?;
+    let batches = with_store_timeout(read).await?;
     let batch = batches.into_iter().find(|batch| batch.lsn == id.batch_id).ok_or_else(gone)?;
     let charge = context.memory.content(largest([&batch])).await?;
     let record = open(move || {
@@ -187,7 +187,7 @@ pub(super) async fn show(
             Err(why) => return Some(damaged(id, &batch, why)),
         };
         let record = unpacked.records().get(id.batch_index as usize)?;
-        Some(describe(id, batch.time_ms, record, LONG))
+        Some(describe(id, batch.time_ms, record, MAX_DETAIL_BYTES))
     });
     let stream = streams.by_shard(id.shard_id).filter(|stream| !stream.archived);
     let stream = stream.map(|stream| stream.name.clone());
@@ -219,7 +219,9 @@ fn take_newest(shard: ShardId, batch: &StoredBatch, most: usize, into: &mut Vec<
         Ok(unpacked) => {
             let numbered: Vec<_> = (0..).zip(unpacked.records()).collect();
             let newest = numbered.into_iter().rev().take(most);
-            into.extend(newest.map(|(index, record)| describe(id(index), batch.time_ms, record, SHORT)));
+            into.extend(
+                newest.map(|(index, record)| describe(id(index), batch.time_ms, record, MAX_PREVIEW_BYTES)),
+            );
         }
         Err(why) => into.push(damaged(id(0), batch, why)),
     }
@@ -246,13 +248,13 @@ fn describe(id: RecordId, time_ms: u64, encoded: &[u8], most: usize) -> Record {
     let (kind, (text, is_cut)) = match Content::read(encoded, &mut scratch) {
         Content::Object(text) => (Kind::Json, shorten(text, most)),
         Content::Text(text) => (Kind::Text, shorten(text, most)),
-        Content::Binary(bytes) => (Kind::Binary, digits(bytes, most.min(BINARY))),
+        Content::Binary(bytes) => (Kind::Binary, digits(bytes, most.min(MAX_BINARY_BYTES))),
     };
     let attributes = header.attributes.into_iter().map(|(name, value)| (name, shorten(&value, most).0));
     Record {
         id: id.to_string(),
         time_ms,
-        key: shorten(&header.key, SHORT).0,
+        key: shorten(&header.key, MAX_PREVIEW_BYTES).0,
         attributes: attributes.collect(),
         kind,
         size: payload.len(),
@@ -308,11 +310,14 @@ mod tests {
 
     #[test]
     fn long_payloads_are_cut_between_characters() {
-        let payload = "é".repeat(SHORT);
+        let payload = "é".repeat(MAX_PREVIEW_BYTES);
         let mut records = Vec::new();
         take_newest(7, &stored(&[payload.as_bytes()], 1), 1, &mut records);
         let Record { size, text, is_cut, key, .. } = &records[0];
-        assert_eq!((*size, text.len(), *is_cut, key.as_str()), (2 * SHORT, SHORT, true, "k"));
+        assert_eq!(
+            (*size, text.len(), *is_cut, key.as_str()),
+            (2 * MAX_PREVIEW_BYTES, MAX_PREVIEW_BYTES, true, "k")
+        );
         assert_eq!(shorten("é", 1), (String::new(), true));
         assert_eq!(digits(&[1, 2, 3], 2), ("01 02".to_owned(), true));
     }

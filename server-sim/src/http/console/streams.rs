@@ -2,7 +2,7 @@
 
 use super::listing::{Listing, Page, cut};
 use super::view::View;
-use super::{problem, within};
+use super::{problem, with_store_timeout};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
@@ -61,11 +61,11 @@ pub(super) async fn list(
 ) -> Result<Json<Page<Row>>, Problem> {
     let traffic = |stream: &Stream| seen.streams.get(&stream.id.0).map(Traffic::of).unwrap_or_default();
     let matches = listing.matcher();
-    let mut streams = node.seen_streams("");
+    let mut streams = node.visible_streams("");
     streams.retain(|stream| matches(&stream.name));
     let page = listing.cut(streams, |streams| sort(streams, listing.sort, traffic));
     let mut readers = HashMap::new();
-    for subscription in node.seen_subscriptions("") {
+    for subscription in node.visible_subscriptions("") {
         *readers.entry(subscription.stream).or_insert(0) += 1;
     }
     Ok(Json(page.map(|stream| Row {
@@ -122,20 +122,20 @@ struct ShardRow {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct OfShards {
+pub(super) struct ShardParams {
     page: usize,
 }
 
 pub(super) async fn show(
     View { node, seen, .. }: View,
     Path(name): Path<String>,
-    Query(asked): Query<OfShards>,
+    Query(asked): Query<ShardParams>,
 ) -> Result<Json<Detail>, Problem> {
     let resources = node.stream(Right::Describe, &name).map_err(|error| problem(&error))?;
     let Resources { streams, log, .. } = resources;
-    let found = within(streams.find(&name)).await?;
+    let found = with_store_timeout(streams.find(&name)).await?;
     let stream = found.ok_or_else(|| problem(&ServerError::new(Class::StreamNotFound, name)))?;
-    let readers = node.seen_subscriptions("").into_iter();
+    let readers = node.visible_subscriptions("").into_iter();
     let readers = readers.filter(|subscription| subscription.stream == stream.id);
     let part = |point: u128| point as f64 / u128::MAX as f64;
     // One that is being deleted has nothing any more.

@@ -1,9 +1,9 @@
 //! Subscriptions: how far they are behind, and who reads them.
 
-use super::cluster::ask;
+use super::cluster::fetch_report;
 use super::listing::{Listing, Page, cut};
 use super::view::View;
-use super::{problem, within};
+use super::{problem, with_store_timeout};
 use crate::auth::Right;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
@@ -66,7 +66,7 @@ pub(super) async fn list(
     Query(listing): Query<Listing<Sort>>,
 ) -> Result<Json<Page<Row>>, Problem> {
     let matches = listing.matcher();
-    let all = node.seen_subscriptions("").into_iter().map(|definition| {
+    let all = node.visible_subscriptions("").into_iter().map(|definition| {
         let stream = stream_name(&node, &definition);
         Row::new(definition.id.clone(), stream, seen.subscriptions.get(&definition.id))
     });
@@ -124,7 +124,7 @@ struct ShardRow {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct OfShards {
+pub(super) struct ShardParams {
     page: usize,
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn show(
     State(context): State<HttpContext>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
-    Query(asked): Query<OfShards>,
+    Query(asked): Query<ShardParams>,
 ) -> Result<Json<Detail>, Problem> {
     let node = context.node()?.for_caller(caller.principal.clone());
     let found = node.subscription(Right::Describe, &id);
@@ -140,11 +140,11 @@ pub(super) async fn show(
     let definition = definition.map_err(|error| problem(&error))?;
     let told = async {
         let owner = async { Ok(node.ownership.owner_of(Kind::Subscription, &id).await?) };
-        let owner = within(owner).await.map_err(|problem| problem.message)?;
+        let owner = with_store_timeout(owner).await.map_err(|problem| problem.message)?;
         let members = node.members();
         let member = members.get(owner).ok_or_else(|| format!("node {owner} is gone"))?;
         let question = FiguresRequest { subscription: id.clone() };
-        let told = ask(&node, member, &caller, question).await;
+        let told = fetch_report(&node, member, &caller, question).await;
         let figures = told.map_err(|why| format!("node {owner} serves it, and {why}"))?;
         let figures = figures.subscriptions.into_iter().next();
         figures.map(|figures| (owner, figures)).ok_or_else(|| format!("node {owner} does not know it"))

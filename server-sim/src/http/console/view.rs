@@ -1,7 +1,7 @@
 //! What most views are made of.
 
 use super::Console;
-use super::cluster::Seen;
+use super::cluster::ClusterStats;
 use crate::http::HttpContext;
 use crate::http::problem::Problem;
 use crate::http::token::Caller;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub(super) struct View {
     pub(super) node: Access,
     pub(super) console: Arc<Console>,
-    pub(super) seen: Arc<Seen>,
+    pub(super) seen: Arc<ClusterStats>,
 }
 
 impl FromRequestParts<HttpContext> for View {

@@ -1,7 +1,7 @@
 //! The log and the disk.
 
 use super::Snapshot;
-use super::page::{NO_LABELS, Page, Spread};
+use super::page::{Distribution, NO_LABELS, Page};
 use crate::stats::Histogram;
 use std::fmt;
 
@@ -68,10 +68,10 @@ fn disk(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauge("hstream_disk_free_bytes", "What is free on that disk.", free)
 }
 
-fn spread(durations: &Histogram) -> Spread {
+fn spread(durations: &Histogram) -> Distribution {
     let (sum, counts) = durations.spread();
     let seconds = |below_us: Option<u64>| below_us.map_or(f64::INFINITY, |us| us as f64 / 1e6);
-    Spread {
+    Distribution {
         sum: sum.as_secs_f64(),
         counts: counts.into_iter().map(|(below_us, count)| (seconds(below_us), count)).collect(),
     }

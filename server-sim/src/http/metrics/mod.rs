@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `page` | families with their samples, written as the library has it |
 //! | `format` | the text format that was asked for |
-//! | `published` | names of the published exporter, so that its dashboards work |
+//! | `exporter` | names of the published exporter, so that its dashboards work |
 //! | `node` | this node: its release, its process, its phase, its limits |
 //! | `cluster` | membership, gossip, the lease |
 //! | `log` | the log and the disk |
@@ -14,19 +14,19 @@
 //! Everything is read when it is asked for. A scrape asks the store once at most, whatever there is.
 
 mod cluster;
+mod exporter;
 mod format;
 mod log;
 mod node;
 mod page;
 #[cfg(target_os = "linux")]
 mod process;
-mod published;
 mod queries;
 mod streams;
 
 use super::problem::Problem;
 use super::token::Caller;
-use super::{AnswerMemory, HttpContext};
+use super::{HttpContext, ResponseMemory};
 use crate::auth::Right;
 use crate::io::Shown;
 use crate::node::context::NodeContext;
@@ -38,19 +38,19 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
+use exporter::Scrapes;
 use format::Format;
 use page::Page;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Registry;
-use published::Scrapes;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 /// Longest wait for what only the store can tell.
-const STORE_WITHIN: Duration = Duration::from_secs(1);
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn routes() -> Router<HttpContext> {
     let scrapes = Arc::new(Scrapes::default());
@@ -94,7 +94,7 @@ async fn scrape(
 #[derive(Debug)]
 struct Snapshot {
     node: Arc<NodeContext>,
-    memory: AnswerMemory,
+    memory: ResponseMemory,
     scrapes: Arc<Scrapes>,
     lags: Vec<SubscriptionLag>,
     connectors: Vec<Shown>,
@@ -103,9 +103,9 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    async fn take(node: Arc<NodeContext>, memory: AnswerMemory, scrapes: Arc<Scrapes>) -> Snapshot {
-        let connectors = timeout(STORE_WITHIN, node.as_server().connectors.list());
-        let queries = timeout(STORE_WITHIN, node.as_server().queries.list());
+    async fn take(node: Arc<NodeContext>, memory: ResponseMemory, scrapes: Arc<Scrapes>) -> Snapshot {
+        let connectors = timeout(STORE_TIMEOUT, node.as_server().connectors.list());
+        let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
         let lags = node.as_server().subscriptions.lags();
         let (lags, connectors, queries) = tokio::join!(lags, connectors, queries);
         let connectors = connectors.ok().and_then(Result::ok).unwrap_or_default();
@@ -124,6 +124,6 @@ impl Collector for Snapshot {
         log::write(self, &mut page)?;
         streams::write(self, &mut page)?;
         queries::write(self, &mut page)?;
-        published::write(self, &mut page)
+        exporter::write(self, &mut page)
     }
 }

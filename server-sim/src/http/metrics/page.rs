@@ -19,7 +19,7 @@ pub(super) const NO_LABELS: [(&str, &str); 0] = [];
 
 /// Durations that were counted.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Spread {
+pub(super) struct Distribution {
     /// Of all of them.
     pub(super) sum: f64,
     /// How many lay between the bound before and this one. The last bound is infinite.
@@ -105,7 +105,7 @@ impl<'a> Page<'a> {
         name: &str,
         help: &str,
         labels: &impl EncodeLabelSet,
-        spread: &Spread,
+        spread: &Distribution,
     ) -> fmt::Result {
         let all = spread.counts.iter().map(|(_, count)| count).sum();
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;

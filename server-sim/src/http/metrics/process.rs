@@ -6,7 +6,7 @@ use procfs::{ProcResult, boot_time_secs, page_size, ticks_per_second};
 use std::fmt;
 
 pub(super) fn write(page: &mut Page<'_>) -> fmt::Result {
-    match Figures::read() {
+    match ProcessStats::read() {
         Ok(process) => process.write(page),
         // Without /proc there is nothing to tell.
         Err(error) => {
@@ -17,7 +17,7 @@ pub(super) fn write(page: &mut Page<'_>) -> fmt::Result {
 }
 
 /// What the operating system says of this process.
-struct Figures {
+struct ProcessStats {
     cpu_seconds: f64,
     resident: u64,
     virtual_memory: u64,
@@ -27,15 +27,15 @@ struct Figures {
     started: f64,
 }
 
-impl Figures {
-    fn read() -> ProcResult<Figures> {
+impl ProcessStats {
+    fn read() -> ProcResult<ProcessStats> {
         let process = Process::myself()?;
         let (stat, ticks) = (process.stat()?, ticks_per_second() as f64);
         let max_files = match process.limits()?.max_open_files.soft_limit {
             LimitValue::Value(most) => most as f64,
             LimitValue::Unlimited => f64::INFINITY,
         };
-        Ok(Figures {
+        Ok(ProcessStats {
             cpu_seconds: (stat.utime + stat.stime) as f64 / ticks,
             resident: stat.rss * page_size(),
             virtual_memory: stat.vsize,

@@ -1,11 +1,11 @@
 //! gRPC calls on behalf of a request, here or at the node that serves what the request is about.
 
-use super::refusal::refused;
-use crate::api::introduction::introduce;
+use super::grpc_status::status_to_problem;
+use crate::api::forwarded_identity::attach_identity;
 use crate::cluster::NodeId;
 use crate::http::problem::Problem;
 use crate::http::token::Caller;
-use crate::http::{HttpContext, Link};
+use crate::http::{HttpContext, Loopback};
 use crate::node::access::Access;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -23,9 +23,9 @@ use tonic::{Code, Request, Response, Status};
 pub(super) type Client = HStreamApiClient<Channel>;
 
 /// How long a call may take. A node that waits for its store answers a little earlier, with what that means.
-const WITHIN: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same where a connector's program has to answer.
-pub(super) const OF_PROGRAMS: Duration = Duration::from_secs(150);
+pub(super) const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Calls with the token of a request.
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ impl Calls {
 
     /// A request of a call without a deadline.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
-        Link::request(&self.caller, message)
+        Loopback::request(&self.caller, message)
     }
 
     /// Calls this node.
@@ -66,21 +66,21 @@ impl Calls {
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Problem> {
-        self.told(message, call).await.map_err(refused)
+        self.call_with(message, call).await.map_err(status_to_problem)
     }
 
     /// The same with the refusal as it came.
     ///
     /// # Errors
     /// What the node refuses.
-    pub(super) async fn told<T, R, F: Future<Output = Result<Response<R>, Status>>>(
+    pub(super) async fn call_with<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Status> {
         let mut request = self.request(message);
-        request.set_timeout(WITHIN);
-        call(self.context.link.calls(), request).await.map(Response::into_inner)
+        request.set_timeout(CALL_TIMEOUT);
+        call(self.context.loopback.calls(), request).await.map(Response::into_inner)
     }
 
     /// Calls the node that serves a resource.
@@ -98,7 +98,7 @@ impl Calls {
         let owner =
             self.here(resource, |mut client, request| async move { client.lookup_resource(request).await });
         let owner = NodeId(owner.await?.id);
-        let within = if kind == ResourceType::ResConnector { OF_PROGRAMS } else { WITHIN };
+        let within = if kind == ResourceType::ResConnector { CONNECTOR_CALL_TIMEOUT } else { CALL_TIMEOUT };
         self.at(owner, within, message, call).await
     }
 
@@ -112,7 +112,7 @@ impl Calls {
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Problem> {
-        self.at(node, WITHIN, message, call).await
+        self.at(node, CALL_TIMEOUT, message, call).await
     }
 
     /// The same within a time.
@@ -130,7 +130,10 @@ impl Calls {
         let mut request = self.request(message);
         request.set_timeout(within);
         if id == node.me() {
-            return call(self.context.link.calls(), request).await.map(Response::into_inner).map_err(refused);
+            return call(self.context.loopback.calls(), request)
+                .await
+                .map(Response::into_inner)
+                .map_err(status_to_problem);
         }
         let unreached = |why: &str| {
             let member = node.members().get(id).map(|member| member.advertised.main.to_string());
@@ -141,7 +144,7 @@ impl Calls {
         let Some(internal) = node.members().get(id).map(|member| member.internal) else {
             return Err(unreached("this node does not know its address yet"));
         };
-        introduce(node, id, internal, &self.caller.principal, request.metadata_mut())
+        attach_identity(node, id, internal, &self.caller.principal, request.metadata_mut())
             .map_err(|why| unreached(&format!("cannot be asked: {why}")))?;
         let channel = node
             .peers
@@ -160,7 +163,7 @@ impl Calls {
                      show certificates; ask that node itself",
                 ))
             }
-            Err(status) => Err(refused(status)),
+            Err(status) => Err(status_to_problem(status)),
         }
     }
 
@@ -171,7 +174,7 @@ impl Calls {
     pub(super) async fn shards(&self, stream: &str) -> Result<Vec<Shard>, Problem> {
         let message = ListShardsRequest { stream_name: stream.to_owned() };
         let listed =
-            self.told(message, |mut client, request| async move { client.list_shards(request).await });
+            self.call_with(message, |mut client, request| async move { client.list_shards(request).await });
         match listed.await {
             Ok(answer) => Ok(answer.shards),
             Err(status) => Err(self.about_stream(stream, status).await),
@@ -182,14 +185,14 @@ impl Calls {
     pub(super) async fn about_stream(&self, stream: &str, status: Status) -> Problem {
         if matches!(status.code(), Code::Unavailable | Code::Internal) {
             let message = GetStreamRequest { name: stream.to_owned() };
-            let found =
-                self.told(message, |mut client, request| async move { client.get_stream(request).await });
+            let found = self
+                .call_with(message, |mut client, request| async move { client.get_stream(request).await });
             if let Err(missing) = found.await
                 && missing.code() == Code::NotFound
             {
-                return refused(missing);
+                return status_to_problem(missing);
             }
         }
-        refused(status)
+        status_to_problem(status)
     }
 }

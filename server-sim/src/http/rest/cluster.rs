@@ -1,7 +1,7 @@
 //! The nodes of the cluster, what each serves, and what they have counted.
 
 use super::calls::{Calls, Client};
-use super::input::{Asked, bad};
+use super::input::{QueryParams, bad_request};
 use super::table::{Rows, Table};
 use crate::cluster::NodeId;
 use crate::http::HttpContext;
@@ -16,7 +16,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 /// Nodes that are asked at a time.
-const ASKED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_NODE_CALLS: usize = 16;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new()
@@ -137,7 +137,10 @@ const CATEGORIES: [(&str, Category); 9] = [
 
 /// Gives a statistic of all nodes: added up, or for a histogram a row for each node.
 #[utoipa::path(get, path = "/v1/cluster/stats", tag = "Cluster", params(Statistic), responses((status = OK, body = Table)))]
-async fn get_stats(calls: Calls, Asked(pairs): Asked<Vec<(String, String)>>) -> Result<Json<Table>, Problem> {
+async fn get_stats(
+    calls: Calls,
+    QueryParams(pairs): QueryParams<Vec<(String, String)>>,
+) -> Result<Json<Table>, Problem> {
     let (category, command) = command(&pairs)?;
     let told =
         calls.here((), |mut client, request| async move { client.describe_cluster(request).await }).await?;
@@ -150,14 +153,14 @@ async fn get_stats(calls: Calls, Asked(pairs): Asked<Vec<(String, String)>>) -> 
         let told =
             calls.at_node(NodeId(node.id), message, call).await.map_err(|problem| match problem.status {
                 // Commands answer so what is wrong with them, with their usage behind it.
-                StatusCode::INTERNAL_SERVER_ERROR => {
-                    bad(problem.message.lines().next().unwrap_or_default().trim_start_matches("error: "))
-                }
+                StatusCode::INTERNAL_SERVER_ERROR => bad_request(
+                    problem.message.lines().next().unwrap_or_default().trim_start_matches("error: "),
+                ),
                 _ => problem,
             })?;
         Ok((format!("{}:{}", node.host, node.port), Rows::read(&told.result)?))
     };
-    let asked = futures::stream::iter(nodes).map(ask).buffered(ASKED_AT_ONCE);
+    let asked = futures::stream::iter(nodes).map(ask).buffered(MAX_CONCURRENT_NODE_CALLS);
     let tables = asked.collect::<Vec<_>>().await.into_iter().collect::<Result<Vec<_>, Problem>>()?;
     Ok(Json(match category {
         Category::ServerHistogram => Rows::side_by_side(tables),
@@ -173,22 +176,22 @@ fn command(pairs: &[(String, String)]) -> Result<(Category, String), Problem> {
         match name.as_str() {
             "category" => {
                 let known = CATEGORIES.iter().find(|(known, _)| known == value);
-                let known =
-                    known.ok_or_else(|| bad(&format!("category: {value:?} is not one of {}", names())))?;
+                let known = known
+                    .ok_or_else(|| bad_request(&format!("category: {value:?} is not one of {}", names())))?;
                 category = Some(*known);
             }
             "metrics" => metrics = Some(value),
             "interval" => intervals.push(value),
             _ => {
-                return Err(bad(&format!(
+                return Err(bad_request(&format!(
                     "{name:?} is not a parameter; there are category, metrics and interval"
                 )));
             }
         }
     }
     let (name, category) =
-        category.ok_or_else(|| bad(&format!("category is missing: one of {}", names())))?;
-    let metrics = metrics.ok_or_else(|| bad("metrics is missing: the name of a statistic"))?;
+        category.ok_or_else(|| bad_request(&format!("category is missing: one of {}", names())))?;
+    let metrics = metrics.ok_or_else(|| bad_request("metrics is missing: the name of a statistic"))?;
     let quoted = |word: &str| match shlex::try_quote(word) {
         // A word that begins with a dash would be an option.
         Ok(quoted) if !word.starts_with('-') => Ok(quoted.into_owned()),
@@ -228,7 +231,7 @@ struct Resource {
 #[utoipa::path(get, path = "/v1/cluster/lookup", tag = "Cluster", params(Resource), responses((status = OK, body = NodeInfo)))]
 async fn lookup_resource(
     calls: Calls,
-    Asked(Resource { kind, id }): Asked<Resource>,
+    QueryParams(Resource { kind, id }): QueryParams<Resource>,
 ) -> Result<Json<NodeInfo>, Problem> {
     let kind = match kind {
         Kind::Stream => ResourceType::ResStream,

@@ -1,7 +1,7 @@
 //! Connectors.
 
 use super::calls::{Calls, Client};
-use super::input::{Asked, Named, Said, bad};
+use super::input::{JsonBody, PathParams, QueryParams, bad_request};
 use super::streams::{Done, done, written};
 use crate::http::HttpContext;
 use crate::http::problem::Problem;
@@ -125,7 +125,7 @@ async fn list_connectors(calls: Calls) -> Result<Json<Vec<ConnectorInfo>>, Probl
 fn object(field: &str, value: &RawValue) -> Result<String, Problem> {
     match value.get().starts_with('{') {
         true => Ok(value.get().to_owned()),
-        false => Err(bad(&format!("{field} must be an object"))),
+        false => Err(bad_request(&format!("{field} must be an object"))),
     }
 }
 
@@ -134,7 +134,7 @@ fn object(field: &str, value: &RawValue) -> Result<String, Problem> {
     responses((status = OK, body = ConnectorInfo)))]
 async fn create_connector(
     calls: Calls,
-    Said(new): Said<NewConnector>,
+    JsonBody(new): JsonBody<NewConnector>,
 ) -> Result<Json<ConnectorInfo>, Problem> {
     let name = new.name;
     let message = CreateConnectorRequest {
@@ -151,7 +151,10 @@ async fn create_connector(
 /// Describes a connector.
 #[utoipa::path(get, path = "/v1/connectors/{connector}", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = ConnectorInfo)))]
-async fn get_connector(calls: Calls, Named(name): Named<String>) -> Result<Json<ConnectorInfo>, Problem> {
+async fn get_connector(
+    calls: Calls,
+    PathParams(name): PathParams<String>,
+) -> Result<Json<ConnectorInfo>, Problem> {
     let message = GetConnectorRequest { name };
     let found = calls.here(message, |mut client, request| async move { client.get_connector(request).await });
     Ok(Json(found.await?.into()))
@@ -160,7 +163,7 @@ async fn get_connector(calls: Calls, Named(name): Named<String>) -> Result<Json<
 /// Stops and deletes a connector. What it wrote stays.
 #[utoipa::path(delete, path = "/v1/connectors/{connector}", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn delete_connector(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn delete_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = DeleteConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.delete_connector(request).await };
     calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
@@ -173,8 +176,8 @@ async fn delete_connector(calls: Calls, Named(name): Named<String>) -> Result<Js
     request_body = Object, responses((status = OK, body = Done)))]
 async fn alter_connector_config(
     calls: Calls,
-    Named(name): Named<String>,
-    Said(config): Said<Box<RawValue>>,
+    PathParams(name): PathParams<String>,
+    JsonBody(config): JsonBody<Box<RawValue>>,
 ) -> Result<Json<Done>, Problem> {
     let message = AlterConnectorConfigRequest { name: name.clone(), config: object("the body", &config)? };
     let call = |mut client: Client, request| async move { client.alter_connector_config(request).await };
@@ -185,7 +188,7 @@ async fn alter_connector_config(
 /// Stops a connector; it keeps its place.
 #[utoipa::path(post, path = "/v1/connectors/{connector}/pause", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn pause_connector(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn pause_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = PauseConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.pause_connector(request).await };
     calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
@@ -195,7 +198,7 @@ async fn pause_connector(calls: Calls, Named(name): Named<String>) -> Result<Jso
 /// Starts a connector again where it stopped.
 #[utoipa::path(post, path = "/v1/connectors/{connector}/resume", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn resume_connector(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn resume_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = ResumeConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.resume_connector(request).await };
     calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
@@ -229,11 +232,11 @@ fn most() -> i32 {
     responses((status = OK, body = String, content_type = "text/plain")))]
 async fn connector_logs(
     calls: Calls,
-    Named(name): Named<String>,
-    Asked(Lines { begin, count }): Asked<Lines>,
+    PathParams(name): PathParams<String>,
+    QueryParams(Lines { begin, count }): QueryParams<Lines>,
 ) -> Result<String, Problem> {
     if begin < 1 || count < 1 {
-        return Err(bad("begin and count are 1 or more"));
+        return Err(bad_request("begin and count are 1 or more"));
     }
     let message = GetConnectorLogsRequest { name, begin, count };
     let logs =
@@ -247,7 +250,7 @@ async fn connector_logs(
     responses((status = OK, body = Value)))]
 async fn connector_spec(
     calls: Calls,
-    Named((direction, target)): Named<(Direction, String)>,
+    PathParams((direction, target)): PathParams<(Direction, String)>,
 ) -> Result<Json<Value>, Problem> {
     let message = GetConnectorSpecRequest { r#type: direction.name(), target };
     let spec =

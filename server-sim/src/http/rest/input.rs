@@ -20,25 +20,25 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Longest reason of a refusal, in bytes.
-const MAX_SAID: usize = 800;
+const MAX_REASON_BYTES: usize = 800;
 /// The next part of a body may take so long.
-pub(super) const STALL: Duration = Duration::from_secs(60);
+pub(super) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much a member that does not exist has in common with the one that was meant, between 0 and 1.
-const NEAR: f64 = 0.6;
+const MIN_SIMILARITY: f64 = 0.6;
 /// Longer names, in bytes, are not compared: that takes the product of both lengths.
-const LONGEST: usize = 255;
+const MAX_COMPARED_BYTES: usize = 255;
 
 /// A body in JSON, whatever its content type says: many tools send JSON as a form. An empty one counts as `{}`.
 #[derive(Debug)]
-pub(super) struct Said<T>(pub(super) T);
+pub(super) struct JsonBody<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Said<T> {
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         check_encoding(request.headers())?;
         let body = bytes(request, state).await?;
-        parse(text(&body)?.as_bytes()).map(Said)
+        parse(text(&body)?.as_bytes()).map(JsonBody)
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result
     let request = request.map(|body| {
         let body = (body.into_data_stream(), is_stalled.clone());
         Body::from_stream(futures::stream::unfold(body, |(mut body, is_stalled)| async move {
-            let next = timeout(STALL, body.next()).await.unwrap_or_else(|_| {
+            let next = timeout(BODY_IDLE_TIMEOUT, body.next()).await.unwrap_or_else(|_| {
                 is_stalled.store(true, Ordering::Relaxed);
                 Some(Err(axum::Error::new(io::Error::from(io::ErrorKind::TimedOut))))
             });
@@ -63,7 +63,7 @@ pub(super) async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result
             status,
             "the body is too large; records can be sent in any number as application/x-ndjson",
         ),
-        _ if is_stalled.load(Ordering::Relaxed) => stalled(STALL),
+        _ if is_stalled.load(Ordering::Relaxed) => stalled(BODY_IDLE_TIMEOUT),
         _ => Problem::new(StatusCode::BAD_REQUEST, "the body ended early"),
     })
 }
@@ -79,7 +79,7 @@ pub(super) fn stalled(within: Duration) -> Problem {
 /// # Errors
 /// 400 for one that is neither UTF-8 nor UTF-16.
 pub(super) fn text(body: &[u8]) -> Result<Cow<'_, str>, Problem> {
-    encoding::decode(body).map_err(|reason| bad(&format!("the body is not JSON: {reason}")))
+    encoding::decode(body).map_err(|reason| bad_request(&format!("the body is not JSON: {reason}")))
 }
 
 /// The type of a body without its parameters, in small letters; empty if none is named.
@@ -109,7 +109,7 @@ pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Problem> {
     let json = if json.trim_ascii().is_empty() { b"{}" } else { json };
     read(json, "send records on lines as application/x-ndjson")
-        .map_err(|reason| bad(&format!("the body is wrong{reason}")))
+        .map_err(|reason| bad_request(&format!("the body is wrong{reason}")))
 }
 
 /// The same with the end of a sentence for an error; `several` is what to do with more than one value.
@@ -125,7 +125,7 @@ pub(super) fn read<T: DeserializeOwned>(json: &[u8], several: &str) -> Result<T,
         let at = if path.is_empty() { String::new() } else { format!(" at {path}") };
         let error = error.into_inner();
         let advice = written::json::advice(json, &error);
-        format!("{at}: {}{advice}", with_nearest(error.to_string()))
+        format!("{at}: {}{advice}", with_suggestion(error.to_string()))
     });
     let read = read?;
     reader.end().map_err(|error| format!(": there is more behind the JSON value ({error}); {several}"))?;
@@ -133,14 +133,15 @@ pub(super) fn read<T: DeserializeOwned>(json: &[u8], several: &str) -> Result<T,
 }
 
 /// Adds to the refusal of an unknown member or parameter which one was probably meant. serde lists those that there are.
-fn with_nearest(refusal: String) -> String {
+fn with_suggestion(refusal: String) -> String {
     let nearest = || {
         let (_, rest) = refusal.split_once("unknown field `")?;
-        let (given, known) = rest.split_once("`, expected ").filter(|(given, _)| given.len() <= LONGEST)?;
+        let (given, known) =
+            rest.split_once("`, expected ").filter(|(given, _)| given.len() <= MAX_COMPARED_BYTES)?;
         let known = known.split('`').skip(1).step_by(2);
         let alike =
             known.map(|name| (strsim::normalized_damerau_levenshtein(&given.to_lowercase(), name), name));
-        alike.filter(|(likeness, _)| *likeness >= NEAR).max_by(|(a, _), (b, _)| a.total_cmp(b))
+        alike.filter(|(likeness, _)| *likeness >= MIN_SIMILARITY).max_by(|(a, _), (b, _)| a.total_cmp(b))
     };
     match nearest() {
         Some((_, name)) => format!("{refusal}; did you mean `{name}`?"),
@@ -162,18 +163,18 @@ pub(super) fn whole<'de, D: Deserializer<'de>, T: TryFrom<i64>>(deserializer: D)
 
 /// The query of a request.
 #[derive(Debug)]
-pub(super) struct Asked<T>(pub(super) T);
+pub(super) struct QueryParams<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Asked<T> {
+impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for QueryParams<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         match Query::<T>::from_request_parts(parts, state).await {
-            Ok(Query(asked)) => Ok(Asked(asked)),
+            Ok(Query(asked)) => Ok(QueryParams(asked)),
             Err(rejection) => {
                 let text = rejection.body_text();
                 let text = text.strip_prefix("Failed to deserialize query string: ").unwrap_or(&text);
-                Err(bad(&with_nearest(text.to_owned())))
+                Err(bad_request(&with_suggestion(text.to_owned())))
             }
         }
     }
@@ -181,31 +182,31 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Asked<T> {
 
 /// Names in the path.
 #[derive(Debug)]
-pub(super) struct Named<T>(pub(super) T);
+pub(super) struct PathParams<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Named<T> {
+impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for PathParams<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         match Path::<T>::from_request_parts(parts, state).await {
-            Ok(Path(named)) => Ok(Named(named)),
-            Err(rejection) => Err(bad(&rejection.body_text())),
+            Ok(Path(named)) => Ok(PathParams(named)),
+            Err(rejection) => Err(bad_request(&rejection.body_text())),
         }
     }
 }
 
 /// A request that no repetition makes right.
-pub(super) fn bad(text: &str) -> Problem {
+pub(super) fn bad_request(text: &str) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, &shortened(text))
 }
 
 /// A text without its middle if it is long: it may repeat what a request says.
 fn shortened(text: &str) -> Cow<'_, str> {
-    if text.len() <= MAX_SAID {
+    if text.len() <= MAX_REASON_BYTES {
         return text.into();
     }
-    let begin = text.get(..text.floor_char_boundary(MAX_SAID / 2)).unwrap_or_default();
-    let end = text.get(text.ceil_char_boundary(text.len() - MAX_SAID / 2)..).unwrap_or_default();
+    let begin = text.get(..text.floor_char_boundary(MAX_REASON_BYTES / 2)).unwrap_or_default();
+    let end = text.get(text.ceil_char_boundary(text.len() - MAX_REASON_BYTES / 2)..).unwrap_or_default();
     format!("{begin} … {end}").into()
 }
 
@@ -229,7 +230,7 @@ mod tests {
     async fn what_is_wrong_with_a_query_is_told_with_its_parameter() {
         let request = axum::http::Request::builder().uri("/?name=a&most=x").body(()).unwrap();
         let asked =
-            Asked::<BTreeMap<String, u32>>::from_request_parts(&mut request.into_parts().0, &()).await;
+            QueryParams::<BTreeMap<String, u32>>::from_request_parts(&mut request.into_parts().0, &()).await;
         assert_eq!(asked.unwrap_err().message, "name: invalid digit found in string");
     }
 
@@ -242,9 +243,9 @@ mod tests {
             });
             Request::new(Body::from_stream(parts))
         };
-        let short = STALL - Duration::from_secs(1);
+        let short = BODY_IDLE_TIMEOUT - Duration::from_secs(1);
         assert_eq!(bytes(body(vec![short; 5]), &()).await.unwrap(), "xxxxx");
-        let problem = bytes(body(vec![short, STALL * 2]), &()).await.unwrap_err();
+        let problem = bytes(body(vec![short, BODY_IDLE_TIMEOUT * 2]), &()).await.unwrap_err();
         assert_eq!(
             (problem.status.as_u16(), problem.message.as_str()),
             (408, "nothing more of the body came for 60 s")
@@ -282,7 +283,7 @@ mod tests {
         }
         let digits = "9".repeat(900_000);
         let problem = parse::<Wanted>(format!(r#"{{"name":"a","most":{digits}}}"#).as_bytes()).unwrap_err();
-        assert!(problem.message.len() < 2 * MAX_SAID, "{}", problem.message.len());
+        assert!(problem.message.len() < 2 * MAX_REASON_BYTES, "{}", problem.message.len());
         assert!(problem.message.starts_with("the body is wrong at most: "), "{}", problem.message);
         let problem = text(b"{\"name\":\"Z\xfcrich\"}").unwrap_err();
         assert!(problem.message.contains("Windows-1252"), "{}", problem.message);

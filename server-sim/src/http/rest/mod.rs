@@ -4,15 +4,15 @@
 //!
 //! | module | |
 //! | --- | --- |
-//! | `document` | the description |
+//! | `openapi` | the description |
 //! | `input` | what a request says |
 //! | `calls` | gRPC calls on its behalf, at the node that has to answer |
-//! | `refusal` | what a refused one means |
+//! | `grpc_status` | what a refused one means |
 //! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | managing |
 //! | `sql`, `row` | statements of SQL, and their rows as JSON |
 //! | `table` | tables of the operator's commands |
 //! | `record`, `hrecord`, `unpacked` | records as JSON |
-//! | `text`, `outlet` | large answers, which are written while they are sent |
+//! | `text`, `streaming_body` | large answers, which are written while they are sent |
 //! | `offset` | places in a stream as text |
 //! | `append` | appending |
 //! | `read` | reading without a subscription |
@@ -23,17 +23,17 @@ mod calls;
 mod cluster;
 mod connectors;
 mod consume;
-mod document;
+mod grpc_status;
 mod hrecord;
 mod input;
 mod offset;
-mod outlet;
+mod openapi;
 mod queries;
 mod read;
 mod record;
-mod refusal;
 mod row;
 mod sql;
+mod streaming_body;
 mod streams;
 mod subscriptions;
 mod table;
@@ -53,7 +53,7 @@ use std::sync::{Arc, OnceLock};
 use tower::ServiceExt as _;
 
 pub(super) fn routes() -> Router<HttpContext> {
-    let (calls, document) = document::described(
+    let (calls, document) = openapi::described(
         streams::routes()
             .merge(append::routes())
             .merge(read::routes())

@@ -1,6 +1,6 @@
 //! Places in a stream as people write them.
 
-use super::input::bad;
+use super::input::bad_request;
 use crate::http::problem::Problem;
 use hstreamdb_proto::api::{
     RecordId, ShardOffset, SpecialOffset, StreamOffset, TimestampOffset, shard_offset, stream_offset,
@@ -9,7 +9,7 @@ use hstreamdb_proto::written::time::{self, Zone};
 
 /// Where a read starts or ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum At {
+pub(super) enum Position {
     Earliest,
     Latest,
     /// Milliseconds since 1970.
@@ -17,29 +17,29 @@ pub(super) enum At {
     Record(RecordId),
 }
 
-impl At {
+impl Position {
     /// Reads `earliest`, `latest`, the id of a record, or a time as [`time::parse`] does; one without an offset is in UTC. `field` is
     /// where it stands.
     ///
     /// # Errors
     /// 400 with the field, the text and what is wrong with it.
-    pub(super) fn parse(field: &str, text: &str) -> Result<At, Problem> {
-        At::read(text).map_err(|reason| bad(&format!("{field}: {reason}")))
+    pub(super) fn parse(field: &str, text: &str) -> Result<Position, Problem> {
+        Position::read(text).map_err(|reason| bad_request(&format!("{field}: {reason}")))
     }
 
-    fn read(text: &str) -> Result<At, String> {
+    fn read(text: &str) -> Result<Position, String> {
         let trimmed = text.trim();
         if trimmed.eq_ignore_ascii_case("earliest") {
-            return Ok(At::Earliest);
+            return Ok(Position::Earliest);
         }
         if trimmed.eq_ignore_ascii_case("latest") {
-            return Ok(At::Latest);
+            return Ok(Position::Latest);
         }
         // A day looks like the id of a record, but no batch has a number that small.
         if let Some(ms) = time::parse(trimmed, Zone::Utc) {
-            return ms.map(At::Time);
+            return ms.map(Position::Time);
         }
-        trimmed.parse().map(At::Record).map_err(|_| {
+        trimmed.parse().map(Position::Record).map_err(|_| {
             let text: String = text.chars().take(80).collect();
             format!(
                 "{text:?} is not an offset; use earliest, latest, the id of a record, {}",
@@ -52,10 +52,10 @@ impl At {
     pub(super) fn of_shard(self) -> ShardOffset {
         use shard_offset::Offset;
         let offset = match self {
-            At::Earliest => Offset::SpecialOffset(SpecialOffset::Earliest as i32),
-            At::Latest => Offset::SpecialOffset(SpecialOffset::Latest as i32),
-            At::Time(ms) => Offset::TimestampOffset(timestamp(ms)),
-            At::Record(id) => Offset::RecordOffset(id),
+            Position::Earliest => Offset::SpecialOffset(SpecialOffset::Earliest as i32),
+            Position::Latest => Offset::SpecialOffset(SpecialOffset::Latest as i32),
+            Position::Time(ms) => Offset::TimestampOffset(timestamp(ms)),
+            Position::Record(id) => Offset::RecordOffset(id),
         };
         ShardOffset { offset: Some(offset) }
     }
@@ -64,10 +64,10 @@ impl At {
     pub(super) fn of_stream(self) -> Option<StreamOffset> {
         use stream_offset::Offset;
         let offset = match self {
-            At::Earliest => Offset::SpecialOffset(SpecialOffset::Earliest as i32),
-            At::Latest => Offset::SpecialOffset(SpecialOffset::Latest as i32),
-            At::Time(ms) => Offset::TimestampOffset(timestamp(ms)),
-            At::Record(_) => return None,
+            Position::Earliest => Offset::SpecialOffset(SpecialOffset::Earliest as i32),
+            Position::Latest => Offset::SpecialOffset(SpecialOffset::Latest as i32),
+            Position::Time(ms) => Offset::TimestampOffset(timestamp(ms)),
+            Position::Record(_) => return None,
         };
         Some(StreamOffset { offset: Some(offset) })
     }
@@ -89,16 +89,16 @@ mod tests {
     fn places_are_read_as_people_write_them() {
         let id = RecordId { shard_id: 7, batch_id: 1_000_000_000_000_000_001, batch_index: 3 };
         for (text, at) in [
-            ("earliest", At::Earliest),
-            ("LATEST", At::Latest),
-            ("7-1000000000000000001-3", At::Record(id)),
-            ("1769860800000", At::Time(NOON)),
-            ("2026-01-31T14:00:00 02:00", At::Time(NOON)),
-            ("2026-01-31", At::Time(NOON - 43_200_000)),
+            ("earliest", Position::Earliest),
+            ("LATEST", Position::Latest),
+            ("7-1000000000000000001-3", Position::Record(id)),
+            ("1769860800000", Position::Time(NOON)),
+            ("2026-01-31T14:00:00 02:00", Position::Time(NOON)),
+            ("2026-01-31", Position::Time(NOON - 43_200_000)),
         ] {
-            assert_eq!(At::read(text), Ok(at), "{text}");
+            assert_eq!(Position::read(text), Ok(at), "{text}");
         }
-        assert!(matches!(At::read("-10m"), Ok(At::Time(_))));
+        assert!(matches!(Position::read("-10m"), Ok(Position::Time(_))));
     }
 
     #[test]
@@ -114,7 +114,7 @@ mod tests {
                 "looks like microseconds since 1970, milliseconds since 1970 are expected: 1769860800000",
             ),
         ] {
-            let problem = At::parse("from", text).unwrap_err();
+            let problem = Position::parse("from", text).unwrap_err();
             assert!(problem.message.contains(reason), "{text}: {}", problem.message);
         }
     }
@@ -133,12 +133,12 @@ mod tests {
             ms in 0..4_102_444_800_000_i64,
         ) {
             let id = RecordId { shard_id, batch_id, batch_index };
-            prop_assert_eq!(At::read(&id.to_string()), Ok(At::Record(id)));
+            prop_assert_eq!(Position::read(&id.to_string()), Ok(Position::Record(id)));
             let time = DateTime::<Utc>::from_timestamp_millis(ms).unwrap();
             for written in [time.to_rfc3339_opts(SecondsFormat::Millis, true), time.to_rfc3339()] {
-                prop_assert_eq!(At::read(&written), Ok(At::Time(ms)), "{}", written);
+                prop_assert_eq!(Position::read(&written), Ok(Position::Time(ms)), "{}", written);
                 // In a query a plus sign that was not encoded is a space.
-                prop_assert_eq!(At::read(&written.replace('+', " ")), Ok(At::Time(ms)), "{}", written);
+                prop_assert_eq!(Position::read(&written.replace('+', " ")), Ok(Position::Time(ms)), "{}", written);
             }
         }
 
@@ -146,7 +146,7 @@ mod tests {
         fn any_text_is_a_place_or_refused_with_its_field_in_few_words(
             text in prop_oneof!["[-+0-9TZ:. eE]{0,40}", "-?[0-9]{1,3}[a-zµ ]{0,4}", ".{0,200}", "[0-9]{300,600}", "2026-01-31T.{0,300}"],
         ) {
-            if let Err(problem) = At::parse("from", &text) {
+            if let Err(problem) = Position::parse("from", &text) {
                 prop_assert!(problem.message.starts_with("from: "), "{}", problem.message);
                 // Up to 80 characters of the text, each of which may be shown as `\u{10ffff}`.
                 prop_assert!(problem.message.len() < 1100, "{}", problem.message);

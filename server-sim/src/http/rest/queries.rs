@@ -1,8 +1,8 @@
 //! Queries that run without end.
 
 use super::calls::{Calls, Client};
-use super::input::{Named, Said, bad};
-use super::refusal::refused;
+use super::grpc_status::status_to_problem;
+use super::input::{JsonBody, PathParams, bad_request};
 use super::sql::{execute, read};
 use super::streams::{Done, done, written};
 use crate::api::status::status;
@@ -82,7 +82,7 @@ struct Dropped {
     why: String,
 }
 
-fn word(state: TaskStatusPb) -> String {
+fn state_name(state: TaskStatusPb) -> String {
     let name = state.as_str_name();
     name.strip_prefix("TASK_").unwrap_or(name).to_owned()
 }
@@ -101,7 +101,7 @@ impl From<Shown> for QueryInfo {
             sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
             result: definition.result.name.clone(),
             creation_time: written(Some(timestamp(definition.created_ms))),
-            status: word(report.state(definition.intent, definition.terminated)),
+            status: state_name(report.state(definition.intent, definition.terminated)),
             trouble: report.trouble(),
             rows_read: report.read,
             rows_written: report.written,
@@ -121,18 +121,18 @@ fn node(calls: &Calls) -> Result<Access, Problem> {
 }
 
 fn problem(error: ServerError) -> Problem {
-    refused(status(error))
+    status_to_problem(status(error))
 }
 
 async fn show(node: &Access, name: &str) -> Result<QueryInfo, ServerError> {
     check_name(Class::InvalidQueryId, name)?;
-    Ok(node.seen_query(name).await?.into())
+    Ok(node.visible_query(name).await?.into())
 }
 
 /// Lists all queries.
 #[utoipa::path(get, path = "/v1/queries", tag = "Queries", responses((status = OK, body = [QueryInfo])))]
 async fn list_queries(calls: Calls) -> Result<Json<Vec<QueryInfo>>, Problem> {
-    Ok(Json(node(&calls)?.seen_queries().await.into_iter().map(QueryInfo::from).collect()))
+    Ok(Json(node(&calls)?.visible_queries().await.into_iter().map(QueryInfo::from).collect()))
 }
 
 /// Creates a query, which reads what is appended after the answer.
@@ -140,14 +140,14 @@ async fn list_queries(calls: Calls) -> Result<Json<Vec<QueryInfo>>, Problem> {
     responses((status = OK, body = QueryInfo)))]
 async fn create_query(
     calls: Calls,
-    Said(NewQuery { name, sql }): Said<NewQuery>,
+    JsonBody(NewQuery { name, sql }): JsonBody<NewQuery>,
 ) -> Result<Json<QueryInfo>, Problem> {
     let node = node(&calls)?;
     let makes_none =
         |statement| !matches!(statement, Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. });
     if read(&node, &sql).is_some_and(makes_none) {
         let text = "sql: a query is made by CREATE STREAM … AS SELECT … or INSERT INTO … SELECT …; /v1/sql takes all statements";
-        return Err(bad(text));
+        return Err(bad_request(text));
     }
     let created = match name {
         Some(name) => {
@@ -163,7 +163,7 @@ async fn create_query(
             calls.here(message, call).await?
         }
     };
-    let status = word(created.status());
+    let status = state_name(created.status());
     // Another node that runs it has told nothing yet.
     Ok(Json(QueryInfo { status, ..show(&node, &created.id).await.map_err(problem)? }))
 }
@@ -171,14 +171,14 @@ async fn create_query(
 /// Describes a query.
 #[utoipa::path(get, path = "/v1/queries/{query}", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = QueryInfo)))]
-async fn get_query(calls: Calls, Named(name): Named<String>) -> Result<Json<QueryInfo>, Problem> {
+async fn get_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<QueryInfo>, Problem> {
     show(&node(&calls)?, &name).await.map(Json).map_err(problem)
 }
 
 /// Deletes a query that does not run. What it wrote stays.
 #[utoipa::path(delete, path = "/v1/queries/{query}", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn delete_query(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn delete_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = DeleteQueryRequest { id: name.clone() };
     let call = |mut client: Client, request| async move { client.delete_query(request).await };
     calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
@@ -188,7 +188,7 @@ async fn delete_query(calls: Calls, Named(name): Named<String>) -> Result<Json<D
 /// Stops a query; it keeps its place.
 #[utoipa::path(post, path = "/v1/queries/{query}/pause", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn pause_query(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn pause_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = PauseQueryRequest { id: name.clone() };
     let call = |mut client: Client, request| async move { client.pause_query(request).await };
     calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
@@ -198,7 +198,7 @@ async fn pause_query(calls: Calls, Named(name): Named<String>) -> Result<Json<Do
 /// Starts a query again where it stopped, also one that was terminated or has failed.
 #[utoipa::path(post, path = "/v1/queries/{query}/resume", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn resume_query(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn resume_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = ResumeQueryRequest { id: name.clone() };
     let call = |mut client: Client, request| async move { client.resume_query(request).await };
     calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
@@ -208,7 +208,7 @@ async fn resume_query(calls: Calls, Named(name): Named<String>) -> Result<Json<D
 /// Ends a query, which can be deleted then.
 #[utoipa::path(post, path = "/v1/queries/{query}/terminate", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
-async fn terminate_query(calls: Calls, Named(name): Named<String>) -> Result<Json<Done>, Problem> {
+async fn terminate_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = TerminateQueryRequest { query_id: name.clone() };
     let call = |mut client: Client, request| async move { client.terminate_query(request).await };
     calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;

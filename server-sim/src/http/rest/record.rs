@@ -22,10 +22,10 @@ use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
 /// Encoded records up to this size are written at once.
-const QUICK: usize = 64 * 1024;
+const MAX_INLINE_BYTES: usize = 64 * 1024;
 /// Bytes of larger ones that are written at a time, over all requests: an object takes many times its size for a moment.
-const LARGE: u32 = 64 << 20;
-static AT_A_TIME: Semaphore = Semaphore::const_new(LARGE as usize);
+const MAX_ENCODING_BYTES: u32 = 64 << 20;
+static ENCODING_PERMITS: Semaphore = Semaphore::const_new(MAX_ENCODING_BYTES as usize);
 
 /// What a payload is to all clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -121,7 +121,7 @@ fn raw_record(
     HStreamRecord { header: Some(header), payload: payload.into() }
 }
 
-/// A record that is stored. [`shown`] writes it.
+/// A record that is stored. [`render`] writes it.
 #[derive(Debug, Serialize, ToSchema)]
 #[allow(dead_code, reason = "it is there for the document")]
 pub(super) struct StoredRecord {
@@ -144,17 +144,20 @@ pub(super) struct StoredRecord {
 ///
 /// # Errors
 /// 500 if the node stops meanwhile.
-pub(super) async fn shown(
+pub(super) async fn render(
     id: RecordId,
     time: Option<Timestamp>,
     stored: Bytes,
     charge: Option<&Arc<Charge>>,
 ) -> Result<Text, Problem> {
-    if stored.len() <= QUICK {
+    if stored.len() <= MAX_INLINE_BYTES {
         return Ok(write(id, time, &stored));
     }
     // It is never closed.
-    let _turn = AT_A_TIME.acquire_many(u32::try_from(stored.len()).unwrap_or(LARGE).min(LARGE)).await.ok();
+    let _turn = ENCODING_PERMITS
+        .acquire_many(u32::try_from(stored.len()).unwrap_or(MAX_ENCODING_BYTES).min(MAX_ENCODING_BYTES))
+        .await
+        .ok();
     let written = tokio::task::spawn_blocking(move || write(id, time, &stored)).await;
     let written =
         written.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()));

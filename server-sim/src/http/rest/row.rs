@@ -8,11 +8,11 @@ use serde::ser::{Serialize, Serializer};
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Row {
     #[prost(message, repeated, tag = "1")]
-    members: Vec<Member>,
+    members: Vec<Field>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Member {
+struct Field {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(message, required, tag = "2")]

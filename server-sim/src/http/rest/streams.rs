@@ -1,8 +1,8 @@
 //! Streams and their shards.
 
 use super::calls::{Calls, Client};
-use super::input::{Asked, Named, Said, bad, whole};
-use super::offset::At;
+use super::input::{JsonBody, PathParams, QueryParams, bad_request, whole};
+use super::offset::Position;
 use crate::http::problem::Problem;
 use axum::Json;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -115,7 +115,7 @@ async fn list_streams(calls: Calls) -> Result<Json<Vec<StreamInfo>>, Problem> {
 
 /// Creates a stream.
 #[utoipa::path(post, path = "/v1/streams", tag = "Streams", request_body = NewStream, responses((status = OK, body = Done)))]
-async fn create_stream(calls: Calls, Said(new): Said<NewStream>) -> Result<Json<Done>, Problem> {
+async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Result<Json<Done>, Problem> {
     let stream = Stream {
         stream_name: new.stream_name,
         replication_factor: new.replication_factor.unwrap_or(1),
@@ -136,7 +136,7 @@ async fn create_stream(calls: Calls, Said(new): Said<NewStream>) -> Result<Json<
 /// Describes a stream.
 #[utoipa::path(get, path = "/v1/streams/{stream}", tag = "Streams", params(("stream" = String, Path)),
     responses((status = OK, body = StreamInfo)))]
-async fn get_stream(calls: Calls, Named(name): Named<String>) -> Result<Json<StreamInfo>, Problem> {
+async fn get_stream(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<StreamInfo>, Problem> {
     let message = GetStreamRequest { name };
     let found = calls.here(message, |mut client, request| async move { client.get_stream(request).await });
     Ok(Json(found.await?.stream.unwrap_or_default().into()))
@@ -156,8 +156,8 @@ struct Force {
     responses((status = OK, body = Done)))]
 async fn delete_stream(
     calls: Calls,
-    Named(stream_name): Named<String>,
-    Asked(Force { force }): Asked<Force>,
+    PathParams(stream_name): PathParams<String>,
+    QueryParams(Force { force }): QueryParams<Force>,
 ) -> Result<Json<Done>, Problem> {
     let message = DeleteStreamRequest { stream_name, ignore_non_exist: false, force };
     calls.here(message, |mut client, request| async move { client.delete_stream(request).await }).await?;
@@ -201,8 +201,8 @@ struct OfKey {
     responses((status = OK, body = [ShardInfo])))]
 async fn list_shards(
     calls: Calls,
-    Named(stream): Named<String>,
-    Asked(OfKey { key }): Asked<OfKey>,
+    PathParams(stream): PathParams<String>,
+    QueryParams(OfKey { key }): QueryParams<OfKey>,
 ) -> Result<Json<Vec<ShardInfo>>, Problem> {
     let mut shards = calls.shards(&stream).await?;
     if let Some(key) = key {
@@ -218,7 +218,7 @@ async fn list_shards(
     responses((status = OK, body = ShardInfo)))]
 async fn get_shard(
     calls: Calls,
-    Named((stream, shard)): Named<(String, String)>,
+    PathParams((stream, shard)): PathParams<(String, String)>,
 ) -> Result<Json<ShardInfo>, Problem> {
     let shards = calls.shards(&stream).await?;
     let shard_id = shard_among(&shards, &stream, &shard)?;
@@ -235,7 +235,7 @@ async fn get_shard(
 
 /// The last record of the batch that a record is in. The record itself if the batch cannot be read any more.
 async fn last_of_batch(calls: &Calls, id: RecordId) -> Result<RecordId, Problem> {
-    let at = Some(At::Record(id).of_shard());
+    let at = Some(Position::Record(id).of_shard());
     let message = ReadShardStreamRequest {
         shard_id: id.shard_id,
         from: at,
@@ -258,8 +258,8 @@ async fn last_of_batch(calls: &Calls, id: RecordId) -> Result<RecordId, Problem>
 pub(super) fn shard_among(shards: &[Shard], stream: &str, id: &str) -> Result<u64, Problem> {
     let digits = id.bytes().all(|byte| byte.is_ascii_digit());
     let number = id.parse::<u64>().ok().filter(|_| digits);
-    let number =
-        number.ok_or_else(|| bad(&format!("shard: {id:?} is not a shard id; shard ids are numbers")))?;
+    let number = number
+        .ok_or_else(|| bad_request(&format!("shard: {id:?} is not a shard id; shard ids are numbers")))?;
     if !shards.iter().any(|shard| shard.shard_id == number) {
         return Err(Problem::not_found(&format!("stream {stream} has no shard {number}")));
     }
@@ -302,28 +302,32 @@ struct Trim {
     request_body = Trim, responses((status = OK, body = Done)))]
 async fn trim_stream(
     calls: Calls,
-    Named(stream): Named<String>,
-    Said(Trim { before, shard, records }): Said<Trim>,
+    PathParams(stream): PathParams<String>,
+    JsonBody(Trim { before, shard, records }): JsonBody<Trim>,
 ) -> Result<Json<Done>, Problem> {
     let shards = calls.shards(&stream).await?;
     let before = match before {
         None if shard.is_none() && !records.is_empty() => {
             return trim_shards(&calls, stream, records, None).await;
         }
-        Some(before) if records.is_empty() => At::parse("before", &before)?,
-        _ => return Err(bad("give either `before`, with or without `shard`, or `records`")),
+        Some(before) if records.is_empty() => Position::parse("before", &before)?,
+        _ => return Err(bad_request("give either `before`, with or without `shard`, or `records`")),
     };
     let shard = shard.map(|shard| shard_among(&shards, &stream, &shard)).transpose()?;
     match (before, shard) {
-        (At::Time(ms), shard) => {
+        (Position::Time(ms), shard) => {
             let named = shard.map(|shard| format!("{shard}-0-0")).into_iter().collect();
             trim_shards(&calls, stream, named, Some(ms)).await
         }
-        (At::Record(id), Some(shard)) if id.shard_id == shard => {
+        (Position::Record(id), Some(shard)) if id.shard_id == shard => {
             trim_shards(&calls, stream, vec![id.to_string()], None).await
         }
-        (At::Record(id), Some(shard)) => Err(bad(&format!("before: record {id} is not of shard {shard}"))),
-        (At::Record(_), None) => Err(bad("before: the id of a record needs its shard beside it")),
+        (Position::Record(id), Some(shard)) => {
+            Err(bad_request(&format!("before: record {id} is not of shard {shard}")))
+        }
+        (Position::Record(_), None) => {
+            Err(bad_request("before: the id of a record needs its shard beside it"))
+        }
         (end, Some(shard_id)) => {
             let message =
                 TrimShardRequest { stream_name: stream, shard_id, trim_point: Some(end.of_shard()) };

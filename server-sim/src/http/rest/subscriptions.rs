@@ -1,8 +1,8 @@
 //! Subscriptions.
 
 use super::calls::{Calls, Client};
-use super::input::{Asked, Named, Said, whole};
-use super::refusal::refused;
+use super::grpc_status::status_to_problem;
+use super::input::{JsonBody, PathParams, QueryParams, whole};
 use super::streams::{Done, done, written};
 use crate::api::status::status;
 use crate::error::{Class, ServerError};
@@ -120,7 +120,10 @@ async fn list_subscriptions(calls: Calls) -> Result<Json<Vec<SubscriptionInfo>>,
 /// Creates a subscription.
 #[utoipa::path(post, path = "/v1/subscriptions", tag = "Subscriptions", request_body = NewSubscription,
     responses((status = OK, body = Done)))]
-async fn create_subscription(calls: Calls, Said(new): Said<NewSubscription>) -> Result<Json<Done>, Problem> {
+async fn create_subscription(
+    calls: Calls,
+    JsonBody(new): JsonBody<NewSubscription>,
+) -> Result<Json<Done>, Problem> {
     let or = |number: i32, default| if number == 0 { default } else { number };
     let offset = match new.offset {
         Begin::Earliest => SpecialOffset::Earliest,
@@ -157,7 +160,10 @@ async fn create_subscription(calls: Calls, Said(new): Said<NewSubscription>) -> 
 /// Describes a subscription.
 #[utoipa::path(get, path = "/v1/subscriptions/{subscription}", tag = "Subscriptions", params(("subscription" = String, Path)),
     responses((status = OK, body = SubscriptionInfo)))]
-async fn get_subscription(calls: Calls, Named(id): Named<String>) -> Result<Json<SubscriptionInfo>, Problem> {
+async fn get_subscription(
+    calls: Calls,
+    PathParams(id): PathParams<String>,
+) -> Result<Json<SubscriptionInfo>, Problem> {
     // Every node knows it, also while the one that serves it cannot be asked.
     let message = ListSubscriptionsWithPrefixRequest { prefix: id.clone() };
     let call =
@@ -165,7 +171,7 @@ async fn get_subscription(calls: Calls, Named(id): Named<String>) -> Result<Json
     let found =
         calls.here(message, call).await?.subscription.into_iter().find(|known| known.subscription_id == id);
     let missing = || ServerError::new(Class::SubscriptionNotFound, id.as_str());
-    let found = found.ok_or_else(|| refused(status(missing())))?;
+    let found = found.ok_or_else(|| status_to_problem(status(missing())))?;
     Ok(Json(found.into()))
 }
 
@@ -188,8 +194,8 @@ fn yes() -> bool {
     params(("subscription" = String, Path), Force), responses((status = OK, body = Done)))]
 async fn delete_subscription(
     calls: Calls,
-    Named(id): Named<String>,
-    Asked(Force { force }): Asked<Force>,
+    PathParams(id): PathParams<String>,
+    QueryParams(Force { force }): QueryParams<Force>,
 ) -> Result<Json<Done>, Problem> {
     let message = DeleteSubscriptionRequest { subscription_id: id.clone(), force };
     let call = |mut client: Client, request| async move { client.delete_subscription(request).await };
@@ -202,7 +208,7 @@ async fn delete_subscription(
     params(("subscription" = String, Path)), responses((status = OK, body = BTreeMap<String, String>)))]
 async fn subscription_offsets(
     calls: Calls,
-    Named(id): Named<String>,
+    PathParams(id): PathParams<String>,
 ) -> Result<Json<BTreeMap<String, String>>, Problem> {
     let message = GetSubscriptionRequest { id: id.clone() };
     let call = |mut client: Client, request| async move { client.get_subscription(request).await };
@@ -231,7 +237,10 @@ impl From<Consumer> for ConsumerInfo {
 /// Lists the consumers of a subscription.
 #[utoipa::path(get, path = "/v1/subscriptions/{subscription}/consumers", tag = "Subscriptions",
     params(("subscription" = String, Path)), responses((status = OK, body = [ConsumerInfo])))]
-async fn list_consumers(calls: Calls, Named(id): Named<String>) -> Result<Json<Vec<ConsumerInfo>>, Problem> {
+async fn list_consumers(
+    calls: Calls,
+    PathParams(id): PathParams<String>,
+) -> Result<Json<Vec<ConsumerInfo>>, Problem> {
     let message = ListConsumersRequest { subscription_id: id.clone() };
     let call = |mut client: Client, request| async move { client.list_consumers(request).await };
     let listed = calls.at_owner(ResourceType::ResSubscription, &id, message, call).await?;

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Shorter strings are written at once.
-const SHORT: usize = 64 * 1024;
+const MAX_INLINE_BYTES: usize = 64 * 1024;
 /// Bytes that become whole groups of four digits in base64.
-const GROUP: usize = 3;
+const BASE64_GROUP_BYTES: usize = 3;
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
 /// A JSON text.
@@ -77,7 +77,7 @@ impl Text {
     }
 
     fn add(&mut self, mut part: Part) {
-        if part.held().len() <= SHORT {
+        if part.held().len() <= MAX_INLINE_BYTES {
             let before = self.end.len();
             part.take(&mut self.end, usize::MAX);
             self.len += self.end.len() - before;
@@ -154,7 +154,7 @@ impl Part {
     fn written_len(&self) -> usize {
         match self {
             Part::String(text) => text.iter().fold(0, |len, byte| len + written_len(*byte)),
-            Part::Base64(bytes) => bytes.len().div_ceil(GROUP) * 4,
+            Part::Base64(bytes) => bytes.len().div_ceil(BASE64_GROUP_BYTES) * 4,
             _ => self.held().len(),
         }
     }
@@ -189,7 +189,7 @@ impl Part {
                 text.advance(taken);
             }
             Part::Base64(bytes) => {
-                let taken = bytes.split_to((room.div_ceil(4) * GROUP).min(bytes.len()));
+                let taken = bytes.split_to((room.div_ceil(4) * BASE64_GROUP_BYTES).min(bytes.len()));
                 into.extend_from_slice(BASE64_STANDARD.encode(taken).as_bytes());
             }
         }
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn a_large_string_keeps_its_size_in_memory_and_is_six_times_as_long_when_it_is_sent() {
-        let zeros = Bytes::from(vec![0; SHORT + 1]);
+        let zeros = Bytes::from(vec![0; MAX_INLINE_BYTES + 1]);
         let mut text = Text::default();
         text.push_string(zeros.clone());
         assert_eq!(text.len(), 6 * zeros.len() + 2);

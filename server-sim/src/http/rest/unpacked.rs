@@ -1,6 +1,6 @@
 //! Batches as they come over the wire, taken apart.
 
-use crate::http::memory::AnswerMemory;
+use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::limits::Charge;
 use crate::records::MAX_CONTENT;
@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Content up to this size is not charged, and is unpacked at once.
-const SMALL: usize = 256 * 1024;
+const MAX_UNCHARGED_BYTES: usize = 256 * 1024;
 /// A buffer that grows takes twice what it holds.
 const GROWTH: usize = 2;
 
@@ -29,7 +29,7 @@ pub(super) struct Unpacked {
 
 /// Why a batch was not taken apart.
 #[derive(Debug)]
-pub(super) enum Closed {
+pub(super) enum UnpackError {
     /// That is not possible, as a clause.
     Damaged(String),
     /// There is no memory for it now.
@@ -40,25 +40,29 @@ impl Unpacked {
     /// Takes a batch apart.
     ///
     /// # Errors
-    /// See [`Closed`].
-    pub(super) async fn open(received: ReceivedRecord, memory: &AnswerMemory) -> Result<Unpacked, Closed> {
+    /// See [`UnpackError`].
+    pub(super) async fn open(
+        received: ReceivedRecord,
+        memory: &ResponseMemory,
+    ) -> Result<Unpacked, UnpackError> {
         let BatchedRecord { compression_type, publish_time: time, payload, .. } =
             received.record.unwrap_or_default();
         let kind = CompressionType::try_from(compression_type).map_err(damaged)?;
         let ids = received.record_ids;
         let count = ids.len();
         let split = move |content: &Bytes| split_exactly(content, count).map_err(damaged);
-        let (records, charge) = match decompress(kind, &payload, SMALL) {
+        let (records, charge) = match decompress(kind, &payload, MAX_UNCHARGED_BYTES) {
             Ok(content) => (split(&content)?, None),
             // It is in memory as it is.
             Err(CompressionError::TooLarge { .. }) if kind == CompressionType::None => {
                 (split(&payload)?, None)
             }
             Err(CompressionError::TooLarge { .. }) => {
-                let stated = stated_len(kind, &payload).filter(|len| (SMALL..=MAX_CONTENT).contains(len));
+                let stated = stated_len(kind, &payload)
+                    .filter(|len| (MAX_UNCHARGED_BYTES..=MAX_CONTENT).contains(len));
                 let mut most = stated.unwrap_or(MAX_CONTENT);
                 loop {
-                    let charge = memory.content(GROWTH * most).await.map_err(Closed::NoRoom)?;
+                    let charge = memory.content(GROWTH * most).await.map_err(UnpackError::NoRoom)?;
                     let packed = payload.clone();
                     let unpack = move || match decompress(kind, &packed, most) {
                         // It holds more than it says.
@@ -80,12 +84,12 @@ impl Unpacked {
 impl Unpacked {
     /// Whether its records may be written at once.
     pub(super) fn is_small(&self) -> bool {
-        self.records.iter().map(|(_, stored)| stored.len()).sum::<usize>() <= SMALL
+        self.records.iter().map(|(_, stored)| stored.len()).sum::<usize>() <= MAX_UNCHARGED_BYTES
     }
 }
 
-fn damaged(error: impl ToString) -> Closed {
-    Closed::Damaged(error.to_string())
+fn damaged(error: impl ToString) -> UnpackError {
+    UnpackError::Damaged(error.to_string())
 }
 
 #[cfg(test)]
@@ -107,9 +111,15 @@ mod tests {
 
     #[tokio::test]
     async fn large_content_is_charged_before_it_is_unpacked_and_until_its_records_are_gone() {
-        let memory = AnswerMemory::new(&Limits { response_memory: 10 << 20, ..Limits::default() });
+        let memory = ResponseMemory::new(&Limits { response_memory: 10 << 20, ..Limits::default() });
         for kind in [CompressionType::Gzip, CompressionType::Zstd] {
-            assert!(Unpacked::open(packed(kind, SMALL / 2), &memory).await.unwrap().charge.is_none());
+            assert!(
+                Unpacked::open(packed(kind, MAX_UNCHARGED_BYTES / 2), &memory)
+                    .await
+                    .unwrap()
+                    .charge
+                    .is_none()
+            );
             let large = Unpacked::open(packed(kind, 2 << 20), &memory).await.unwrap();
             assert_eq!(large.charge.as_ref().unwrap().bytes() >> 20, 4, "{kind:?}");
             assert_eq!(large.records.len(), 1);
@@ -119,7 +129,7 @@ mod tests {
         let record = liar.record.as_mut().unwrap();
         let said = record.payload.len() - 4;
         record.payload = [&record.payload[..said], &(1_u32 << 20).to_le_bytes()].concat().into();
-        assert!(matches!(Unpacked::open(liar, &memory).await, Err(Closed::Damaged(_))));
+        assert!(matches!(Unpacked::open(liar, &memory).await, Err(UnpackError::Damaged(_))));
         let mut two = packed(CompressionType::Gzip, 2 << 20);
         let record = two.record.as_mut().unwrap();
         let empty = compress(CompressionType::Gzip, None, Bytes::new()).unwrap();

@@ -21,14 +21,14 @@ use tokio::{
 };
 
 /// Most bytes taken from a socket at once.
-const PIECE: usize = 16 * 1024;
+const MAX_CHUNK_BYTES: usize = 16 * 1024;
 /// Pieces of one direction under way.
-const PIECES: usize = 32;
+const MAX_CHUNKS_IN_FLIGHT: usize = 32;
 /// A throttled direction writes this often.
 const TICK: Duration = Duration::from_millis(20);
 
 /// A piece and when it arrives.
-type Parcel = (Instant, Bytes);
+type DelayedChunk = (Instant, Bytes);
 
 /// Carries a connection to its end.
 pub(super) async fn carry(
@@ -92,7 +92,7 @@ pub(super) async fn carry(
 
 /// Takes whatever comes until the peer gives up by itself.
 async fn swallow(client: &mut TcpStream) {
-    let mut buffer = vec![0; PIECE];
+    let mut buffer = vec![0; MAX_CHUNK_BYTES];
     while let Ok(1..) = client.read(&mut buffer).await {}
 }
 
@@ -124,7 +124,7 @@ struct Pump<'a> {
 impl Pump<'_> {
     /// Ok after an end that was passed on; an error is how the whole connection ends.
     async fn run(self, from: ReadHalf<'_>, to: WriteHalf<'_>, random: StdRng) -> Result<(), Ending> {
-        let (sender, receiver) = mpsc::channel(PIECES);
+        let (sender, receiver) = mpsc::channel(MAX_CHUNKS_IN_FLIGHT);
         let writer = self.clone();
         tokio::try_join!(self.take(from, sender, random), writer.give(to, receiver)).map(|_| ())
     }
@@ -139,10 +139,10 @@ impl Pump<'_> {
     async fn take(
         mut self,
         mut from: ReadHalf<'_>,
-        sender: mpsc::Sender<Parcel>,
+        sender: mpsc::Sender<DelayedChunk>,
         mut random: StdRng,
     ) -> Result<(), Ending> {
-        let mut buffer = vec![0; PIECE];
+        let mut buffer = vec![0; MAX_CHUNK_BYTES];
         let mut latest = Instant::now();
         loop {
             self.thawed().await?;
@@ -161,7 +161,7 @@ impl Pump<'_> {
     async fn give(
         mut self,
         mut to: WriteHalf<'_>,
-        mut receiver: mpsc::Receiver<Parcel>,
+        mut receiver: mpsc::Receiver<DelayedChunk>,
     ) -> Result<(), Ending> {
         let mut swallowed = false;
         let mut budget = Budget::default();

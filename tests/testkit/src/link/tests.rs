@@ -7,9 +7,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Long enough for anything that is going to happen on loopback.
-const A_WHILE: Duration = Duration::from_millis(100);
+const SETTLE_TIME: Duration = Duration::from_millis(100);
 
 /// A server that sends back what it gets, and a link to it.
 async fn echo() -> Link {
@@ -33,19 +33,19 @@ async fn connect(link: &Link) -> TcpStream {
 async fn say(socket: &mut TcpStream, words: &[u8]) -> io::Result<Vec<u8>> {
     socket.write_all(words).await?;
     let mut back = vec![0; words.len()];
-    timeout(PATIENCE, socket.read_exact(&mut back)).await.expect("an answer within 20 seconds")?;
+    timeout(TIMEOUT, socket.read_exact(&mut back)).await.expect("an answer within 20 seconds")?;
     Ok(back)
 }
 
 /// What the socket ends with, after everything that still comes.
 async fn end(socket: &mut TcpStream) -> Result<Vec<u8>, ErrorKind> {
     let mut rest = Vec::new();
-    let read = timeout(PATIENCE, socket.read_to_end(&mut rest)).await.expect("an end within 20 seconds");
+    let read = timeout(TIMEOUT, socket.read_to_end(&mut rest)).await.expect("an end within 20 seconds");
     read.map(|_| rest).map_err(|error| error.kind())
 }
 
 async fn is_silent(socket: &mut TcpStream) -> bool {
-    timeout(A_WHILE, socket.read_u8()).await.is_err()
+    timeout(SETTLE_TIME, socket.read_u8()).await.is_err()
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn latency_and_jitter_delay_each_way_and_keep_the_order() {
                 tokio::task::yield_now().await;
             }
         },
-        timeout(PATIENCE, from.read_exact(&mut back))
+        timeout(TIMEOUT, from.read_exact(&mut back))
     );
     read.unwrap().unwrap();
     assert_eq!(back, words);
@@ -138,7 +138,7 @@ async fn a_connection_ends_after_the_bytes_it_is_given() {
         link.set(Way::ToClient, Flow { ends_after: Some((5, ending)), ..Flow::default() });
         socket.write_all(b"hello world").await.unwrap();
         let mut back = [0; 5];
-        timeout(PATIENCE, socket.read_exact(&mut back)).await.unwrap().unwrap();
+        timeout(TIMEOUT, socket.read_exact(&mut back)).await.unwrap().unwrap();
         assert_eq!(&back, b"hello");
         match ending {
             Ending::Reset => assert_eq!(end(&mut socket).await, Err(ErrorKind::ConnectionReset)),
@@ -157,7 +157,7 @@ async fn half_open_loses_one_way_and_resets_when_it_is_over() {
     link.set(Way::ToClient, Flow { swallow: true, ..Flow::default() });
     let before = link.stats();
     socket.write_all(b"lost on the way back").await.unwrap();
-    eventually("the bytes at the server", PATIENCE, || async {
+    eventually("the bytes at the server", TIMEOUT, || async {
         (link.stats().to_server == before.to_server + 20).then_some(())
     })
     .await;
@@ -192,8 +192,8 @@ async fn a_black_hole_keeps_everything_still_until_it_is_over() {
     new.write_all(b"c").await.unwrap();
     assert!(is_silent(&mut old).await && is_silent(&mut new).await);
     link.resume();
-    assert_eq!(timeout(PATIENCE, old.read_u8()).await.unwrap().unwrap(), b'b');
-    assert_eq!(timeout(PATIENCE, new.read_u8()).await.unwrap().unwrap(), b'c');
+    assert_eq!(timeout(TIMEOUT, old.read_u8()).await.unwrap().unwrap(), b'b');
+    assert_eq!(timeout(TIMEOUT, new.read_u8()).await.unwrap().unwrap(), b'c');
 }
 
 #[tokio::test]
@@ -203,7 +203,7 @@ async fn what_stands_still_can_be_cut() {
     say(&mut old, b"a").await.unwrap();
     link.freeze();
     let mut new = connect(&link).await;
-    eventually("the second connection", PATIENCE, || async { (link.stats().accepted == 2).then_some(()) })
+    eventually("the second connection", TIMEOUT, || async { (link.stats().accepted == 2).then_some(()) })
         .await;
     link.cut(Ending::Reset);
     assert!(end(&mut old).await.is_err() && end(&mut new).await.is_err());
@@ -215,7 +215,7 @@ async fn refused_is_refused_and_the_port_is_kept() {
     let mut open = connect(&link).await;
     say(&mut open, b"a").await.unwrap();
     link.refuse();
-    eventually("a refusal", PATIENCE, || async {
+    eventually("a refusal", TIMEOUT, || async {
         TcpStream::connect(link.address())
             .await
             .err()
@@ -225,8 +225,7 @@ async fn refused_is_refused_and_the_port_is_kept() {
     say(&mut open, b"still there").await.unwrap();
     link.resume();
     let mut again =
-        eventually("a connection", PATIENCE, || async { TcpStream::connect(link.address()).await.ok() })
-            .await;
+        eventually("a connection", TIMEOUT, || async { TcpStream::connect(link.address()).await.ok() }).await;
     say(&mut again, b"back").await.unwrap();
 }
 
@@ -262,7 +261,7 @@ async fn silence_is_heard_by_the_server_only() {
     let mut client = connect(&link).await;
     let (mut server, _) = listener.accept().await.unwrap();
     client.write_all(b"x").await.unwrap();
-    assert_eq!(timeout(PATIENCE, server.read_u8()).await.unwrap().unwrap(), b'x');
+    assert_eq!(timeout(TIMEOUT, server.read_u8()).await.unwrap().unwrap(), b'x');
     link.cut(Ending::Silence);
     assert_eq!(end(&mut server).await, Err(ErrorKind::ConnectionReset));
     client.write_all(b"into the void").await.unwrap();
@@ -270,5 +269,5 @@ async fn silence_is_heard_by_the_server_only() {
     link.resume();
     assert!(is_silent(&mut client).await, "it is for good");
     connect(&link).await;
-    timeout(PATIENCE, listener.accept()).await.expect("new ones work").unwrap();
+    timeout(TIMEOUT, listener.accept()).await.expect("new ones work").unwrap();
 }

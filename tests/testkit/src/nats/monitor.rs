@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Of one exchange. A server that stands still does not answer at all.
-const WITHIN: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The monitoring port of one server.
 #[derive(Debug, Clone)]
@@ -54,9 +54,9 @@ impl Monitor {
 
     /// Any status: the body says what is wrong.
     fn get(&self, path: &str) -> Result<Value> {
-        let mut stream = TcpStream::connect_timeout(&self.0, WITHIN)?;
-        stream.set_read_timeout(Some(WITHIN))?;
-        stream.set_write_timeout(Some(WITHIN))?;
+        let mut stream = TcpStream::connect_timeout(&self.0, REQUEST_TIMEOUT)?;
+        stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+        stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
         stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.0).as_bytes())?;
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer)?;

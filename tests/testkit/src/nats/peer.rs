@@ -1,7 +1,7 @@
 //! One NATS server process.
 
 use super::{monitor::Monitor, ports::Ports};
-use crate::leash;
+use crate::reaper;
 use anyhow::{Context as _, Result, bail, ensure};
 use std::{
     fs::File,
@@ -11,9 +11,9 @@ use std::{
 };
 
 /// How long one may take to end in order.
-const STOP_WITHIN: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Last lines of the log in an error.
-const KEPT_LINES: usize = 20;
+const LOG_TAIL_LINES: usize = 20;
 
 /// A server that can be ended and started again on the same ports and data.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Peer {
             .stderr(log)
             .spawn()
             .with_context(|| format!("cannot start {}", self.binary.display()))?;
-        leash::hold(child.id());
+        reaper::hold(child.id());
         self.process = Some(child);
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Peer {
     pub(super) fn check(&mut self) -> Result<()> {
         let Some(process) = &mut self.process else { return Ok(()) };
         if let Some(status) = process.try_wait()? {
-            leash::release(process.id());
+            reaper::release(process.id());
             self.process = None;
             bail!("{} has ended by itself ({status}); it said:\n{}", self.name, self.last_words());
         }
@@ -73,7 +73,7 @@ impl Peer {
         let mut process = self.process.take().with_context(|| format!("{} does not run", self.name))?;
         self.paused = false;
         process.kill()?;
-        leash::release(process.id());
+        reaper::release(process.id());
         process.wait()?;
         Ok(())
     }
@@ -83,15 +83,15 @@ impl Peer {
         ensure!(!self.paused, "{} is paused", self.name);
         self.signal("TERM")?;
         let mut process = self.process.take().with_context(|| format!("{} does not run", self.name))?;
-        let end = Instant::now() + STOP_WITHIN;
+        let end = Instant::now() + STOP_TIMEOUT;
         while process.try_wait()?.is_none() {
             if Instant::now() > end {
                 self.process = Some(process);
-                bail!("{} did not stop within {STOP_WITHIN:?}; it said:\n{}", self.name, self.last_words());
+                bail!("{} did not stop within {STOP_TIMEOUT:?}; it said:\n{}", self.name, self.last_words());
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        leash::release(process.id());
+        reaper::release(process.id());
         Ok(())
     }
 
@@ -120,7 +120,7 @@ impl Peer {
         let log = std::fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(KEPT_LINES)..].join("\n")
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
 }
 

@@ -1,7 +1,7 @@
 //! One NATS server, or a cluster of them.
 
 use super::{NatsOptions, nats_binary, peer::Peer, ports::Ports};
-use crate::leash;
+use crate::reaper;
 use anyhow::{Context as _, Result, bail, ensure};
 use std::{
     fmt,
@@ -16,11 +16,11 @@ use std::{
 use tempfile::TempDir;
 
 /// How long peers may take until all of them lead or follow.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Starts on other ports when somebody was quicker.
-const TRIES: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 /// Between two looks.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Running NATS servers. Peers are counted from 0.
 ///
@@ -58,7 +58,8 @@ impl Nats {
             match nats.wait_until_ready() {
                 Ok(()) => return Ok(nats),
                 // Between our look at a port and the server's, somebody else has taken it.
-                Err(error) if tries < TRIES && error.to_string().contains("address already in use") => {}
+                Err(error)
+                    if tries < MAX_ATTEMPTS && error.to_string().contains("address already in use") => {}
                 Err(error) => return Err(error),
             }
         }
@@ -80,7 +81,7 @@ impl Nats {
             None => nats_binary()?,
         };
         let folder = tempfile::Builder::new().prefix("nats-").tempdir()?;
-        leash::remove_at_end(folder.path());
+        reaper::remove_at_end(folder.path());
         // A peer that meets somebody else's cluster on one of its ports does not join it.
         let cluster = format!("testkit-{}-{}", std::process::id(), CLUSTERS.fetch_add(1, Ordering::Relaxed));
         let ports: Vec<Ports> = (0..options.peers).map(|_| Ports::pick()).collect();
@@ -254,10 +255,10 @@ impl Nats {
     pub async fn only_peer_of(&self, stream: &str) -> Result<usize> {
         let (shared, stream) = (self.shared.clone(), stream.to_owned());
         tokio::task::spawn_blocking(move || {
-            let end = Instant::now() + READY_WITHIN;
+            let end = Instant::now() + READY_TIMEOUT;
             loop {
                 match shared.only_peer_of(&stream) {
-                    Err(_) if Instant::now() < end => std::thread::sleep(LOOK),
+                    Err(_) if Instant::now() < end => std::thread::sleep(POLL_INTERVAL),
                     found => return found,
                 }
             }
@@ -304,7 +305,7 @@ impl Shared {
     }
 
     fn wait_until_ready(&self) -> Result<()> {
-        let end = Instant::now() + READY_WITHIN;
+        let end = Instant::now() + READY_TIMEOUT;
         loop {
             for peer in 0..self.peers.len() {
                 self.peer(peer)?.check()?;
@@ -317,11 +318,11 @@ impl Shared {
                     .map(|peer| peer.lock().unwrap_or_else(PoisonError::into_inner).last_words())
                     .collect();
                 bail!(
-                    "NATS was not ready within {READY_WITHIN:?}: {missing:#}; it said:\n{}",
+                    "NATS was not ready within {READY_TIMEOUT:?}: {missing:#}; it said:\n{}",
                     words.join("\n--\n")
                 );
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

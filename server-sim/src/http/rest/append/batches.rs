@@ -3,13 +3,13 @@
 //! How they become batches is the business of [`Lanes`]. What is here bounds what is in memory, and tells the client what became of
 //! its lines.
 
-use super::{Refused, Span, Stored};
+use super::{AppendFailure, Span, Stored};
 use crate::api::status::status;
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
-use crate::http::rest::refusal::refused;
+use crate::http::rest::grpc_status::refused;
 use crate::node::access::Access;
 use crate::node::append::append;
 use crate::records::lanes::{LaneId, Lanes, Parcel};
@@ -26,13 +26,13 @@ use tokio::time::timeout;
 use tonic::Code;
 
 /// Most bytes of records that were read and are not durable.
-const HELD: usize = 8 << 20;
+const MAX_PENDING_BYTES: usize = 8 << 20;
 /// Bytes that are read in a row before batches leave.
-const ROUND: usize = 512 * 1024;
+const FLUSH_BYTES: usize = 512 * 1024;
 /// Batches that are appended side by side.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_APPENDS: usize = 16;
 /// How long an append may take.
-const WITHIN: Duration = Duration::from_secs(30);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A batch that was appended, or not.
 type Outcome = (LaneId, ShardId, Result<Appended, ServerError>);
@@ -92,7 +92,7 @@ impl Batches {
     ///
     /// # Errors
     /// What became of earlier ones.
-    pub(super) async fn push(&mut self, line: u64, record: HStreamRecord) -> Result<(), Refused> {
+    pub(super) async fn push(&mut self, line: u64, record: HStreamRecord) -> Result<(), AppendFailure> {
         let key = record.header.as_ref().map_or("", |header| header.key.as_str());
         let Some(shard) = self.stream.shard_of_key(key).map(|shard| shard.id) else {
             return Err(self.refused(no_shard(&self.stream)).await);
@@ -103,48 +103,49 @@ impl Batches {
         if let Err(too_large) = self.lanes.push(lane, &record) {
             self.settle().await?;
             let error = problem(ServerError::new(Class::InvalidRecordSize, too_large.bytes));
-            return Err(Refused { problem: error, stored: self.stored, line: Some(line) });
+            return Err(AppendFailure { problem: error, stored: self.stored, line: Some(line) });
         }
         if let Some(ids) = &mut self.ids {
             ids.lanes.push(lane);
         }
         self.read += self.lanes.held() - before;
-        if self.read >= ROUND {
+        if self.read >= FLUSH_BYTES {
             self.read = 0;
             while let Some(Some(outcome)) = self.appends.next().now_or_never() {
-                self.arrived(outcome).await?;
+                self.record_outcome(outcome).await?;
             }
-            self.depart();
+            self.send_ready();
         }
-        while self.lanes.held() > HELD {
+        while self.lanes.held() > MAX_PENDING_BYTES {
             self.wait().await?;
         }
         Ok(())
     }
 
     /// Lets the batches go that have nothing to wait for.
-    fn depart(&mut self) {
-        while self.appends.len() < AT_ONCE
+    fn send_ready(&mut self) {
+        while self.appends.len() < MAX_CONCURRENT_APPENDS
             && let Some(Parcel { lane, shard, batch, .. }) = self.lanes.leave()
         {
             let node = self.node.clone();
             self.appends.push(background::spawn(async move {
-                let appended = timeout(WITHIN, append(&node, shard, Some(batch.bytes), Ok(None))).await;
+                let appended =
+                    timeout(APPEND_TIMEOUT, append(&node, shard, Some(batch.bytes), Ok(None))).await;
                 (lane, shard, appended.unwrap_or_else(|_| Err(late())))
             }));
         }
     }
 
     /// Waits until a batch is stored.
-    async fn wait(&mut self) -> Result<(), Refused> {
-        self.depart();
+    async fn wait(&mut self) -> Result<(), AppendFailure> {
+        self.send_ready();
         match self.appends.next().await {
-            Some(outcome) => self.arrived(outcome).await,
+            Some(outcome) => self.record_outcome(outcome).await,
             None => Ok(()),
         }
     }
 
-    async fn arrived(&mut self, outcome: Result<Outcome, JoinError>) -> Result<(), Refused> {
+    async fn record_outcome(&mut self, outcome: Result<Outcome, JoinError>) -> Result<(), AppendFailure> {
         match self.count(outcome) {
             Ok(()) => Ok(()),
             Err(error) => Err(self.refused(error).await),
@@ -169,21 +170,25 @@ impl Batches {
     }
 
     /// What the client is told of a failure. Nothing more leaves, and what is under way is waited for, so that the line is right.
-    async fn refused(&mut self, error: ServerError) -> Refused {
+    async fn refused(&mut self, error: ServerError) -> AppendFailure {
         while let Some(outcome) = self.appends.next().await {
             // The first failure is told.
             let _ = self.count(outcome);
         }
         // An append to a stream that is gone says what published servers say: that its shard is not found.
         let error = find(&self.node, &self.stream.name).await.err().unwrap_or(error);
-        Refused { problem: problem(error), stored: self.stored, line: Some(self.lanes.front().durable() + 1) }
+        AppendFailure {
+            problem: problem(error),
+            stored: self.stored,
+            line: Some(self.lanes.front().durable() + 1),
+        }
     }
 
     /// Waits until everything is stored.
     ///
     /// # Errors
     /// What became of the rest.
-    pub(super) async fn settle(&mut self) -> Result<(), Refused> {
+    pub(super) async fn settle(&mut self) -> Result<(), AppendFailure> {
         while self.lanes.held() > 0 {
             self.wait().await?;
         }
@@ -194,7 +199,7 @@ impl Batches {
     ///
     /// # Errors
     /// What became of the rest.
-    pub(super) async fn finish(mut self) -> Result<(Stored, Vec<RecordId>), Refused> {
+    pub(super) async fn finish(mut self) -> Result<(Stored, Vec<RecordId>), AppendFailure> {
         self.settle().await?;
         let span = |(shard, (first, last)): (ShardId, (RecordId, RecordId))| {
             (shard.to_string(), Span { first: first.to_string(), last: last.to_string() })
@@ -205,9 +210,9 @@ impl Batches {
     }
 
     /// Stores what came before a line that is wrong, and tells both.
-    pub(super) async fn stop(self, line: u64, problem: Problem) -> Refused {
+    pub(super) async fn stop(self, line: u64, problem: Problem) -> AppendFailure {
         match self.finish().await {
-            Ok((Stored { stored, .. }, _)) => Refused { problem, stored, line: Some(line) },
+            Ok((Stored { stored, .. }, _)) => AppendFailure { problem, stored, line: Some(line) },
             Err(refused) => refused,
         }
     }
@@ -223,7 +228,7 @@ fn no_shard(stream: &Stream) -> ServerError {
 }
 
 fn late() -> ServerError {
-    let text = format!("the store did not answer within {WITHIN:?}; the records may be stored");
+    let text = format!("the store did not answer within {APPEND_TIMEOUT:?}; the records may be stored");
     ServerError::plain(Code::Unavailable, text)
 }
 

@@ -1,8 +1,8 @@
 //! Records on lines, stored as they come.
 
 use super::batches::Batches;
-use super::{Refused, Stored};
-use crate::http::rest::input::{STALL, bad, read, stalled};
+use super::{AppendFailure, Stored};
+use crate::http::rest::input::{BODY_IDLE_TIMEOUT, bad_request, read, stalled};
 use crate::http::rest::record::NewRecord;
 use axum::body::Body;
 use bytes::BytesMut;
@@ -13,21 +13,26 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// What has come is stored after such a pause, not only once there is more.
-const PAUSE: Duration = Duration::from_millis(50);
+const FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// The next line may take so long. A program that sends what happens may have nothing to tell for a while.
-const QUIET: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Appends the record of every line of at most `most` bytes, with this key if it has none. Empty lines are passed over.
-pub(super) async fn append(batches: Batches, body: Body, key: &str, most: usize) -> Result<Stored, Refused> {
+pub(super) async fn append(
+    batches: Batches,
+    body: Body,
+    key: &str,
+    most: usize,
+) -> Result<Stored, AppendFailure> {
     let mut batches = batches.without_ids();
     let mut body = body.into_data_stream();
     let mut lines = Lines::default();
     loop {
-        let next = match timeout(PAUSE, body.next()).await {
+        let next = match timeout(FLUSH_DELAY, body.next()).await {
             Ok(next) => next,
             Err(_) => {
                 batches.settle().await?;
-                let within = if lines.text.is_empty() { QUIET } else { STALL };
+                let within = if lines.text.is_empty() { IDLE_TIMEOUT } else { BODY_IDLE_TIMEOUT };
                 match timeout(within, body.next()).await {
                     Ok(next) => next,
                     Err(_) => return Err(batches.stop(lines.given + 1, stalled(within)).await),
@@ -36,27 +41,29 @@ pub(super) async fn append(batches: Batches, body: Body, key: &str, most: usize)
         };
         match next {
             Some(Ok(bytes)) => lines.text.extend_from_slice(&bytes),
-            Some(Err(_)) => return Err(batches.stop(lines.given + 1, bad("the body ended early")).await),
+            Some(Err(_)) => {
+                return Err(batches.stop(lines.given + 1, bad_request("the body ended early")).await);
+            }
             None => break,
         }
         while let Some((line, text)) = lines.take() {
             match record(line, &text, key) {
                 Ok(Some(record)) => batches.push(line, record).await?,
                 Ok(None) => {}
-                Err(reason) => return Err(batches.stop(line, bad(&reason)).await),
+                Err(reason) => return Err(batches.stop(line, bad_request(&reason)).await),
             }
         }
         if lines.text.len() > most {
             let line = lines.given + 1;
             let text = format!("line {line} is longer than {most} bytes, more than a record may have");
-            return Err(batches.stop(line, bad(&text)).await);
+            return Err(batches.stop(line, bad_request(&text)).await);
         }
     }
     for (line, text) in lines.last() {
         match record(line, text, key) {
             Ok(Some(record)) => batches.push(line, record).await?,
             Ok(None) => {}
-            Err(reason) => return Err(batches.stop(line, bad(&reason)).await),
+            Err(reason) => return Err(batches.stop(line, bad_request(&reason)).await),
         }
     }
     Ok(batches.finish().await?.0)

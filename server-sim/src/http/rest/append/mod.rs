@@ -4,7 +4,9 @@ mod batches;
 mod lines;
 
 use super::calls::Calls;
-use super::input::{Asked, Named, Said, bad, bytes, check_encoding, content_type, parse, text};
+use super::input::{
+    JsonBody, PathParams, QueryParams, bad_request, bytes, check_encoding, content_type, parse, text,
+};
 use super::record::{NewRecord, raw};
 use crate::http::HttpContext;
 use crate::http::problem::Problem;
@@ -57,21 +59,21 @@ struct AppendProblem {
 
 /// An append that failed half-way.
 #[derive(Debug)]
-struct Refused {
+struct AppendFailure {
     problem: Problem,
     stored: u64,
     line: Option<u64>,
 }
 
-impl From<Problem> for Refused {
+impl From<Problem> for AppendFailure {
     fn from(problem: Problem) -> Self {
-        Refused { problem, stored: 0, line: None }
+        AppendFailure { problem, stored: 0, line: None }
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for AppendFailure {
     fn into_response(self) -> Response {
-        let Refused { problem: Problem { status, code, message }, stored, line } = self;
+        let AppendFailure { problem: Problem { status, code, message }, stored, line } = self;
         (status, Json(AppendProblem { code, message, stored, line })).into_response()
     }
 }
@@ -98,12 +100,12 @@ struct Rid {
     request_body = NewRecord, responses((status = OK, body = Appended)))]
 async fn append_record(
     calls: Calls,
-    Named(stream): Named<String>,
-    Said(record): Said<NewRecord>,
+    PathParams(stream): PathParams<String>,
+    JsonBody(record): JsonBody<NewRecord>,
 ) -> Result<Json<Appended>, Problem> {
     let mut batches = Batches::open(&calls, &stream).await?;
     batches
-        .push(1, record.into_wire("").map_err(|reason| bad(&reason))?)
+        .push(1, record.into_wire("").map_err(|reason| bad_request(&reason))?)
         .await
         .map_err(|refused| refused.problem)?;
     let (_, ids) = batches.finish().await.map_err(|refused| refused.problem)?;
@@ -144,10 +146,10 @@ enum OneOrMore {
 async fn append(
     State(context): State<HttpContext>,
     calls: Calls,
-    Named(stream): Named<String>,
-    Asked(Key { key }): Asked<Key>,
+    PathParams(stream): PathParams<String>,
+    QueryParams(Key { key }): QueryParams<Key>,
     request: Request,
-) -> Result<Json<Stored>, Refused> {
+) -> Result<Json<Stored>, AppendFailure> {
     check_encoding(request.headers())?;
     let kind = content_type(request.headers());
     let bytes = match kind.as_str() {
@@ -168,10 +170,14 @@ async fn append(
                 false => vec![parse(text.as_bytes())?],
             };
             let wire = |(line, record): (u64, NewRecord)| {
-                let wrong = |reason: String| Refused { problem: bad(&reason), stored: 0, line: Some(line) };
+                let wrong = |reason: String| AppendFailure {
+                    problem: bad_request(&reason),
+                    stored: 0,
+                    line: Some(line),
+                };
                 record.into_wire(&key).map_err(wrong)
             };
-            (1..).zip(records).map(wire).collect::<Result<Vec<_>, Refused>>()?
+            (1..).zip(records).map(wire).collect::<Result<Vec<_>, AppendFailure>>()?
         }
     };
     let mut batches = Batches::open(&calls, &stream).await?;

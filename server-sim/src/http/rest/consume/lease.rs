@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Most records that a token may name: a node gives out fewer.
-const MOST: u64 = 1 << 20;
+const MAX_LEASED_RECORDS: u64 = 1 << 20;
 
 /// What was given out.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -17,12 +17,12 @@ pub(super) struct Lease {
     /// Incarnation of the subscription: acknowledgements mean nothing to another one of its name.
     pub(super) incarnation: Option<u64>,
     /// By shard, runs of records in order.
-    shards: BTreeMap<u64, Vec<Run>>,
+    shards: BTreeMap<u64, Vec<IdRange>>,
 }
 
 /// Records behind each other in a batch. Small numbers make a short token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Run {
+struct IdRange {
     /// How far its batch is behind that of the run before.
     batches: u64,
     first: u32,
@@ -34,13 +34,13 @@ impl Lease {
     pub(super) fn new(incarnation: Option<u64>, mut ids: Vec<RecordId>) -> Lease {
         ids.sort_unstable();
         ids.dedup();
-        let mut shards: BTreeMap<u64, (u64, Vec<Run>)> = BTreeMap::new();
+        let mut shards: BTreeMap<u64, (u64, Vec<IdRange>)> = BTreeMap::new();
         for RecordId { shard_id, batch_id, batch_index } in ids {
             let (batch, runs) = shards.entry(shard_id).or_default();
             match runs.last_mut() {
                 Some(run) if *batch == batch_id && run.first + run.count == batch_index => run.count += 1,
                 _ => {
-                    runs.push(Run { batches: batch_id - *batch, first: batch_index, count: 1 });
+                    runs.push(IdRange { batches: batch_id - *batch, first: batch_index, count: 1 });
                     *batch = batch_id;
                 }
             }
@@ -61,7 +61,7 @@ impl Lease {
         let runs = || lease.shards.values().flatten();
         let records: u64 = runs().map(|run| u64::from(run.count)).sum();
         let fits = runs().all(|run| run.first.checked_add(run.count).is_some());
-        (rest.is_empty() && fits && records <= MOST).then_some(lease)
+        (rest.is_empty() && fits && records <= MAX_LEASED_RECORDS).then_some(lease)
     }
 
     /// The records, in order.
@@ -102,11 +102,11 @@ mod tests {
     fn texts_that_are_no_token_are_refused() {
         let many = Lease {
             incarnation: None,
-            shards: [(1, vec![Run { batches: 1, first: 0, count: u32::MAX }])].into(),
+            shards: [(1, vec![IdRange { batches: 1, first: 0, count: u32::MAX }])].into(),
         };
         let beyond = Lease {
             incarnation: None,
-            shards: [(1, vec![Run { batches: 1, first: u32::MAX, count: 5 }])].into(),
+            shards: [(1, vec![IdRange { batches: 1, first: u32::MAX, count: 5 }])].into(),
         };
         let longer = Lease::default().token() + "AAAA";
         for token in ["", "x", "????", &many.token(), &beyond.token(), &longer] {

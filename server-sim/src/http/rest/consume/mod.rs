@@ -3,13 +3,13 @@
 //! No node keeps anything between two requests. Each fetch is a consumer that comes for a moment and takes so many records; what
 //! it took waits for its acknowledgement as with every consumer, and comes again when the ack timeout is over.
 
-mod fetched;
+mod consumer;
 mod lease;
 
 use super::calls::Calls;
-use super::input::{Named, Said, bad, whole};
+use super::grpc_status::status_to_problem;
+use super::input::{JsonBody, PathParams, bad_request, whole};
 use super::record::StoredRecord;
-use super::refusal::refused;
 use crate::http::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
@@ -25,9 +25,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 /// Most records of a fetch.
-const MOST: u32 = 10_000;
+const MAX_FETCH_RECORDS: u32 = 10_000;
 /// Longest wait of a fetch.
-const PATIENCE: u64 = 60_000;
+const MAX_WAIT_MS: u64 = 60_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(fetch)).routes(routes!(ack))
@@ -47,11 +47,11 @@ struct Wanted {
     wait_ms: u64,
 }
 
-fn usual() -> u32 {
+fn default_limit() -> u32 {
     100
 }
 
-fn second() -> u64 {
+fn default_wait_ms() -> u64 {
     1000
 }
 
@@ -71,14 +71,17 @@ struct Fetched {
     params(("subscription" = String, Path)), request_body = Option<Wanted>, responses((status = OK, body = Fetched)))]
 async fn fetch(
     calls: Calls,
-    Named(subscription): Named<String>,
-    Said(wanted): Said<Option<Wanted>>,
+    PathParams(subscription): PathParams<String>,
+    JsonBody(wanted): JsonBody<Option<Wanted>>,
 ) -> Result<Response, Problem> {
-    let Wanted { limit, wait_ms } = wanted.unwrap_or(Wanted { limit: usual(), wait_ms: second() });
-    if !(1..=MOST).contains(&limit) || wait_ms > PATIENCE {
-        return Err(bad(&format!("limit is 1 to {MOST}, and wait_ms up to {PATIENCE}")));
+    let Wanted { limit, wait_ms } =
+        wanted.unwrap_or(Wanted { limit: default_limit(), wait_ms: default_wait_ms() });
+    if !(1..=MAX_FETCH_RECORDS).contains(&limit) || wait_ms > MAX_WAIT_MS {
+        return Err(bad_request(&format!(
+            "limit is 1 to {MAX_FETCH_RECORDS}, and wait_ms up to {MAX_WAIT_MS}"
+        )));
     }
-    fetched::fetch(calls, subscription, limit, Duration::from_millis(wait_ms)).await
+    consumer::fetch(calls, subscription, limit, Duration::from_millis(wait_ms)).await
 }
 
 /// What was handled.
@@ -103,16 +106,16 @@ struct Acknowledged {
     params(("subscription" = String, Path)), request_body = Handled, responses((status = OK, body = Acknowledged)))]
 async fn ack(
     calls: Calls,
-    Named(subscription_id): Named<String>,
-    Said(Handled { lease, records }): Said<Handled>,
+    PathParams(subscription_id): PathParams<String>,
+    JsonBody(Handled { lease, records }): JsonBody<Handled>,
 ) -> Result<Json<Acknowledged>, Problem> {
     let lease = Lease::parse(&lease)
         .ok_or_else(|| Problem::not_found("lease: unknown lease; use the one that the fetch returned"))?;
     let ack_ids = match records {
         None => lease.ids(),
-        Some(records) => named(&lease, &records)?,
+        Some(records) => leased_ids(&lease, &records)?,
     };
-    let (acknowledged, name) = (ack_ids.len(), new_name());
+    let (acknowledged, name) = (ack_ids.len(), new_consumer_name());
     let message = StreamingFetchRequest { subscription_id, consumer_name: name.clone(), ack_ids };
     // A node of an earlier release would take this for a consumer. The second message says that it wants nothing.
     let farewell = StreamingFetchRequest::default();
@@ -126,19 +129,19 @@ async fn ack(
     if let Some(incarnation) = lease.incarnation {
         keys.insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
     }
-    let answer = calls.context.link.calls().streaming_fetch(request).await.map_err(refused)?;
+    let answer = calls.context.loopback.calls().streaming_fetch(request).await.map_err(status_to_problem)?;
     let mut messages = answer.into_inner();
-    while messages.message().await.map_err(refused)?.is_some() {}
+    while messages.message().await.map_err(status_to_problem)?.is_some() {}
     Ok(Json(Acknowledged { acknowledged }))
 }
 
 /// A name that no other consumer has.
-fn new_name() -> String {
+fn new_consumer_name() -> String {
     format!("http-{:016x}", rand::random::<u64>())
 }
 
 /// Records of a lease by their ids.
-fn named(lease: &Lease, records: &[String]) -> Result<Vec<RecordId>, Problem> {
+fn leased_ids(lease: &Lease, records: &[String]) -> Result<Vec<RecordId>, Problem> {
     let given: HashSet<RecordId> = lease.ids().into_iter().collect();
     let find = |(at, text): (usize, &String)| {
         let id: Option<RecordId> = text.parse().ok();

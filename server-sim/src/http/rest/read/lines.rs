@@ -1,22 +1,26 @@
 //! A read as lines.
 
 use super::Line;
-use super::source::{Found, Source};
+use super::source::{ReadItem, Source};
 use crate::http::problem::Problem;
-use crate::http::rest::outlet::{Gone, Outlet};
+use crate::http::rest::streaming_body::{BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use axum::http::StatusCode;
 
 /// Writes the records of a source, up to `limit`. An error is the last line.
-pub(super) async fn write(mut source: Source, limit: Option<u64>, mut outlet: Outlet) -> Result<(), Gone> {
+pub(super) async fn write(
+    mut source: Source,
+    limit: Option<u64>,
+    mut outlet: BodyWriter,
+) -> Result<(), Disconnected> {
     let mut left = limit.unwrap_or(u64::MAX);
     while left > 0 {
         let (mut line, is_last) = match source.next().await {
-            Ok(Some(Found::Record(record))) => {
+            Ok(Some(ReadItem::Record(record))) => {
                 left -= 1;
                 (record, false)
             }
-            Ok(Some(Found::Gap(gap))) => (text(&Line::Gap { gap }), false),
+            Ok(Some(ReadItem::Gap(gap))) => (text(&Line::Gap { gap }), false),
             Ok(None) => break,
             Err(error) => (text(&Line::Error { error }), true),
         };

@@ -4,18 +4,18 @@ mod lines;
 mod source;
 
 use super::calls::Calls;
-use super::input::{Asked, Named, bad};
-use super::outlet;
+use super::input::{PathParams, QueryParams, bad_request};
 use super::record::StoredRecord;
+use super::streaming_body;
 use super::text::Text;
 use crate::http::HttpContext;
-use crate::http::memory::ANSWER;
+use crate::http::memory::RESPONSE_BYTES;
 use crate::http::problem::Problem;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use serde::{Deserialize, Serialize};
-use source::{Found, Source};
+use source::{ReadItem, Source};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -23,10 +23,10 @@ use utoipa_axum::routes;
 pub(super) const NDJSON: &str = "application/x-ndjson";
 
 /// Records of a page unless the request says another number, and most of them.
-const USUAL: u64 = 100;
-const MOST: u64 = 10_000;
+const DEFAULT_PAGE_RECORDS: u64 = 100;
+const MAX_PAGE_RECORDS: u64 = 10_000;
 /// A page ends with the record that makes it larger.
-const PAGE: usize = 4 << 20;
+const MAX_PAGE_BYTES: usize = 4 << 20;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(read_records))
@@ -82,7 +82,7 @@ struct Gap {
 }
 
 /// What a [`Page`] begins with.
-const RECORDS: &str = r#"{"records":["#;
+const PAGE_PREFIX: &str = r#"{"records":["#;
 
 /// Records of a stream.
 #[derive(Debug, Serialize, ToSchema)]
@@ -119,47 +119,47 @@ enum Line {
     responses((status = OK, content((Page = "application/json"), (Line = "application/x-ndjson")))))]
 async fn read_records(
     calls: Calls,
-    Named(stream): Named<String>,
-    Asked(wanted): Asked<Wanted>,
+    PathParams(stream): PathParams<String>,
+    QueryParams(wanted): QueryParams<Wanted>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let by_lines = wanted.follow || accept.contains("ndjson") || accept.contains("jsonl");
     let limit = match wanted.limit.map(u64::try_from) {
-        Some(Err(_) | Ok(0)) => return Err(bad("limit is 1 or more")),
+        Some(Err(_) | Ok(0)) => return Err(bad_request("limit is 1 or more")),
         Some(Ok(limit)) => Some(limit),
         None => None,
     };
     if by_lines {
         let source = Source::open(&calls, &stream, &wanted, limit, true).await?;
-        let body = outlet::written(|outlet| lines::write(source, limit, outlet));
+        let body = streaming_body::written(|outlet| lines::write(source, limit, outlet));
         return Ok(([(CONTENT_TYPE, NDJSON)], body).into_response());
     }
-    let limit = limit.unwrap_or(USUAL).min(MOST);
+    let limit = limit.unwrap_or(DEFAULT_PAGE_RECORDS).min(MAX_PAGE_RECORDS);
     let mut source = Source::open(&calls, &stream, &wanted, Some(limit), false).await?;
-    let charge = calls.context.memory.answer(ANSWER).await?;
+    let charge = calls.context.memory.answer(RESPONSE_BYTES).await?;
     let (mut page, mut gaps, mut records) = (Text::default(), Vec::new(), 0);
-    page.push(RECORDS);
-    while records < limit && page.len() < PAGE {
+    page.push(PAGE_PREFIX);
+    while records < limit && page.len() < MAX_PAGE_BYTES {
         match source.next().await? {
-            Some(Found::Record(mut record)) => {
+            Some(ReadItem::Record(mut record)) => {
                 if records > 0 {
                     page.push(",");
                 }
                 // Before the next batch is unpacked the memory of this one is given back.
-                if page.len() + record.len() < PAGE {
+                if page.len() + record.len() < MAX_PAGE_BYTES {
                     record.detach();
                 }
                 page.append(record);
                 records += 1;
             }
-            Some(Found::Gap(gap)) => gaps.push(gap),
+            Some(ReadItem::Gap(gap)) => gaps.push(gap),
             None => break,
         }
     }
     let rest = Page { records: Vec::new(), gaps, next: source.place() };
     let rest = serde_json::to_string(&rest)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))?;
-    page.push(rest.strip_prefix(RECORDS).unwrap_or_default());
-    Ok(outlet::json(page, charge))
+    page.push(rest.strip_prefix(PAGE_PREFIX).unwrap_or_default());
+    Ok(streaming_body::json(page, charge))
 }

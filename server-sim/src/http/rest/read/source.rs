@@ -1,16 +1,16 @@
 //! The records that a request wants, one after another.
 
 use super::{Gap, Reason, Wanted};
-use crate::http::memory::AnswerMemory;
+use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
-use crate::http::rest::input::bad;
-use crate::http::rest::offset::At;
-use crate::http::rest::record::shown;
-use crate::http::rest::refusal::refused;
+use crate::http::rest::grpc_status::status_to_problem;
+use crate::http::rest::input::bad_request;
+use crate::http::rest::offset::Position;
+use crate::http::rest::record::render;
 use crate::http::rest::streams::{Ranges, shard_among};
 use crate::http::rest::text::Text;
-use crate::http::rest::unpacked::{Closed, Unpacked};
+use crate::http::rest::unpacked::{UnpackError, Unpacked};
 use crate::limits::Charge;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -28,16 +28,16 @@ use tonic::{Response, Status};
 
 /// What a read meets.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum ReadItem {
     /// The JSON of a [`StoredRecord`](crate::http::rest::record::StoredRecord).
     Record(Text),
     Gap(Gap),
 }
 
 /// Messages up to this size are not charged.
-const SMALL: usize = 64 * 1024;
+const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
 /// After so many bytes of records that were written at once, others have their turn.
-const TURN: usize = 64 * 1024;
+const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
 type Messages = BoxStream<'static, Result<Vec<ReceivedRecord>, Status>>;
 
@@ -53,7 +53,7 @@ pub(super) struct Source {
     last: Option<RecordId>,
     /// Where to go on, if one shard is read.
     next: Option<RecordId>,
-    memory: AnswerMemory,
+    memory: ResponseMemory,
     /// Whether messages are charged one by one, as of a read that may last.
     is_long: bool,
     /// Of the message whose batches these are.
@@ -69,19 +69,19 @@ impl fmt::Debug for Source {
 }
 
 /// The shard that all conditions of a request allow.
-struct Choice<'a> {
+struct ShardChoice<'a> {
     shards: &'a [Shard],
     stream: &'a str,
     shard: Option<u64>,
 }
 
-impl Choice<'_> {
+impl ShardChoice<'_> {
     fn only(&mut self, field: &str, shard: u64) -> Result<(), Problem> {
         if !self.shards.iter().any(|known| known.shard_id == shard) {
-            return Err(bad(&format!("{field}: stream {} has no shard {shard}", self.stream)));
+            return Err(bad_request(&format!("{field}: stream {} has no shard {shard}", self.stream)));
         }
         match self.shard.replace(shard) {
-            Some(other) if other != shard => Err(bad(&format!(
+            Some(other) if other != shard => Err(bad_request(&format!(
                 "{field}: it is in shard {shard}, and the request also names shard {other}"
             ))),
             _ => Ok(()),
@@ -101,14 +101,14 @@ impl Source {
         limit: Option<u64>,
         is_long: bool,
     ) -> Result<Source, Problem> {
-        let from = At::parse("from", &wanted.from)?;
+        let from = Position::parse("from", &wanted.from)?;
         let until = match &wanted.until {
-            Some(_) if wanted.follow => return Err(bad("until: it cannot be combined with follow")),
-            Some(until) => Some(At::parse("until", until)?),
-            None => (!wanted.follow).then_some(At::Latest),
+            Some(_) if wanted.follow => return Err(bad_request("until: it cannot be combined with follow")),
+            Some(until) => Some(Position::parse("until", until)?),
+            None => (!wanted.follow).then_some(Position::Latest),
         };
         let shards = calls.shards(stream).await?;
-        let mut choice = Choice { shards: &shards, stream, shard: None };
+        let mut choice = ShardChoice { shards: &shards, stream, shard: None };
         if let Some(shard) = &wanted.shard {
             choice.only("shard", shard_among(&shards, stream, shard)?)?;
         }
@@ -116,7 +116,7 @@ impl Source {
             choice.only("key", shard)?;
         }
         for (field, at) in [("from", Some(from)), ("until", until)] {
-            if let Some(At::Record(id)) = at {
+            if let Some(Position::Record(id)) = at {
                 choice.only(field, id.shard_id)?;
             }
         }
@@ -125,8 +125,8 @@ impl Source {
         }
         // The batch of the first record may have nothing behind it.
         let most = limit.filter(|_| wanted.key.is_none()).map_or(0, |limit| limit.saturating_add(1));
-        let first = if let At::Record(id) = from { Some(id) } else { None };
-        let last = if let Some(At::Record(id)) = until { Some(id) } else { None };
+        let first = if let Position::Record(id) = from { Some(id) } else { None };
+        let last = if let Some(Position::Record(id)) = until { Some(id) } else { None };
         let mut next = first;
         let messages = match choice.shard {
             Some(shard_id) => {
@@ -143,11 +143,11 @@ impl Source {
                     shard_id,
                     from: Some(from.of_shard()),
                     max_read_batches: most,
-                    until: until.map(At::of_shard),
+                    until: until.map(Position::of_shard),
                     stream_name: stream.to_owned(),
                 };
                 let answer =
-                    calls.context.link.stream().read_shard_stream(telling_gaps(calls, message)).await;
+                    calls.context.loopback.stream().read_shard_stream(reporting_gaps(calls, message)).await;
                 messages(answer, |message| message.received_records)
             }
             None => {
@@ -155,10 +155,11 @@ impl Source {
                     reader_id: READER.to_owned(),
                     stream_name: stream.to_owned(),
                     from: from.of_stream(),
-                    until: until.and_then(At::of_stream),
+                    until: until.and_then(Position::of_stream),
                     max_read_batches: most,
                 };
-                let answer = calls.context.link.stream().read_stream(telling_gaps(calls, message)).await;
+                let answer =
+                    calls.context.loopback.stream().read_stream(reporting_gaps(calls, message)).await;
                 messages(answer, |message| message.received_records)
             }
         };
@@ -188,7 +189,7 @@ impl Source {
     ///
     /// # Errors
     /// Why the read cannot go on.
-    pub(super) async fn next(&mut self) -> Result<Option<Found>, Problem> {
+    pub(super) async fn next(&mut self) -> Result<Option<ReadItem>, Problem> {
         loop {
             if let Some(open) = &mut self.open
                 && let Some((id, stored)) = open.records.pop_front()
@@ -201,13 +202,13 @@ impl Source {
                 if self.first.is_some_and(|first| id < first) || !self.has_key(&stored) {
                     continue;
                 }
-                let record = shown(id, time, stored, charge.as_ref()).await?;
+                let record = render(id, time, stored, charge.as_ref()).await?;
                 self.written += record.len();
-                if self.written > TURN {
+                if self.written > YIELD_AFTER_BYTES {
                     self.written = 0;
                     tokio::task::yield_now().await;
                 }
-                return Ok(Some(Found::Record(record)));
+                return Ok(Some(ReadItem::Record(record)));
             }
             self.open = None;
             if let Some(received) = self.batches.pop_front() {
@@ -224,15 +225,15 @@ impl Source {
                             self.open = Some(open);
                             continue;
                         }
-                        Err(Closed::NoRoom(problem)) => return Err(problem),
-                        Err(Closed::Damaged(reason)) => {
+                        Err(UnpackError::NoRoom(problem)) => return Err(problem),
+                        Err(UnpackError::Damaged(reason)) => {
                             tracing::warn!(batch = %first, reason, "a read over HTTP passes over a batch that cannot be taken apart");
                             Reason::Unreadable
                         }
                     },
                 };
                 self.went_to(behind(last));
-                return Ok(Some(Found::Gap(Gap {
+                return Ok(Some(ReadItem::Gap(Gap {
                     shard: first.shard_id.to_string(),
                     first_batch: first.batch_id.to_string(),
                     last_batch: last.batch_id.to_string(),
@@ -240,9 +241,11 @@ impl Source {
                 })));
             }
             self.charge = None;
-            let Some(batches) = self.messages.try_next().await.map_err(refused)? else { return Ok(None) };
+            let Some(batches) = self.messages.try_next().await.map_err(status_to_problem)? else {
+                return Ok(None);
+            };
             let bytes = batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
-            if self.is_long && bytes > SMALL {
+            if self.is_long && bytes > MAX_UNCHARGED_BYTES {
                 self.charge = Some(self.memory.answer(bytes).await?);
             }
             self.batches.extend(batches);
@@ -279,7 +282,7 @@ fn behind(id: RecordId) -> RecordId {
     RecordId { batch_id: id.batch_id.saturating_add(1), batch_index: 0, ..id }
 }
 
-fn telling_gaps<T>(calls: &Calls, message: T) -> tonic::Request<T> {
+fn reporting_gaps<T>(calls: &Calls, message: T) -> tonic::Request<T> {
     let mut request = calls.request(message);
     request.metadata_mut().insert(READ_GAPS, MetadataValue::from_static("1"));
     request

@@ -1,12 +1,12 @@
 //! `SELECT … EMIT CHANGES` as lines.
 
-use super::{refused, status};
+use super::{status, status_to_problem};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
-use crate::http::memory::AnswerMemory;
+use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
-use crate::http::rest::outlet::{self, Gone, Outlet};
 use crate::http::rest::row::Row;
+use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::node::access::Access;
 use axum::body::Body;
@@ -22,15 +22,15 @@ use tonic::Status;
 use tower::{Layer as _, Service as _, service_fn};
 
 /// Results up to this size are not charged.
-const SMALL: usize = 64 * 1024;
+const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
 /// After so many bytes of lines that were written at once, others have their turn.
-const TURN: usize = 64 * 1024;
+const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
 /// The results of a query for as long as the answer is read. Nothing is left of it then.
 ///
 /// # Errors
 /// What is wrong with the statement; 429 if the node serves no more reads.
-pub(super) async fn follow(node: &Access, sql: &str, memory: AnswerMemory) -> Result<Body, Problem> {
+pub(super) async fn follow(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body, Problem> {
     let asked = (node.clone(), sql.to_owned(), memory);
     let lines = service_fn(move |_| {
         let (node, sql, memory) = asked.clone();
@@ -41,18 +41,20 @@ pub(super) async fn follow(node: &Access, sql: &str, memory: AnswerMemory) -> Re
     *read.uri_mut() = Uri::from_static("/ReadStream");
     let answer = node.calls.layer(lines).call(read).await?;
     match Status::from_header_map(answer.headers()) {
-        Some(status) => Err(refused(status)),
+        Some(status) => Err(status_to_problem(status)),
         None => Ok(Body::new(answer.into_body())),
     }
 }
 
-async fn lines(node: &Access, sql: &str, memory: AnswerMemory) -> Result<Body, Problem> {
+async fn lines(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body, Problem> {
     let watch = node.as_server().queries.watch(node.caller(), sql).await;
-    let (watch, sources) = watch.map_err(|error| refused(status(error)))?;
+    let (watch, sources) = watch.map_err(|error| status_to_problem(status(error)))?;
     let ended = node
         .ends_read(move |node| sources.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop)));
-    Ok(outlet::written(|mut outlet| async move {
-        let Err(End::Told(error)) = write(watch, ended, &memory, &mut outlet).await else { return Err(Gone) };
+    Ok(streaming_body::written(|mut outlet| async move {
+        let Err(End::Told(error)) = write(watch, ended, &memory, &mut outlet).await else {
+            return Err(Disconnected);
+        };
         let mut line = Text::default();
         line.push(&json!({ "error": error }).to_string());
         line.push("\n");
@@ -69,8 +71,8 @@ enum End {
     Told(Problem),
 }
 
-impl From<Gone> for End {
-    fn from(Gone: Gone) -> End {
+impl From<Disconnected> for End {
+    fn from(Disconnected: Disconnected) -> End {
         End::Gone
     }
 }
@@ -85,24 +87,24 @@ impl From<Problem> for End {
 async fn write(
     mut watch: Watch,
     ended: impl Future<Output = ServerError>,
-    memory: &AnswerMemory,
-    outlet: &mut Outlet,
+    memory: &ResponseMemory,
+    outlet: &mut BodyWriter,
 ) -> Result<Infallible, End> {
     let mut ended = pin!(ended);
     loop {
         let results = tokio::select! {
             biased;
-            error = &mut ended => return Err(refused(status(error)).into()),
+            error = &mut ended => return Err(status_to_problem(status(error)).into()),
             results = watch.next() => results.map_err(|failure| problem(&failure))?,
         };
         let bytes = results.iter().map(|result| result.record.len()).sum();
-        let _charge = if bytes > SMALL { Some(memory.answer(bytes).await?) } else { None };
+        let _charge = if bytes > MAX_UNCHARGED_BYTES { Some(memory.answer(bytes).await?) } else { None };
         let mut written = 0;
         for result in results {
             let line = line(&result)?;
             written += line.len();
             outlet.write(line).await?;
-            if written > TURN {
+            if written > YIELD_AFTER_BYTES {
                 written = 0;
                 tokio::task::yield_now().await;
             }
@@ -127,7 +129,7 @@ fn line(result: &Output) -> Result<Text, Problem> {
 fn problem(failure: &Failure) -> Problem {
     match failure {
         Failure::NoSource(_) => Problem::not_found(&failure.to_string()),
-        Failure::Engine(error) => refused(status(crate::query::wrong_sql(error))),
-        _ => refused(status(ServerError::new(Class::ServerNotAvailable, failure.to_string()))),
+        Failure::Engine(error) => status_to_problem(status(crate::query::wrong_sql(error))),
+        _ => status_to_problem(status(ServerError::new(Class::ServerNotAvailable, failure.to_string()))),
     }
 }

@@ -2,10 +2,10 @@
 
 mod changes;
 
-use super::calls::{Calls, Client, OF_PROGRAMS};
-use super::input::{bad, bytes, check_encoding, content_type, parse};
+use super::calls::{CONNECTOR_CALL_TIMEOUT, Calls, Client};
+use super::grpc_status::status_to_problem;
+use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
-use super::refusal::refused;
 use super::row::Object;
 use crate::api::VIEW_ROW;
 use crate::api::status::status;
@@ -62,7 +62,8 @@ async fn statement(request: Request, context: &HttpContext) -> Result<String, Pr
     check_encoding(request.headers())?;
     let kind = content_type(request.headers());
     let body = bytes(request, context).await?;
-    let text = encoding::decode(&body).map_err(|reason| bad(&format!("the body is not text: {reason}")))?;
+    let text =
+        encoding::decode(&body).map_err(|reason| bad_request(&format!("the body is not text: {reason}")))?;
     let is_json = match kind.as_str() {
         "text/plain" | "application/sql" => false,
         "application/json" => true,
@@ -85,7 +86,7 @@ pub(super) async fn execute(calls: &Calls, sql: String) -> Result<Vec<Object>, P
     let me = calls.context.node()?.me();
     let call = |mut client: Client, request| async move { client.execute_query(request).await };
     // It may be about a connector.
-    let answer = calls.at(me, OF_PROGRAMS, message, call).await?;
+    let answer = calls.at(me, CONNECTOR_CALL_TIMEOUT, message, call).await?;
     Ok(answer.result_set.into_iter().map(unwrapped).map(Object).collect())
 }
 

@@ -1,6 +1,6 @@
 //! Streaming reads.
 
-use super::{announce, responses};
+use super::{responses, with_capabilities};
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, Resources};
@@ -186,7 +186,7 @@ pub(super) fn begin<T>(tell_gaps: bool, messages: BoxStream<'static, Result<T, S
     if tell_gaps {
         response.metadata_mut().insert(metadata::READ_GAPS, MetadataValue::from_static("1"));
     }
-    announce(response)
+    with_capabilities(response)
 }
 
 /// Plain text and INTERNAL for an unknown stream, as published servers answer these calls.

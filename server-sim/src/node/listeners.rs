@@ -1,7 +1,7 @@
 //! The sockets a node opens first of all.
 
 use super::config::NodeConfig;
-use super::renewal::Renewal;
+use super::credential_reload::CredentialReload;
 use super::start_error::StartError;
 use crate::connection::Door;
 use crate::http::{HttpListen, HttpSocket};
@@ -14,14 +14,14 @@ use tokio_rustls::TlsAcceptor;
 
 /// Every listening socket of a node, and what it is known by through them.
 #[derive(Debug)]
-pub(crate) struct Doors {
+pub(crate) struct NodeSockets {
     /// For clients; the main one is the first.
     clients: Vec<Door>,
     /// Where the main one listens.
     pub(crate) address: SocketAddr,
     pub(crate) advertised: Advertised,
     /// For other nodes; a node without seeds has none.
-    pub(crate) internal: Option<Internal>,
+    pub(crate) internal: Option<InternalSockets>,
     /// For everything that speaks plain HTTP.
     pub(crate) http: Option<HttpSocket>,
     /// What those that speak TLS show.
@@ -30,15 +30,15 @@ pub(crate) struct Doors {
 
 /// The internal port: one number, two protocols.
 #[derive(Debug)]
-pub(crate) struct Internal {
+pub(crate) struct InternalSockets {
     pub(crate) calls: Listener,
     pub(crate) gossip: Datagrams,
     pub(crate) address: SocketAddr,
 }
 
-impl Doors {
+impl NodeSockets {
     /// Opens the main listener, the extra ones and, if there are seeds, the internal port.
-    pub(crate) fn open(config: &NodeConfig, net: &Net) -> Result<Doors, StartError> {
+    pub(crate) fn open(config: &NodeConfig, net: &Net) -> Result<NodeSockets, StartError> {
         check_ports(config.port, &config.extra_listeners).map_err(StartError::Listeners)?;
         let of_extra = config.extra_listeners.iter().find(|extra| extra.tls);
         let wanted = if config.enable_tls {
@@ -78,20 +78,20 @@ impl Doors {
         }
         let internal = match config.cluster.seed_nodes.as_slice() {
             [] => None,
-            _ => Some(Internal::open(config, net)?),
+            _ => Some(InternalSockets::open(config, net)?),
         };
         let http = match &config.http {
             Some(listen) => open_http(listen, tls.as_deref().filter(|_| config.enable_tls), net)?,
             None => None,
         };
-        Ok(Doors { clients, address, advertised, internal, http, certificates: tls })
+        Ok(NodeSockets { clients, address, advertised, internal, http, certificates: tls })
     }
 }
 
-impl Doors {
+impl NodeSockets {
     /// What is read again while the node runs.
-    pub(super) fn renewal(&self, config: &NodeConfig) -> Renewal {
-        Renewal { certificates: self.certificates.clone(), tokens: config.tokens.clone() }
+    pub(super) fn renewal(&self, config: &NodeConfig) -> CredentialReload {
+        CredentialReload { certificates: self.certificates.clone(), tokens: config.tokens.clone() }
     }
 
     /// Hands out the HTTP port.
@@ -141,12 +141,12 @@ fn open_http(
     }
 }
 
-impl Internal {
-    fn open(config: &NodeConfig, net: &Net) -> Result<Internal, StartError> {
+impl InternalSockets {
+    fn open(config: &NodeConfig, net: &Net) -> Result<InternalSockets, StartError> {
         let address = SocketAddr::new(config.bind_address, config.internal_port);
         let failed = |source| StartError::ListenInternal { address, source };
         let (calls, gossip) = net.listen_both(address).map_err(failed)?;
         let address = calls.local_addr().map_err(failed)?;
-        Ok(Internal { calls, gossip, address })
+        Ok(InternalSockets { calls, gossip, address })
     }
 }

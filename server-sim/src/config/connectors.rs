@@ -11,14 +11,14 @@ use std::path::PathBuf;
 
 const SECTION: &str = "hserver.hstream-io";
 const KEYS: &str = "tasks-path, max-running, sources, sinks";
-const KEYS_OF_PROGRAM: &str =
+const PROGRAM_KEYS: &str =
     "command, protocol, environment, memory, disk, answer-within, end-within, stall, max-running";
 /// Longest name of a program's target.
-const MAX_TARGET: usize = 80;
+const MAX_TARGET_LEN: usize = 80;
 
 /// Flags about connectors.
 #[derive(Debug, clap::Args)]
-pub(super) struct IoFlags {
+pub(super) struct ConnectorFlags {
     /// Allow a program as a connector, as "source faker /opt/faker/bin/source-faker"; repeatable
     #[arg(long = "io-connector", value_name = "source|sink NAME COMMAND")]
     connectors: Vec<String>,
@@ -33,7 +33,7 @@ pub(super) struct IoFlags {
 
 /// What is told about settings that do no harm.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
+pub(super) struct Warnings {
     /// Names of flags and keys that do nothing here.
     pub(super) meaningless: Vec<String>,
     /// Sentences.
@@ -45,9 +45,9 @@ pub(super) struct Notices {
 /// # Errors
 /// One sentence: which setting is wrong, and what to write.
 pub(super) fn registry(
-    flags: IoFlags,
+    flags: ConnectorFlags,
     file: Option<Value>,
-    notices: &mut Notices,
+    notices: &mut Warnings,
 ) -> Result<Registry, String> {
     let mut registry = Registry::default();
     match file {
@@ -107,7 +107,7 @@ fn images(name: &str) -> String {
 fn read_section(
     section: Map<String, Value>,
     registry: &mut Registry,
-    notices: &mut Notices,
+    notices: &mut Warnings,
 ) -> Result<(), String> {
     for (key, value) in section {
         let name = format!("{SECTION}.{key}");
@@ -196,7 +196,7 @@ fn read_program(kind: ConnectorKind, name: &str, target: String, entry: Value) -
             "end-within" => program.end_within = duration()?,
             "stall" => program.stall = Some(duration()?),
             "max-running" => program.max_running = count(&value).ok_or_else(|| must_be(&name, COUNT))?,
-            _ => return Err(format!("{name} is not known; there are {KEYS_OF_PROGRAM}")),
+            _ => return Err(format!("{name} is not known; there are {PROGRAM_KEYS}")),
         }
     }
     Ok(program)
@@ -218,9 +218,9 @@ fn program(kind: ConnectorKind, target: String, command: Vec<String>) -> Program
 
 fn check_target(target: &str) -> Result<(), String> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    if target.is_empty() || target.len() > MAX_TARGET || !target.chars().all(fits) {
+    if target.is_empty() || target.len() > MAX_TARGET_LEN || !target.chars().all(fits) {
         return Err(format!(
-            "{target:?} is no name for a program; one has 1 to {MAX_TARGET} letters, digits, dashes, underscores and dots"
+            "{target:?} is no name for a program; one has 1 to {MAX_TARGET_LEN} letters, digits, dashes, underscores and dots"
         ));
     }
     Ok(())

@@ -1,15 +1,15 @@
 //! A consumer that comes for a moment.
 
 use super::lease::Lease;
-use super::{Fetched, new_name};
-use crate::http::memory::{ANSWER, AnswerMemory};
+use super::{Fetched, new_consumer_name};
+use crate::http::memory::{RESPONSE_BYTES, ResponseMemory};
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
-use crate::http::rest::outlet::{self, Gone, Outlet};
-use crate::http::rest::record::shown;
-use crate::http::rest::refusal::refused;
+use crate::http::rest::grpc_status::status_to_problem;
+use crate::http::rest::record::render;
+use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::http::rest::unpacked::{Closed, Unpacked};
+use crate::http::rest::unpacked::{UnpackError, Unpacked};
 use crate::limits::Charge;
 use crate::store::background;
 use axum::http::StatusCode;
@@ -24,11 +24,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 /// Once there is a record, the next one has so long to come.
-const GAP: Duration = Duration::from_millis(10);
+const NEXT_RECORD_TIMEOUT: Duration = Duration::from_millis(10);
 /// A fetch ends with the batch that makes it larger.
-const LARGE: usize = 4 << 20;
+const MAX_FETCH_BYTES: usize = 4 << 20;
 /// How long the node may take to end the call. What it has sent until then belongs to the fetch.
-const END_WITHIN: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches up to `limit` records.
 ///
@@ -56,7 +56,7 @@ async fn take(
     wait: Duration,
     mut client: oneshot::Sender<Result<Response, Problem>>,
 ) {
-    let name = new_name();
+    let name = new_consumer_name();
     let first = StreamingFetchRequest { subscription_id, consumer_name: name.clone(), ack_ids: Vec::new() };
     let (requests, receiver) = mpsc::channel(2);
     // There is room.
@@ -70,22 +70,22 @@ async fn take(
         keys.insert(metadata::CONSUMER_INSTANCE, name);
     }
     let deadline = Instant::now() + wait;
-    let mut stub = calls.context.link.stream();
+    let mut stub = calls.context.loopback.stream();
     let answer = tokio::select! {
         answer = stub.streaming_fetch(request) => answer,
         () = client.closed() => return,
     };
     let (keys, mut messages, _) = match answer {
         Ok(answer) => answer.into_parts(),
-        Err(status) => return drop(client.send(Err(refused(status)))),
+        Err(status) => return drop(client.send(Err(status_to_problem(status)))),
     };
     let incarnation =
         keys.get(metadata::SUBSCRIPTION_INCARNATION).and_then(|value| value.to_str().ok()?.parse().ok());
-    let mut taken = Taken { limit: limit as usize, ..Taken::default() };
+    let mut taken = Received { limit: limit as usize, ..Received::default() };
     let memory = calls.context.memory.clone();
     let filled = async {
-        taken.first(&mut messages, deadline).await.map_err(refused)?;
-        let charge = memory.answer(ANSWER).await?;
+        taken.first(&mut messages, deadline).await.map_err(status_to_problem)?;
+        let charge = memory.answer(RESPONSE_BYTES).await?;
         taken.fill(&mut messages).await;
         Ok::<_, Problem>(charge)
     };
@@ -104,7 +104,7 @@ async fn take(
             taken.add(message)
         }
     };
-    let _ = timeout(END_WITHIN, rest).await;
+    let _ = timeout(CLOSE_TIMEOUT, rest).await;
     let fetched = match outcome {
         Ok(Some(charge)) => taken.answer(incarnation, memory, charge).await,
         Ok(None) => return,
@@ -116,14 +116,14 @@ async fn take(
 
 /// What has come.
 #[derive(Debug, Default)]
-struct Taken {
+struct Received {
     limit: usize,
     batches: Vec<ReceivedRecord>,
     records: usize,
     bytes: usize,
 }
 
-impl Taken {
+impl Received {
     fn add(&mut self, message: StreamingFetchResponse) {
         // Without a record it tells checkpoints.
         let Some(received) = message.received_records.filter(|received| received.record.is_some()) else {
@@ -152,8 +152,8 @@ impl Taken {
 
     /// Takes those that follow the first one at once.
     async fn fill(&mut self, messages: &mut Streaming<StreamingFetchResponse>) {
-        while !self.batches.is_empty() && self.records < self.limit && self.bytes < LARGE {
-            match timeout(GAP, messages.message()).await {
+        while !self.batches.is_empty() && self.records < self.limit && self.bytes < MAX_FETCH_BYTES {
+            match timeout(NEXT_RECORD_TIMEOUT, messages.message()).await {
                 Ok(Ok(Some(message))) => self.add(message),
                 // What has come is given all the same.
                 Ok(Ok(None) | Err(_)) | Err(_) => break,
@@ -165,7 +165,7 @@ impl Taken {
     async fn answer(
         self,
         incarnation: Option<u64>,
-        memory: AnswerMemory,
+        memory: ResponseMemory,
         charge: Charge,
     ) -> Result<Response, Problem> {
         let mut ids = Vec::with_capacity(self.records);
@@ -173,14 +173,14 @@ impl Taken {
         for received in self.batches {
             let batch = received.record_ids.clone();
             match Unpacked::open(received.clone(), &memory).await {
-                Ok(open) if later.is_empty() && open.is_small() && records.len() < LARGE => {
+                Ok(open) if later.is_empty() && open.is_small() && records.len() < MAX_FETCH_BYTES => {
                     add(&mut records, open).await?;
                 }
                 Ok(_) => later.push(received),
-                Err(Closed::NoRoom(problem)) if ids.is_empty() => return Err(problem),
+                Err(UnpackError::NoRoom(problem)) if ids.is_empty() => return Err(problem),
                 // They are not in the lease, so they come again, and those that are damaged go to the dead-letter stream if there is one.
-                Err(Closed::NoRoom(_)) => break,
-                Err(Closed::Damaged(reason)) => {
+                Err(UnpackError::NoRoom(_)) => break,
+                Err(UnpackError::Damaged(reason)) => {
                     let first = batch.first().map(ToString::to_string).unwrap_or_default();
                     tracing::warn!(
                         first,
@@ -196,20 +196,21 @@ impl Taken {
         let fetched = serde_json::to_string(&fetched)
             .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))?;
         let mut text = Text::default();
-        text.push(fetched.strip_suffix(END).unwrap_or_default());
+        text.push(fetched.strip_suffix(JSON_SUFFIX).unwrap_or_default());
         let is_first = records.len() == 0;
         text.append(records);
         if later.is_empty() {
-            text.push(END);
-            return Ok(outlet::json(text, charge));
+            text.push(JSON_SUFFIX);
+            return Ok(streaming_body::json(text, charge));
         }
-        let body = outlet::written(move |outlet| write(text, is_first, later, memory, charge, outlet));
+        let body =
+            streaming_body::written(move |outlet| write(text, is_first, later, memory, charge, outlet));
         Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
     }
 }
 
 /// What a [`Fetched`] ends with.
-const END: &str = "]}";
+const JSON_SUFFIX: &str = "]}";
 
 /// Adds the records of a batch.
 async fn add(records: &mut Text, mut open: Unpacked) -> Result<(), Problem> {
@@ -217,7 +218,7 @@ async fn add(records: &mut Text, mut open: Unpacked) -> Result<(), Problem> {
         if records.len() > 0 {
             records.push(",");
         }
-        records.append(shown(id, open.time, stored, open.charge.as_ref()).await?);
+        records.append(render(id, open.time, stored, open.charge.as_ref()).await?);
     }
     Ok(())
 }
@@ -227,24 +228,24 @@ async fn write(
     text: Text,
     mut is_first: bool,
     later: Vec<ReceivedRecord>,
-    memory: AnswerMemory,
+    memory: ResponseMemory,
     _charge: Charge,
-    mut outlet: Outlet,
-) -> Result<(), Gone> {
+    mut outlet: BodyWriter,
+) -> Result<(), Disconnected> {
     outlet.write(text).await?;
     for received in later {
-        let mut open = Unpacked::open(received, &memory).await.map_err(|_| Gone)?;
+        let mut open = Unpacked::open(received, &memory).await.map_err(|_| Disconnected)?;
         while let Some((id, stored)) = open.records.pop_front() {
             let mut text = Text::default();
             if !std::mem::take(&mut is_first) {
                 text.push(",");
             }
-            text.append(shown(id, open.time, stored, open.charge.as_ref()).await.map_err(|_| Gone)?);
+            text.append(render(id, open.time, stored, open.charge.as_ref()).await.map_err(|_| Disconnected)?);
             outlet.write(text).await?;
         }
     }
     let mut end = Text::default();
-    end.push(END);
+    end.push(JSON_SUFFIX);
     outlet.write(end).await?;
     outlet.end().await
 }

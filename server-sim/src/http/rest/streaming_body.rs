@@ -14,15 +14,15 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 /// Bytes that are sent together, if so many are there.
-const BLOCK: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Answers up to this size are written before they are sent.
-const SMALL: usize = 256 * 1024;
+const MAX_BUFFERED_BYTES: usize = 256 * 1024;
 /// A client that takes nothing for so long loses its connection, as what it does not take is in memory.
-const STALL: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where an answer is written. It is cut, which its client sees, unless [`Outlet::end`] was called.
+/// Where an answer is written. It is cut, which its client sees, unless [`BodyWriter::end`] was called.
 #[derive(Debug)]
-pub(super) struct Outlet {
+pub(super) struct BodyWriter {
     /// `None` is the end.
     sender: mpsc::Sender<Option<Bytes>>,
     block: Vec<u8>,
@@ -30,34 +30,34 @@ pub(super) struct Outlet {
 
 /// The client has gone, or takes nothing.
 #[derive(Debug)]
-pub(super) struct Gone;
+pub(super) struct Disconnected;
 
-impl Outlet {
+impl BodyWriter {
     /// Adds a text, and sends all blocks that it fills.
     ///
     /// # Errors
-    /// [`Gone`].
-    pub(super) async fn write(&mut self, mut text: Text) -> Result<(), Gone> {
-        while text.len() > BLOCK {
+    /// [`Disconnected`].
+    pub(super) async fn write(&mut self, mut text: Text) -> Result<(), Disconnected> {
+        while text.len() > CHUNK_BYTES {
             // Off the threads that serve others.
             let mut block = std::mem::take(&mut self.block);
             let write = move || {
-                text.take(&mut block, BLOCK);
+                text.take(&mut block, CHUNK_BYTES);
                 (text, block)
             };
             // Fails if the node stops.
-            (text, self.block) = tokio::task::spawn_blocking(write).await.map_err(|_| Gone)?;
+            (text, self.block) = tokio::task::spawn_blocking(write).await.map_err(|_| Disconnected)?;
             self.flush().await?;
         }
         text.take(&mut self.block, usize::MAX);
-        if self.block.len() >= BLOCK { self.flush().await } else { Ok(()) }
+        if self.block.len() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
     }
 
     /// Sends what was written.
     ///
     /// # Errors
-    /// [`Gone`].
-    pub(super) async fn flush(&mut self) -> Result<(), Gone> {
+    /// [`Disconnected`].
+    pub(super) async fn flush(&mut self) -> Result<(), Disconnected> {
         if self.block.is_empty() {
             return Ok(());
         }
@@ -68,27 +68,27 @@ impl Outlet {
     /// Sends the rest.
     ///
     /// # Errors
-    /// [`Gone`].
-    pub(super) async fn end(mut self) -> Result<(), Gone> {
+    /// [`Disconnected`].
+    pub(super) async fn end(mut self) -> Result<(), Disconnected> {
         self.flush().await?;
         self.send(None).await
     }
 
-    async fn send(&self, block: Option<Bytes>) -> Result<(), Gone> {
-        match timeout(STALL, self.sender.send(block)).await {
+    async fn send(&self, block: Option<Bytes>) -> Result<(), Disconnected> {
+        match timeout(WRITE_TIMEOUT, self.sender.send(block)).await {
             Ok(Ok(())) => Ok(()),
-            _ => Err(Gone),
+            _ => Err(Disconnected),
         }
     }
 }
 
 /// A body that a task writes. The task ends with its client.
-pub(super) fn written<F>(write: impl FnOnce(Outlet) -> F) -> Body
+pub(super) fn written<F>(write: impl FnOnce(BodyWriter) -> F) -> Body
 where
-    F: Future<Output = Result<(), Gone>> + Send + 'static,
+    F: Future<Output = Result<(), Disconnected>> + Send + 'static,
 {
     let (sender, receiver) = mpsc::channel(1);
-    let writing = write(Outlet { sender: sender.clone(), block: Vec::new() });
+    let writing = write(BodyWriter { sender: sender.clone(), block: Vec::new() });
     background::spawn(async move {
         tokio::select! {
             () = sender.closed() => {}
@@ -109,7 +109,7 @@ where
 /// A JSON text as an answer; the charge is given back once it is sent.
 pub(super) fn json(text: Text, mut charge: Charge) -> Response {
     let kind = (CONTENT_TYPE, "application/json");
-    if text.len() <= SMALL {
+    if text.len() <= MAX_BUFFERED_BYTES {
         return ([kind], text.whole()).into_response();
     }
     charge.shrink(text.len());
@@ -143,7 +143,11 @@ mod tests {
         assert!(budget.try_reserve(10 << 20).is_none());
         let began = tokio::time::Instant::now();
         assert_eq!(budget.reserve(10 << 20).await.bytes(), 10 << 20);
-        assert!(began.elapsed() >= STALL && began.elapsed() < 2 * STALL, "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() >= WRITE_TIMEOUT && began.elapsed() < 2 * WRITE_TIMEOUT,
+            "{:?}",
+            began.elapsed()
+        );
         while let Some(Ok(_)) = body.next().await {}
 
         let body = json(large(), budget.reserve(10 << 20).await).into_body();

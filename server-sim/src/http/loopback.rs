@@ -15,22 +15,22 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 /// Bytes on their way in each direction.
-const BUFFER: usize = 256 * 1024;
+const BUFFER_BYTES: usize = 256 * 1024;
 
 /// The way to this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Link {
+pub(crate) struct Loopback {
     connections: mpsc::Sender<io::Result<Connection>>,
     /// Named where the node tells who calls.
     from: SocketAddr,
     shared: Channel,
 }
 
-impl Link {
+impl Loopback {
     /// Connections go where those of clients go.
-    pub(crate) fn new(connections: mpsc::Sender<io::Result<Connection>>, from: SocketAddr) -> Link {
+    pub(crate) fn new(connections: mpsc::Sender<io::Result<Connection>>, from: SocketAddr) -> Loopback {
         let shared = connect(connections.clone(), from);
-        Link { connections, from, shared }
+        Loopback { connections, from, shared }
     }
 
     /// For calls with one answer, over one connection for all.
@@ -61,7 +61,7 @@ fn connect(connections: mpsc::Sender<io::Result<Connection>>, from: SocketAddr) 
     let connector = service_fn(move |_| {
         let connections = connections.clone();
         async move {
-            let (mine, of_node) = tokio::io::duplex(BUFFER);
+            let (mine, of_node) = tokio::io::duplex(BUFFER_BYTES);
             let peer = Peer { address: from, listener: None, close: CancellationToken::new() };
             let stopped = |_| io::Error::new(io::ErrorKind::ConnectionRefused, "this node has stopped");
             connections.send(Ok(Connection::inside(of_node, peer))).await.map_err(stopped)?;

@@ -1,6 +1,6 @@
 //! Another node of the cluster to which a client's call is passed on.
 
-use super::introduction::introduce;
+use super::forwarded_identity::attach_identity;
 use super::origin::Origin;
 use super::status::status;
 use crate::cluster::{Member, Members, NodeId};
@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 /// A node as it was when a call was passed on to it.
-pub(super) struct OtherNode {
+pub(super) struct Peer {
     pub(super) node: Access,
     id: NodeId,
     generation: u64,
@@ -24,26 +24,29 @@ pub(super) struct OtherNode {
     does: &'static str,
 }
 
-impl OtherNode {
+impl Peer {
     /// Another node, if it is known here.
-    pub(super) fn find(node: &Access, id: NodeId, does: &'static str) -> Option<OtherNode> {
+    pub(super) fn find(node: &Access, id: NodeId, does: &'static str) -> Option<Peer> {
         let members = node.members();
         let member = members.get(id).filter(|member| !members.is_gone(member.id))?;
-        Some(OtherNode::new(node, member, does))
+        Some(Peer::new(node, member, does))
     }
 
-    pub(super) fn new(node: &Access, member: &Member, does: &'static str) -> OtherNode {
+    pub(super) fn new(node: &Access, member: &Member, does: &'static str) -> Peer {
         let Member { id, generation, internal, .. } = *member;
-        OtherNode { node: node.clone(), id, generation, internal, does }
+        Peer { node: node.clone(), id, generation, internal, does }
     }
 
     /// Calls to its internal port.
     ///
     /// # Errors
     /// Why there can be none, as a sentence.
-    pub(super) fn client(&self) -> Result<OtherClient, String> {
-        let channel =
-            self.node.peers.channel(self.internal).map_err(|error| self.unreached(&error.to_string()))?;
+    pub(super) fn client(&self) -> Result<PeerClient, String> {
+        let channel = self
+            .node
+            .peers
+            .channel(self.internal)
+            .map_err(|error| self.unreachable_status(&error.to_string()))?;
         let client = NodeClient::new(channel);
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
     }
@@ -53,8 +56,11 @@ impl OtherNode {
     /// # Errors
     /// Why there can be none, as a sentence.
     fn as_client(&self) -> Result<HStreamApiClient<Channel>, String> {
-        let channel =
-            self.node.peers.channel(self.internal).map_err(|error| self.unreached(&error.to_string()))?;
+        let channel = self
+            .node
+            .peers
+            .channel(self.internal)
+            .map_err(|error| self.unreachable_status(&error.to_string()))?;
         let client = HStreamApiClient::new(channel);
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
     }
@@ -63,10 +69,10 @@ impl OtherNode {
     ///
     /// # Errors
     /// Why there can be none, as a sentence.
-    pub(super) fn introduced(&self, origin: &Origin) -> Result<MetadataMap, String> {
+    pub(super) fn with_identity(&self, origin: &Origin) -> Result<MetadataMap, String> {
         let mut keys = origin.passed_on();
-        introduce(&self.node, self.id, self.internal, self.node.caller(), &mut keys)
-            .map_err(|why| self.unreached(&why))?;
+        attach_identity(&self.node, self.id, self.internal, self.node.caller(), &mut keys)
+            .map_err(|why| self.unreachable_status(&why))?;
         Ok(keys)
     }
 
@@ -81,7 +87,7 @@ impl OtherNode {
         tokio::select! {
             () = self.node.stop.cancelled() => "the server is stopping".to_owned(),
             told = gone => match told {
-                true => self.unreached("it is down, or has begun anew"),
+                true => self.unreachable_status("it is down, or has begun anew"),
                 // No news comes any more; the stop follows.
                 false => std::future::pending().await,
             },
@@ -89,27 +95,27 @@ impl OtherNode {
     }
 
     /// Why a call has failed on the way to it, if it did; otherwise the status is its own answer.
-    pub(super) fn failed_on_the_way(&self, status: &Status) -> Option<String> {
-        status.source().is_some().then(|| self.unreached(status.message()))
+    pub(super) fn is_transport_failure(&self, status: &Status) -> Option<String> {
+        status.source().is_some().then(|| self.unreachable_status(status.message()))
     }
 
-    pub(super) fn unreached(&self, why: &str) -> String {
+    pub(super) fn unreachable_status(&self, why: &str) -> String {
         format!("node {}, which {}, cannot be reached: {why}", self.id, self.does)
     }
 }
 
 /// Calls to the internal port of another node.
-pub(super) type OtherClient = NodeClient<Channel>;
+pub(super) type PeerClient = NodeClient<Channel>;
 
 /// Passes a call on, with what its client sent along, and its answer back.
 ///
 /// # Errors
 /// What the other node says. UNAVAILABLE without a body, with which clients do not take it for certain that nothing was done, if the
 /// node cannot be reached.
-pub(super) async fn pass_on<T, R, F: Future<Output = Result<Response<R>, Status>>>(
-    to: &OtherNode,
+pub(super) async fn forward<T, R, F: Future<Output = Result<Response<R>, Status>>>(
+    to: &Peer,
     request: Request<T>,
-    call: impl FnOnce(OtherClient, Request<T>) -> F,
+    call: impl FnOnce(PeerClient, Request<T>) -> F,
 ) -> Result<Response<R>, Status> {
     pass(to, to.client(), request, call).await
 }
@@ -117,9 +123,9 @@ pub(super) async fn pass_on<T, R, F: Future<Output = Result<Response<R>, Status>
 /// The same for a call that the other node answers as to a client.
 ///
 /// # Errors
-/// As [`pass_on`].
-pub(super) async fn pass_call_on<T, R, F: Future<Output = Result<Response<R>, Status>>>(
-    to: &OtherNode,
+/// As [`forward`].
+pub(super) async fn forward_as_client<T, R, F: Future<Output = Result<Response<R>, Status>>>(
+    to: &Peer,
     request: Request<T>,
     call: impl FnOnce(HStreamApiClient<Channel>, Request<T>) -> F,
 ) -> Result<Response<R>, Status> {
@@ -127,18 +133,18 @@ pub(super) async fn pass_call_on<T, R, F: Future<Output = Result<Response<R>, St
 }
 
 async fn pass<C, T, R, F: Future<Output = Result<Response<R>, Status>>>(
-    to: &OtherNode,
+    to: &Peer,
     client: Result<C, String>,
     request: Request<T>,
     call: impl FnOnce(C, Request<T>) -> F,
 ) -> Result<Response<R>, Status> {
     let unavailable = |text: String| status(ServerError::plain(Code::Unavailable, text));
     let client = client.map_err(unavailable)?;
-    let keys = to.introduced(&Origin::of(&request)).map_err(unavailable)?;
+    let keys = to.with_identity(&Origin::of(&request)).map_err(unavailable)?;
     let mut passed = Request::new(request.into_inner());
     *passed.metadata_mut() = keys;
     tokio::select! {
-        answer = call(client, passed) => answer.map_err(|status| match to.failed_on_the_way(&status) {
+        answer = call(client, passed) => answer.map_err(|status| match to.is_transport_failure(&status) {
             Some(why) => unavailable(why),
             None => status,
         }),

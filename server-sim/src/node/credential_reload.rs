@@ -8,24 +8,24 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Between two looks at the files. They are small, and what mounts them may exchange them without any notice.
-const PAUSE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What is read again.
 #[derive(Debug)]
-pub(super) struct Renewal {
+pub(super) struct CredentialReload {
     pub(super) certificates: Option<Arc<Certificates>>,
     pub(super) tokens: Tokens,
 }
 
-impl Renewal {
+impl CredentialReload {
     /// Looks at the files until the node stops. What cannot be used changes nothing.
     pub(super) async fn watch(self, stop: CancellationToken) {
         if self.certificates.is_none() && !self.tokens.have_file() {
             return;
         }
         self.warn_of_tokens();
-        let (mut of_certificates, mut of_tokens) = (Complaint::default(), Complaint::default());
-        while tokio::time::timeout(PAUSE, stop.cancelled()).await.is_err() {
+        let (mut of_certificates, mut of_tokens) = (LastError::default(), LastError::default());
+        while tokio::time::timeout(POLL_INTERVAL, stop.cancelled()).await.is_err() {
             let (certificates, tokens) = (self.certificates.clone(), self.tokens.clone());
             let read =
                 move || (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.renew());
@@ -34,8 +34,8 @@ impl Renewal {
             if tokens == Ok(true) {
                 self.warn_of_tokens();
             }
-            of_certificates.tell("the certificates", certificates);
-            of_tokens.tell("the tokens", tokens);
+            of_certificates.report("the certificates", certificates);
+            of_tokens.report("the tokens", tokens);
         }
     }
 
@@ -48,10 +48,10 @@ impl Renewal {
 
 /// What was wrong at the last look, told once.
 #[derive(Debug, Default)]
-struct Complaint(Option<String>);
+struct LastError(Option<String>);
 
-impl Complaint {
-    fn tell(&mut self, what: &str, renewed: Result<bool, impl Display>) {
+impl LastError {
+    fn report(&mut self, what: &str, renewed: Result<bool, impl Display>) {
         match renewed {
             Ok(is_new) => {
                 if is_new {

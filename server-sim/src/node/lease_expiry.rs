@@ -14,15 +14,15 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Pause after the store failed.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A run of a node.
-type Run = (NodeId, u64);
+type NodeRun = (NodeId, u64);
 
 /// Tells gossip which suspects have no session any more, until the node stops.
 pub(super) async fn confirm(gossip: Gossip, ownership: Arc<Ownership>, stop: CancellationToken) {
     let mut members = gossip.members();
-    let mut told = BTreeSet::<Run>::new();
+    let mut told = BTreeSet::<NodeRun>::new();
     loop {
         let suspects = suspects(&members.borrow_and_update());
         told.retain(|run| suspects.contains(run));
@@ -45,14 +45,14 @@ pub(super) async fn confirm(gossip: Gossip, ownership: Arc<Ownership>, stop: Can
     }
 }
 
-fn suspects(members: &Members) -> BTreeSet<Run> {
+fn suspects(members: &Members) -> BTreeSet<NodeRun> {
     let suspects = members.nodes.values().filter(|member| member.state == MemberState::Suspect);
     suspects.map(|member| (member.id, member.generation)).collect()
 }
 
-async fn over(ownership: &Ownership, (node, generation): Run) {
+async fn over(ownership: &Ownership, (node, generation): NodeRun) {
     while let Err(error) = ownership.session_over(node, generation).await {
         tracing::debug!(%node, %error, "whether a suspect has a session is not known, trying again");
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

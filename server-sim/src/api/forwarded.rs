@@ -1,9 +1,9 @@
 //! What this node does for clients that came to other nodes.
 
 use super::fetch::fetch_for_other;
-use super::introduction::introduced;
+use super::forwarded_identity::verify_identity;
 use super::status::status;
-use super::{connector, figures};
+use super::{connector, node_stats};
 use crate::cluster::gossip::{CallsForOthers, Fetched};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
@@ -14,23 +14,23 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Serves the calls that other nodes pass on to this one, each for the caller that the other node introduces.
 #[derive(Debug)]
-pub struct ForOthers {
+pub struct ForwardedCalls {
     node: Arc<NodeContext>,
 }
 
-impl ForOthers {
+impl ForwardedCalls {
     /// At this node.
     pub fn new(node: Arc<NodeContext>) -> Self {
-        ForOthers { node }
+        ForwardedCalls { node }
     }
 
     fn check<T>(&self, request: &Request<T>) -> Result<Access, Status> {
-        Ok(self.node.for_caller(introduced(&self.node, request.metadata())?))
+        Ok(self.node.for_caller(verify_identity(&self.node, request.metadata())?))
     }
 }
 
 #[tonic::async_trait]
-impl CallsForOthers for ForOthers {
+impl CallsForOthers for ForwardedCalls {
     async fn streaming_fetch(
         &self,
         request: Request<Streaming<wire::StreamingFetchRequest>>,
@@ -67,7 +67,7 @@ impl CallsForOthers for ForOthers {
 
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status> {
         let node = self.check(&request)?;
-        let figures = figures::for_other(&node, &request.into_inner()).await;
+        let figures = node_stats::for_peer(&node, &request.into_inner()).await;
         figures.map(Response::new).map_err(status)
     }
 }

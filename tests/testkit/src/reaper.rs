@@ -34,7 +34,7 @@ for folder in "$@"; do
 done
 "#;
 
-static LEASH: LazyLock<Mutex<Option<Child>>> = LazyLock::new(|| {
+static REAPER: LazyLock<Mutex<Option<Child>>> = LazyLock::new(|| {
     let shell = Command::new("/bin/sh")
         .args(["-c", SCRIPT, "leash"])
         .stdin(Stdio::piped())
@@ -49,21 +49,21 @@ static LEASH: LazyLock<Mutex<Option<Child>>> = LazyLock::new(|| {
 
 /// The process with this number is killed when this one ends, however that happens. For one that has no value to end it.
 pub fn hold(pid: u32) {
-    tell(&format!("+ {pid}\n"));
+    send_line(&format!("+ {pid}\n"));
 }
 
 /// The process has been killed and is about to be awaited: its number may soon be somebody else's.
 pub(crate) fn release(pid: u32) {
-    tell(&format!("- {pid}\n"));
+    send_line(&format!("- {pid}\n"));
 }
 
 /// This folder is removed when we end.
 pub(crate) fn remove_at_end(folder: &Path) {
-    tell(&format!("/ {}\n", folder.display()));
+    send_line(&format!("/ {}\n", folder.display()));
 }
 
-fn tell(line: &str) {
-    let mut shell = LEASH.lock().unwrap_or_else(PoisonError::into_inner);
+fn send_line(line: &str) {
+    let mut shell = REAPER.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(input) = shell.as_mut().and_then(|shell| shell.stdin.as_mut()) {
         // Without the shell there is still the drop.
         let _ = input.write_all(line.as_bytes());

@@ -4,7 +4,7 @@ use super::problem;
 use crate::error::ServerError;
 use crate::http::problem::Problem;
 use crate::http::token::Caller;
-use crate::http::{HttpContext, Link};
+use crate::http::{HttpContext, Loopback};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
@@ -17,13 +17,13 @@ const LINES: i32 = 100;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Known {
+pub(super) struct TailParams {
     /// Number of the last line that the page has.
     last: i32,
 }
 
 #[derive(Debug, Serialize)]
-struct End {
+struct LogTail {
     last: i32,
     text: String,
 }
@@ -33,7 +33,7 @@ pub(super) async fn show(
     State(context): State<HttpContext>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
-    Query(known): Query<Known>,
+    Query(known): Query<TailParams>,
 ) -> Result<Response, Problem> {
     context.node()?;
     // A connector that has moved to another node has a new log there.
@@ -41,7 +41,7 @@ pub(super) async fn show(
     let mut search = Search::behind(if is_same { known.last } else { 0 });
     while let Some(line) = search.next() {
         let text = read(&context, &caller, &name, line, 1).await?;
-        search.told(!text.is_empty());
+        search.record_probe(!text.is_empty());
     }
     let last = search.last;
     if last == known.last && last > 0 {
@@ -49,7 +49,7 @@ pub(super) async fn show(
     }
     let first = last.saturating_sub(LINES - 1).max(1);
     let text = read(&context, &caller, &name, first, LINES).await?;
-    Ok(Json(End { last, text }).into_response())
+    Ok(Json(LogTail { last, text }).into_response())
 }
 
 /// Lines of a log, from whichever node has it: this one asks it.
@@ -61,7 +61,7 @@ async fn read(
     count: i32,
 ) -> Result<String, Problem> {
     let request = GetConnectorLogsRequest { name: name.to_owned(), begin, count };
-    let read = context.link.calls().get_connector_logs(Link::request(caller, request)).await;
+    let read = context.loopback.calls().get_connector_logs(Loopback::request(caller, request)).await;
     let failed = |status: tonic::Status| problem(&ServerError::plain(status.code(), status.message()));
     read.map(|answer| answer.into_inner().logs).map_err(failed)
 }
@@ -87,7 +87,7 @@ impl Search {
     }
 
     /// Takes in whether there is that line.
-    fn told(&mut self, there_is: bool) {
+    fn record_probe(&mut self, there_is: bool) {
         if there_is {
             self.last = self.last.saturating_add(self.step);
         }
@@ -106,7 +106,7 @@ mod tests {
             for known in [0, 1.min(lines), lines / 2, lines] {
                 let (mut search, mut asked) = (Search::behind(known), 0);
                 while let Some(line) = search.next() {
-                    search.told(line <= lines);
+                    search.record_probe(line <= lines);
                     asked += 1;
                 }
                 assert_eq!(search.last, lines, "from {known}");

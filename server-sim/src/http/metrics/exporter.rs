@@ -39,9 +39,9 @@ const ABSENT: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// The name of a counter of queries, and its value.
-type OfQueries = (&'static str, fn(&Shown) -> u64);
+type QueryCounter = (&'static str, fn(&Shown) -> u64);
 
-const OF_QUERIES: [OfQueries; 3] = [
+const QUERY_COUNTERS: [QueryCounter; 3] = [
     ("total_input_records", |one| one.report.read),
     ("total_output_records", |one| one.report.written),
     ("total_execute_errors", |one| one.report.dropped.values().map(|dropped| dropped.rows).sum()),
@@ -105,7 +105,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         let values = connectors.iter().map(|counted| (labels(counted.name.as_str()), value(counted)));
         counters(page, "connector", name, "of each connector that this node runs", values)?;
     }
-    for (name, value) in OF_QUERIES {
+    for (name, value) in QUERY_COUNTERS {
         let labels = |id| [("query_id", id), ("server_host", host)];
         let values = queries::counted(snapshot).map(|one| (labels(one.definition.id.as_str()), value(one)));
         counters(page, "query", name, "of each query that this node runs", values)?;

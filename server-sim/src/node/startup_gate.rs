@@ -4,15 +4,15 @@
 
 use super::grpc_only::GrpcOnly;
 use super::health::Health;
-use super::identity::{Entrance, Identity};
+use super::identity::{ClusterCheck, Identity};
 use super::progress::Progress;
-use super::{Doors, config::NodeConfig};
-use crate::api::answer::Answers;
+use super::{NodeSockets, config::NodeConfig};
+use crate::api::response::ResponseLayer;
 use crate::api::status::status;
-use crate::api::{Api, Undecoded};
+use crate::api::{Api, RawService};
 use crate::connection::Threshold;
 use crate::error::{Class, ServerError};
-use crate::http::{AnswerMemory, Hosts, HttpContext, HttpPort, Link};
+use crate::http::{Hosts, HttpContext, HttpPort, Loopback, ResponseMemory};
 use crate::limits::{CallLimits, Places};
 use crate::node::context::NodeContext;
 use crate::store::background;
@@ -40,12 +40,12 @@ const REQUEST_SLACK: usize = 64 * 1024;
 const KEEPALIVE: Keepalive =
     Keepalive { interval: Duration::from_secs(30), timeout: Duration::from_secs(20) };
 /// Calls that come while a node starts wait until its start has taken this long, which most do not, and for a moment at least.
-const START: Duration = Duration::from_secs(5);
-const MOMENT: Duration = Duration::from_secs(2);
+const STARTUP_WAIT: Duration = Duration::from_secs(5);
+const MIN_STARTUP_WAIT: Duration = Duration::from_secs(2);
 
 /// The ports for clients, served.
 #[derive(Debug)]
-pub(super) struct Front {
+pub(super) struct ClientServer {
     pub(super) progress: Arc<Progress>,
     pub(super) health: Health,
     pub(super) identity: Identity,
@@ -58,59 +58,72 @@ pub(super) struct Front {
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<Places>,
     most: usize,
-    opened: Arc<SetOnce<Undecoded>>,
+    opened: Arc<SetOnce<RawService>>,
     /// For the HTTP port.
     node: Arc<SetOnce<Arc<NodeContext>>>,
 }
 
-impl Front {
+impl ClientServer {
     /// Lets clients in.
-    pub(super) async fn open(config: &NodeConfig, doors: &mut Doors) -> Front {
+    pub(super) async fn open(config: &NodeConfig, sockets: &mut NodeSockets) -> ClientServer {
         let (progress, health) = (Arc::new(Progress::new()), Health::new().await);
         let (opened, stop) = (Arc::new(SetOnce::new()), CancellationToken::new());
         let most = MAX_REQUEST_BYTES.max(config.max_record_size as usize + REQUEST_SLACK);
         let identity = Identity::default();
-        let gate = Gate { opened: opened.clone(), progress: progress.clone(), identity: identity.clone() };
-        let entrance = Entrance { identity: identity.clone(), tokens: config.tokens.clone() };
+        let gate =
+            StartupGate { opened: opened.clone(), progress: progress.clone(), identity: identity.clone() };
+        let entrance = ClusterCheck { identity: identity.clone(), tokens: config.tokens.clone() };
         let service = InterceptedService::new(gate, entrance);
-        let (sender, connections) = mpsc::channel(super::OPENED);
+        let (sender, connections) = mpsc::channel(super::ACCEPT_QUEUE_LEN);
         let node = Arc::new(SetOnce::new());
-        background::spawn(doors.renewal(config).watch(stop.clone()));
-        let hosts = Arc::new(Hosts::new(config, &doors.advertised));
-        let http = doors.http().map(|socket| {
+        background::spawn(sockets.renewal(config).watch(stop.clone()));
+        let hosts = Arc::new(Hosts::new(config, &sockets.advertised));
+        let http = sockets.http().map(|socket| {
             let context = HttpContext {
                 node: node.clone(),
                 progress: progress.clone(),
                 phase: health.phase(),
-                link: Link::new(sender.clone(), socket.address),
+                loopback: Loopback::new(sender.clone(), socket.address),
                 tokens: config.tokens.clone(),
                 hosts,
-                memory: AnswerMemory::new(&config.limits),
+                memory: ResponseMemory::new(&config.limits),
                 max_body: most,
             };
             HttpPort::open(socket, context, stop.clone())
         });
         let threshold = Threshold::new(&config.limits, sender);
         let (places, calls) = (threshold.places(), CallLimits::new(&config.limits, most));
-        for door in doors.clients() {
+        for door in sockets.clients() {
             background::spawn(door.serve(threshold.clone()));
         }
         let routes = Routes::new(calls.layer(service)).add_service(health.service(&config.limits)).prepare();
-        let services = Answers { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));
+        let services = ResponseLayer { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));
         let server = transport::serve(Services::new(services), connections, KEEPALIVE, stop.clone());
         let connections = places;
-        Front { progress, health, identity, stop, server, http, calls, connections, most, opened, node }
+        ClientServer {
+            progress,
+            health,
+            identity,
+            stop,
+            server,
+            http,
+            calls,
+            connections,
+            most,
+            opened,
+            node,
+        }
     }
 
     /// Answers calls from now on, those that wait first.
     pub(super) fn serve(&self, context: Arc<NodeContext>) {
         // There is one start, and with it one context.
         let _ = self.node.set(context.clone());
-        let _ = self.opened.set(Undecoded::new(Api::new(context), self.most));
+        let _ = self.opened.set(RawService::new(Api::new(context), self.most));
     }
 }
 
-impl Drop for Front {
+impl Drop for ClientServer {
     fn drop(&mut self) {
         self.stop.cancel();
         self.server.abort();
@@ -118,30 +131,30 @@ impl Drop for Front {
 }
 
 /// The service, which is there once the node has started.
-struct Gate<S> {
+struct StartupGate<S> {
     opened: Arc<SetOnce<S>>,
     progress: Arc<Progress>,
     identity: Identity,
 }
 
-impl<S> Clone for Gate<S> {
+impl<S> Clone for StartupGate<S> {
     fn clone(&self) -> Self {
         let (opened, progress) = (self.opened.clone(), self.progress.clone());
-        Gate { opened, progress, identity: self.identity.clone() }
+        StartupGate { opened, progress, identity: self.identity.clone() }
     }
 }
 
-impl<S> fmt::Debug for Gate<S> {
+impl<S> fmt::Debug for StartupGate<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gate").field("open", &self.opened.initialized()).finish_non_exhaustive()
     }
 }
 
-impl<S> NamedService for Gate<S> {
+impl<S> NamedService for StartupGate<S> {
     const NAME: &'static str = SERVICE_NAME;
 }
 
-impl<S> Service<http::Request<Body>> for Gate<S>
+impl<S> Service<http::Request<Body>> for StartupGate<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
         + Clone
@@ -163,8 +176,8 @@ where
         if let Some(service) = self.opened.get() {
             return Either::Left(service.clone().call(request));
         }
-        let Gate { opened, progress, identity } = self.clone();
-        let until = (progress.began() + START).max(Instant::now() + MOMENT);
+        let StartupGate { opened, progress, identity } = self.clone();
+        let until = (progress.began() + STARTUP_WAIT).max(Instant::now() + MIN_STARTUP_WAIT);
         Either::Right(Box::pin(async move {
             tokio::select! {
                 biased;
@@ -200,11 +213,14 @@ mod tests {
         });
         let opened = room_for(&service);
         let identity = Identity::default();
-        let mut gate =
-            Gate { opened: opened.clone(), progress: Arc::new(Progress::new()), identity: identity.clone() };
+        let mut gate = StartupGate {
+            opened: opened.clone(),
+            progress: Arc::new(Progress::new()),
+            identity: identity.clone(),
+        };
         let request = || http::Request::new(Body::empty());
         let for_other = || http::Request::builder().header(CLUSTER_ID, "other").body(Body::empty()).unwrap();
-        for waited in [START, START + MOMENT] {
+        for waited in [STARTUP_WAIT, STARTUP_WAIT + MIN_STARTUP_WAIT] {
             let refused = gate.call(request()).await.unwrap();
             assert_eq!(gate.progress.began().elapsed(), waited);
             assert_eq!(Status::from_header_map(refused.headers()).unwrap().code(), Code::Unavailable);
@@ -216,6 +232,10 @@ mod tests {
         let refused = misled.await.unwrap();
         assert_eq!(Status::from_header_map(refused.headers()).unwrap().code(), Code::Unavailable);
         assert_eq!(gate.call(request()).await.unwrap().status(), 299);
-        assert_eq!(gate.progress.began().elapsed(), START + MOMENT, "nothing waits any more");
+        assert_eq!(
+            gate.progress.began().elapsed(),
+            STARTUP_WAIT + MIN_STARTUP_WAIT,
+            "nothing waits any more"
+        );
     }
 }

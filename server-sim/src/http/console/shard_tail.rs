@@ -4,11 +4,11 @@ use crate::store::{LogStore, Lsn, ReadLimits, Result, ShardId, StoredBatch};
 use std::collections::VecDeque;
 
 /// Reads of one call.
-const READS: usize = 64;
+const MAX_READS: usize = 64;
 /// What one read may bring.
 const LIMITS: ReadLimits = ReadLimits { max_batches: 64, max_bytes: 1 << 20 };
 /// Reads for one part of the shard, until a smaller one is taken.
-const READS_OF_A_PART: usize = 4;
+const MAX_READS_PER_RANGE: usize = 4;
 /// How much further back each look goes.
 const GROWTH: u64 = 8;
 
@@ -28,7 +28,7 @@ pub(super) async fn newest(
     let mut reached = log.tail(shard)?.saturating_add(1);
     let mut found = VecDeque::new();
     let (mut step, mut reads) = (1, 0);
-    while reached > first && count(&found) < records && size(&found) < bytes && reads < READS {
+    while reached > first && count(&found) < records && size(&found) < bytes && reads < MAX_READS {
         let from = reached.saturating_sub(step).max(first);
         match between(log, shard, from, reached, &mut reads).await? {
             Some(part) => {
@@ -64,7 +64,7 @@ async fn between(
     reads: &mut usize,
 ) -> Result<Option<Vec<StoredBatch>>> {
     let mut found = Vec::new();
-    for _ in 0..READS_OF_A_PART {
+    for _ in 0..MAX_READS_PER_RANGE {
         *reads += 1;
         let chunk = log.read(shard, from, LIMITS).await?;
         let is_over = chunk.next <= from || chunk.next >= end;

@@ -24,13 +24,13 @@ const TIMEOUT: &str = "grpc-timeout";
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// So much earlier than tonic, whose timer counts in milliseconds.
-const AHEAD: Duration = Duration::from_millis(2);
+const DEADLINE_MARGIN: Duration = Duration::from_millis(2);
 /// A call that waits for a store that nodes share is answered this part of its time earlier, and at most so much: published
 /// clients try again after UNAVAILABLE, not when their own time is up.
-const EARLY_PART: u32 = 10;
-const EARLY: Duration = Duration::from_millis(500);
+const STORE_MARGIN_DIVISOR: u32 = 10;
+const STORE_MARGIN: Duration = Duration::from_millis(500);
 /// Calls that may last as long as their client wants, or wait for records or programs and not for the store.
-const PATIENT: [&str; 13] = [
+const LONG_RUNNING_CALLS: [&str; 13] = [
     "PushQuery",
     "ReadShard",
     "StreamingFetch",
@@ -48,27 +48,27 @@ const PATIENT: [&str; 13] = [
 
 /// Gives every call its end.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Answers {
+pub(crate) struct ResponseLayer {
     /// Whether what a call waits for is mostly a store that other nodes reach, too.
     pub(crate) shared_store: bool,
 }
 
-impl<S> Layer<S> for Answers {
-    type Service = Answered<S>;
+impl<S> Layer<S> for ResponseLayer {
+    type Service = ResponseService<S>;
 
-    fn layer(&self, inner: S) -> Answered<S> {
-        Answered { inner, shared_store: self.shared_store }
+    fn layer(&self, inner: S) -> ResponseService<S> {
+        ResponseService { inner, shared_store: self.shared_store }
     }
 }
 
-/// See [`Answers`].
+/// See [`ResponseLayer`].
 #[derive(Debug, Clone)]
-pub(crate) struct Answered<S> {
+pub(crate) struct ResponseService<S> {
     inner: S,
     shared_store: bool,
 }
 
-impl<S> Service<http::Request<Body>> for Answered<S>
+impl<S> Service<http::Request<Body>> for ResponseService<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
     S::Future: Send + 'static,
@@ -84,7 +84,8 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let time = request.headers().get(TIMEOUT).and_then(|value| timeout(value.to_str().ok()?));
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-        let limit = time.map(|time| Limit::new(time, self.shared_store && !PATIENT.contains(&method)));
+        let limit = time
+            .map(|time| CallDeadline::new(time, self.shared_store && !LONG_RUNNING_CALLS.contains(&method)));
         let answer = self.inner.call(request);
         Box::pin(async move {
             let mut response = match limit {
@@ -102,16 +103,20 @@ where
 
 /// When a call is answered at the latest, and with what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Limit {
+struct CallDeadline {
     time: Duration,
     after: Duration,
     waits_for_store: bool,
 }
 
-impl Limit {
-    fn new(time: Duration, waits_for_store: bool) -> Limit {
-        let ahead = if waits_for_store { (time / EARLY_PART).clamp(AHEAD, EARLY) } else { AHEAD };
-        Limit { time, after: time.saturating_sub(ahead), waits_for_store }
+impl CallDeadline {
+    fn new(time: Duration, waits_for_store: bool) -> CallDeadline {
+        let ahead = if waits_for_store {
+            (time / STORE_MARGIN_DIVISOR).clamp(DEADLINE_MARGIN, STORE_MARGIN)
+        } else {
+            DEADLINE_MARGIN
+        };
+        CallDeadline { time, after: time.saturating_sub(ahead), waits_for_store }
     }
 
     fn status(self) -> Status {
@@ -223,7 +228,7 @@ mod tests {
         let never = tower::service_fn(|_| std::future::pending::<Result<http::Response<Body>, Infallible>>());
         let request = http::Request::builder().uri(format!("/s/{method}")).header(TIMEOUT, timeout);
         let began = tokio::time::Instant::now();
-        let mut service = Answers { shared_store }.layer(never);
+        let mut service = ResponseLayer { shared_store }.layer(never);
         let response = service.call(request.body(Body::empty()).unwrap()).await.unwrap();
         (Status::from_header_map(response.headers()).unwrap(), began.elapsed())
     }

@@ -18,10 +18,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Rates are taken over this time: short enough to show what happens, long enough to stand still where nothing does.
-const WINDOW: [Duration; 1] = [Duration::from_secs(10)];
+const RATE_INTERVAL: [Duration; 1] = [Duration::from_secs(10)];
 
 /// How long the store may take to tell something. A page shows the rest without it.
-const STORE_WITHIN: Duration = Duration::from_secs(2);
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that this node serves, or one subscription with its consumers and shards.
 ///
@@ -51,13 +51,13 @@ pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Res
 /// # Errors
 /// As [`of_node`]; [`Class::PermissionDenied`](crate::error::Class::PermissionDenied) for readers with fewer rights, whom earlier
 /// releases send themselves.
-pub(super) async fn for_other(node: &Access, request: &FiguresRequest) -> Result<Figures> {
+pub(super) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<Figures> {
     node.everything(Right::Describe)?;
     of_node(node, request).await
 }
 
 fn rate(rates: impl Fn(usize, &[Duration]) -> Vec<f64>, known: &[(&str, usize)], name: &str) -> f64 {
-    let rates = series(known, name).map(|series| rates(series, &WINDOW));
+    let rates = series(known, name).map(|series| rates(series, &RATE_INTERVAL));
     rates.and_then(|rates| rates.first().copied()).unwrap_or_default()
 }
 
@@ -122,7 +122,7 @@ async fn subscription(node: &NodeContext, id: &str) -> Result<SubscriptionFigure
 
 /// None if the store does not tell in time who runs them.
 async fn connectors(node: &NodeContext) -> Vec<ConnectorFigures> {
-    let shown = timeout(STORE_WITHIN, node.as_server().connectors.list()).await;
+    let shown = timeout(STORE_TIMEOUT, node.as_server().connectors.list()).await;
     let shown = shown.ok().and_then(Result::ok).unwrap_or_default();
     shown.iter().filter(|shown| shown.node == Some(node.me())).map(connector).collect()
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tonic::{Code, Status};
 
 /// A refused call as a problem: its status, the number of its class and one sentence.
-pub(super) fn refused(status: Status) -> Problem {
+pub(super) fn status_to_problem(status: Status) -> Problem {
     let Some(body) = ErrorBody::parse(status.message()) else {
         return Problem::new(http_status(status.code()), status.message());
     };
@@ -70,7 +70,7 @@ mod tests {
             ),
             (ServerError::plain(Code::Unavailable, "later"), 503, 503, "later"),
         ] {
-            let problem = refused(status(error));
+            let problem = status_to_problem(status(error));
             assert_eq!(
                 (problem.status.as_u16(), problem.code, problem.message.as_str()),
                 (http, code, message)

@@ -4,7 +4,7 @@
 use super::append::{self, AppendRequest};
 use super::append_batches::{Outcomes, append_batches};
 use super::push_query::push_query;
-use super::{Api, reading, status::status};
+use super::{Api, status::status, streaming_read};
 use futures::future::{BoxFuture, Either, Ready, ready};
 use futures::stream::BoxStream;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
@@ -25,23 +25,23 @@ const APPEND: &str = "/hstream.server.HStreamApi/Append";
 
 /// The generated service, but for the calls that append and those of our own.
 #[derive(Debug, Clone)]
-pub(crate) struct Undecoded {
+pub(crate) struct RawService {
     api: Api,
     others: HStreamApiServer<Api>,
     /// Longest request in bytes.
-    most: usize,
+    max_request_bytes: usize,
 }
 
-impl Undecoded {
-    pub(crate) fn new(api: Api, most: usize) -> Undecoded {
+impl RawService {
+    pub(crate) fn new(api: Api, max_request_bytes: usize) -> RawService {
         let others = HStreamApiServer::new(api.clone())
-            .max_decoding_message_size(most)
+            .max_decoding_message_size(max_request_bytes)
             .max_encoding_message_size(usize::MAX);
-        Undecoded { api, others, most }
+        RawService { api, others, max_request_bytes }
     }
 }
 
-impl Service<http::Request<Body>> for Undecoded {
+impl Service<http::Request<Body>> for RawService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = Either<
@@ -54,24 +54,24 @@ impl Service<http::Request<Body>> for Undecoded {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (append, most) = (Append(self.api.clone()), self.most);
+        let (append, max_request_bytes) = (Append(self.api.clone()), self.max_request_bytes);
         match request.uri().path() {
             APPEND => Either::Left(Box::pin(async move {
                 let mut grpc = Grpc::new(ProstCodec::<AppendResponse, AppendRequest>::default())
-                    .apply_max_message_size_config(Some(most), Some(usize::MAX));
+                    .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
                 Ok(grpc.unary(append, request).await)
             })),
             APPEND_BATCHES => Either::Left(Box::pin(async move {
                 let mut grpc =
                     Grpc::new(ProstCodec::<AppendBatchesResponse, AppendBatchesRequest>::default())
-                        .apply_max_message_size_config(Some(most), Some(usize::MAX));
+                        .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
                 Ok(grpc.server_streaming(append, request).await)
             })),
             READ_SHARDS => {
                 let read = ReadShards(self.api.clone());
                 Either::Left(Box::pin(async move {
                     let mut grpc = Grpc::new(ProstCodec::<ReadStreamResponse, ReadShardsRequest>::default())
-                        .apply_max_message_size_config(Some(most), Some(usize::MAX));
+                        .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
                     Ok(grpc.server_streaming(read, request).await)
                 }))
             }
@@ -79,7 +79,7 @@ impl Service<http::Request<Body>> for Undecoded {
                 let query = PushQuery(self.api.clone());
                 Either::Left(Box::pin(async move {
                     let mut grpc = Grpc::new(ProstCodec::<ReadStreamResponse, PushQueryRequest>::default())
-                        .apply_max_message_size_config(Some(most), Some(usize::MAX));
+                        .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
                     Ok(grpc.streaming(query, request).await)
                 }))
             }
@@ -122,7 +122,7 @@ impl ServerStreamingService<ReadShardsRequest> for ReadShards {
 
     fn call(&mut self, request: Request<ReadShardsRequest>) -> Self::Future {
         let ReadShards(api) = self.clone();
-        Box::pin(async move { reading::shards(&api.of(&request), request).await.map_err(status) })
+        Box::pin(async move { streaming_read::shards(&api.of(&request), request).await.map_err(status) })
     }
 }
 

@@ -18,9 +18,9 @@ use tokio::runtime::Handle;
 
 /// Runs calls on another runtime.
 #[derive(Debug, Clone)]
-struct Elsewhere(Handle);
+struct RemoteRuntime(Handle);
 
-impl Elsewhere {
+impl RemoteRuntime {
     async fn run<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T>> + Send + 'static,
@@ -43,18 +43,18 @@ impl Elsewhere {
 
 /// Runs the calls of a log on another runtime.
 #[derive(Debug)]
-pub(super) struct OffshoreLog {
+pub(super) struct RemoteLog {
     log: Arc<dyn LogStore>,
-    elsewhere: Elsewhere,
+    elsewhere: RemoteRuntime,
 }
 
-impl OffshoreLog {
+impl RemoteLog {
     pub(super) fn over(log: Arc<dyn LogStore>, runtime: Handle) -> Arc<dyn LogStore> {
-        Arc::new(Layered(OffshoreLog { log, elsewhere: Elsewhere(runtime) }))
+        Arc::new(Layered(RemoteLog { log, elsewhere: RemoteRuntime(runtime) }))
     }
 }
 
-impl Layer for OffshoreLog {
+impl Layer for RemoteLog {
     fn log(&self) -> &Arc<dyn LogStore> {
         &self.log
     }
@@ -79,19 +79,19 @@ impl Layer for OffshoreLog {
 
 /// Metadata whose calls run on another runtime.
 #[derive(Debug)]
-pub(super) struct OffshoreMeta {
+pub(super) struct RemoteMeta {
     meta: Arc<dyn MetaStore>,
-    elsewhere: Elsewhere,
+    elsewhere: RemoteRuntime,
 }
 
-impl OffshoreMeta {
+impl RemoteMeta {
     pub(super) fn new(meta: Arc<dyn MetaStore>, runtime: Handle) -> Arc<Self> {
-        Arc::new(OffshoreMeta { meta, elsewhere: Elsewhere(runtime) })
+        Arc::new(RemoteMeta { meta, elsewhere: RemoteRuntime(runtime) })
     }
 }
 
 #[async_trait]
-impl MetaStore for OffshoreMeta {
+impl MetaStore for RemoteMeta {
     async fn get(&self, key: &str) -> Result<Option<Versioned>> {
         let (meta, key) = (self.meta.clone(), key.to_owned());
         self.elsewhere.run(async move { meta.get(&key).await }).await
@@ -151,7 +151,7 @@ mod tests {
         let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
         let disk = Arc::new(disk.clone()) as Arc<dyn Disk>;
         let store = runtime.spawn(EmbeddedStore::open(disk, options)).await.unwrap().unwrap();
-        let log = OffshoreLog::over(store.log(), runtime);
+        let log = RemoteLog::over(store.log(), runtime);
         (store, log, threads)
     }
 

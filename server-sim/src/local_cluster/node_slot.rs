@@ -1,8 +1,8 @@
 //! The place of one node in the cluster, whatever becomes of its runs.
 
 use super::error::TestClusterError;
-use super::machine::{Machine, Remains};
-use super::ports::KeptPorts;
+use super::machine::{KilledMachine, Machine};
+use super::ports::ReservedPorts;
 use super::store::SharedStore;
 use crate::cluster::Members;
 use crate::node::NodeConfig;
@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a node that is started again waits for its ports, and how often it looks.
-const FREE_WITHIN: Duration = Duration::from_secs(10);
-const FREE_LOOK: Duration = Duration::from_millis(2);
+const REBIND_TIMEOUT: Duration = Duration::from_secs(10);
+const REBIND_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How a node of a test cluster is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl fmt::Display for NodeStatus {
 
 /// One node: what stays when it is started again, and what runs now.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct NodeSlot {
     id: u32,
     /// Of its next run, with the ports that were taken before, so that a restart takes the same ones.
     config: Mutex<NodeConfig>,
@@ -54,7 +54,7 @@ pub(super) struct Seat {
     /// Whether its way to the store is cut, in this run and in later ones.
     cut: AtomicBool,
     /// Nodes it is parted from.
-    parted: Mutex<BTreeSet<u32>>,
+    partitioned: Mutex<BTreeSet<u32>>,
     state: tokio::sync::Mutex<State>,
 }
 
@@ -62,8 +62,8 @@ pub(super) struct Seat {
 enum State {
     Running(Machine),
     Paused(Machine),
-    Stopped(KeptPorts),
-    Killed(Remains),
+    Stopped(ReservedPorts),
+    Killed(KilledMachine),
 }
 
 impl State {
@@ -84,35 +84,35 @@ impl State {
     }
 
     fn take(&mut self) -> State {
-        std::mem::replace(self, State::Stopped(KeptPorts::default()))
+        std::mem::replace(self, State::Stopped(ReservedPorts::default()))
     }
 }
 
 /// As [`Machine::boot`], on ports that the node had before and that somebody may still have for a moment: a program that this
 /// process is starting holds a copy of every socket until it runs.
 async fn boot_again(config: &mut NodeConfig, store: &SharedStore) -> Result<Machine, TestClusterError> {
-    let deadline = Instant::now() + FREE_WITHIN;
+    let deadline = Instant::now() + REBIND_TIMEOUT;
     loop {
         match Machine::boot(config, store).await {
             Err(TestClusterError::Start { source, .. })
                 if source.is_port_taken() && Instant::now() < deadline =>
             {
-                tokio::time::sleep(FREE_LOOK).await;
+                tokio::time::sleep(REBIND_INTERVAL).await;
             }
             booted => return booted,
         }
     }
 }
 
-impl Seat {
-    pub(super) fn new(config: NodeConfig, machine: Machine) -> Seat {
-        Seat {
+impl NodeSlot {
+    pub(super) fn new(config: NodeConfig, machine: Machine) -> NodeSlot {
+        NodeSlot {
             id: config.server_id,
             config: Mutex::new(config),
             client: machine.client,
             internal: machine.internal,
             cut: AtomicBool::new(false),
-            parted: Mutex::default(),
+            partitioned: Mutex::default(),
             state: tokio::sync::Mutex::new(State::Running(machine)),
         }
     }
@@ -143,8 +143,8 @@ impl Seat {
         [self.client, self.internal]
     }
 
-    fn parted(&self) -> MutexGuard<'_, BTreeSet<u32>> {
-        self.parted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn partitioned(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.partitioned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn cannot(&self, what: &'static str, state: &State) -> TestClusterError {
@@ -168,7 +168,7 @@ impl Seat {
         match state.take() {
             State::Running(machine) => {
                 let stopped = machine.stop(grace).await;
-                *state = State::Stopped(KeptPorts::of(&self.config()));
+                *state = State::Stopped(ReservedPorts::of(&self.config()));
                 stopped
             }
             other => {
@@ -230,7 +230,7 @@ impl Seat {
     pub(super) async fn restart(
         &self,
         store: &SharedStore,
-        others: &[Seat],
+        others: &[NodeSlot],
         grace: Duration,
     ) -> Result<(), TestClusterError> {
         let mut state = self.state.lock().await;
@@ -248,7 +248,7 @@ impl Seat {
         let mut machine = boot_again(&mut config, store).await?;
         *self.config() = config.clone();
         // What is broken around it is so before it wakes up.
-        machine.net.block(self.of_parted(others));
+        machine.net.block(self.partitioned_addresses(others));
         if self.cut.load(Ordering::SeqCst) {
             machine.link.cut();
         }
@@ -257,25 +257,29 @@ impl Seat {
         Ok(())
     }
 
-    fn of_parted(&self, others: &[Seat]) -> Vec<SocketAddr> {
-        let parted = self.parted();
-        others.iter().filter(|other| parted.contains(&other.id())).flat_map(Seat::addresses).collect()
+    fn partitioned_addresses(&self, others: &[NodeSlot]) -> Vec<SocketAddr> {
+        let partitioned = self.partitioned();
+        others
+            .iter()
+            .filter(|other| partitioned.contains(&other.id()))
+            .flat_map(NodeSlot::addresses)
+            .collect()
     }
 
     /// Loses packets to and from these nodes from now on.
-    pub(super) async fn part_from(&self, others: &[&Seat]) {
-        self.parted().extend(others.iter().map(|other| other.id()));
+    pub(super) async fn partition_from(&self, others: &[&NodeSlot]) {
+        self.partitioned().extend(others.iter().map(|other| other.id()));
         if let Some(machine) = self.state.lock().await.machine() {
             machine.net.block(others.iter().flat_map(|other| other.addresses()));
         }
     }
 
     /// Ends that for all nodes.
-    pub(super) async fn rejoin(&self, others: &[Seat]) {
-        let parted = self.of_parted(others);
-        self.parted().clear();
+    pub(super) async fn rejoin(&self, others: &[NodeSlot]) {
+        let partitioned = self.partitioned_addresses(others);
+        self.partitioned().clear();
         if let Some(machine) = self.state.lock().await.machine() {
-            machine.net.unblock(parted);
+            machine.net.unblock(partitioned);
         }
     }
 

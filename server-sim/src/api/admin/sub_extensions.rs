@@ -1,7 +1,7 @@
 //! What operators can do with subscriptions beyond the published commands: see how far they are, move them, and
 //! change their redelivery policy.
 
-use super::answer::Answer;
+use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::Result;
 use crate::node::access::{Access, Resources};
@@ -11,7 +11,7 @@ use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::written::time::{self, Zone};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Beyond {
+pub(super) enum SubExtension {
     /// How far a subscription is behind the end of each shard
     Lag {
         /// Its id
@@ -62,15 +62,15 @@ fn position(text: &str) -> std::result::Result<Position, String> {
     record.map_err(|_| format!("it must be earliest, latest, {} or a record id", time::SPELLINGS))
 }
 
-impl Beyond {
-    pub(super) async fn run(self, node: &Access) -> Result<Answer> {
+impl SubExtension {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         let (right, id) = match &self {
-            Beyond::Lag { id } => (Right::Describe, id),
-            Beyond::Seek { id, .. } | Beyond::Policy { id, .. } => (Right::Read, id),
+            SubExtension::Lag { id } => (Right::Describe, id),
+            SubExtension::Seek { id, .. } | SubExtension::Policy { id, .. } => (Right::Read, id),
         };
         let Resources { subscriptions, .. } = node.subscription(right, id)?;
         match self {
-            Beyond::Lag { id } => {
+            SubExtension::Lag { id } => {
                 let headers = [
                     "Shard ID",
                     "Committed",
@@ -85,17 +85,17 @@ impl Beyond {
                     [shard, committed, delivered, tail, batches, unacked_records, lag.records]
                         .map(|number| number.to_string())
                 });
-                Ok(Answer::table(headers, rows))
+                Ok(CommandOutput::table(headers, rows))
             }
-            Beyond::Seek { id, to, force } => {
+            SubExtension::Seek { id, to, force } => {
                 let first = subscriptions.seek(&id, to, force).await?;
                 let rows = first
                     .into_iter()
                     .map(|first| [first.shard_id.to_string(), first.batch_id.to_string(), first.to_string()]);
                 // The second column is for programs that were written before there was the third.
-                Ok(Answer::table(["Shard ID", "First Batch", "First Record"], rows))
+                Ok(CommandOutput::table(["Shard ID", "First Batch", "First Record"], rows))
             }
-            Beyond::Policy { id, redeliver_on_disconnect, max_deliveries, dead_letter_stream } => {
+            SubExtension::Policy { id, redeliver_on_disconnect, max_deliveries, dead_letter_stream } => {
                 if let Some(dead_letters) = &dead_letter_stream {
                     node.stream(Right::Write, dead_letters)?;
                 }
@@ -104,13 +104,13 @@ impl Beyond {
                     true => subscriptions.get(&id)?.policy.clone(),
                     false => subscriptions.set_policy(&id, change).await?,
                 };
-                Ok(shown(id, policy))
+                Ok(policy_table(id, policy))
             }
         }
     }
 }
 
-fn shown(id: String, policy: Policy) -> Answer {
+fn policy_table(id: String, policy: Policy) -> CommandOutput {
     let headers = ["Subscription ID", "Redeliver On Disconnect", "Max Deliveries", "Dead Letter Stream"];
     let row = [
         id,
@@ -118,7 +118,7 @@ fn shown(id: String, policy: Policy) -> Answer {
         policy.max_deliveries.to_string(),
         policy.dead_letter.map(|dead_letter| dead_letter.name).unwrap_or_default(),
     ];
-    Answer::table(headers, [row])
+    CommandOutput::table(headers, [row])
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ const AUTHORIZATION: &str = "authorization";
 ///
 /// # Errors
 /// Why the call cannot be made, as a clause.
-pub(crate) fn introduce(
+pub(crate) fn attach_identity(
     node: &NodeContext,
     to: NodeId,
     internal: SocketAddr,
@@ -38,7 +38,7 @@ pub(crate) fn introduce(
     match key {
         Some(key) => {
             keys.remove(AUTHORIZATION);
-            keys.insert_bin(CALLER, written(&key, to, caller));
+            keys.insert_bin(CALLER, encode(&key, to, caller));
             Ok(())
         }
         None if address == internal.to_string() => Ok(()),
@@ -47,13 +47,13 @@ pub(crate) fn introduce(
 }
 
 /// The metadata with which nodes of this process call one of them, for a caller who may do everything.
-pub(crate) fn within_process(to: NodeId) -> MetadataMap {
+pub(crate) fn in_process_metadata(to: NodeId) -> MetadataMap {
     let mut keys = MetadataMap::new();
-    keys.insert_bin(CALLER, written(&CallKey::own(), to, &Principal::anybody()));
+    keys.insert_bin(CALLER, encode(&CallKey::own(), to, &Principal::anybody()));
     keys
 }
 
-fn written(key: &CallKey, to: NodeId, caller: &Principal) -> BinaryMetadataValue {
+fn encode(key: &CallKey, to: NodeId, caller: &Principal) -> BinaryMetadataValue {
     let mut content = caller.to_text().into_bytes();
     let signature = key.sign(&signed(to, &content));
     content.extend(signature);
@@ -69,7 +69,7 @@ fn signed(to: NodeId, content: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// UNAUTHENTICATED for a call that no node of the cluster has made, or one of an earlier release without a valid token.
-pub(super) fn introduced(node: &NodeContext, keys: &MetadataMap) -> Result<Principal, Status> {
+pub(super) fn verify_identity(node: &NodeContext, keys: &MetadataMap) -> Result<Principal, Status> {
     let refused = || {
         let text = "this port is for nodes of the cluster; clients call the other one";
         status(ServerError::new(Class::Unauthenticated, text))
@@ -94,11 +94,11 @@ fn read(key: &CallKey, me: NodeId, told: &[u8]) -> Option<Principal> {
 
 /// Lets calls of other nodes through.
 #[derive(Debug, Clone)]
-pub(crate) struct Introduced(pub(crate) Arc<NodeContext>);
+pub(crate) struct VerifyForwarded(pub(crate) Arc<NodeContext>);
 
-impl Interceptor for Introduced {
+impl Interceptor for VerifyForwarded {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let caller = introduced(&self.0, request.metadata())?;
+        let caller = verify_identity(&self.0, request.metadata())?;
         request.extensions_mut().insert(caller);
         Ok(request)
     }
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn an_introduction_counts_at_the_node_it_is_for_and_only_as_it_was_written() {
         let (key, caller) = (CallKey::own(), Principal::anybody());
-        let written = written(&key, NodeId(7), &caller).to_bytes().unwrap();
+        let written = encode(&key, NodeId(7), &caller).to_bytes().unwrap();
         assert_eq!(read(&key, NodeId(7), &written), Some(caller));
         assert_eq!(read(&key, NodeId(8), &written), None);
         for place in 0..written.len() {

@@ -12,9 +12,9 @@ use utoipa::openapi::{Content, ObjectBuilder, Ref, RefOr, ResponseBuilder};
 use utoipa_axum::router::OpenApiRouter;
 
 /// Which names resources have. Not as a pattern: it would need `\p`, which Python and other languages do not know.
-const NAME: &str = "Letters, digits, `-` and `_`; the first is a letter.";
+const NAME_DESCRIPTION: &str = "Letters, digits, `-` and `_`; the first is a letter.";
 /// Longest name.
-const LONGEST: usize = 255;
+const MAX_NAME_LEN: usize = 255;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -25,7 +25,7 @@ const LONGEST: usize = 255;
         (name = "Queries"), (name = "Cluster"),
     )
 )]
-struct Described;
+struct ApiDoc;
 
 /// The document as it is sent.
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ impl IntoResponse for Document {
 
 /// The calls and their document.
 pub(super) fn described(calls: OpenApiRouter<HttpContext>) -> (Router<HttpContext>, Document) {
-    let (router, document) = OpenApiRouter::with_openapi(Described::openapi()).merge(calls).split_for_parts();
+    let (router, document) = OpenApiRouter::with_openapi(ApiDoc::openapi()).merge(calls).split_for_parts();
     (router, Document(finished(document).into()))
 }
 
@@ -57,8 +57,9 @@ fn finished(mut document: utoipa::openapi::OpenApi) -> Vec<u8> {
                 if let RefOr::T(parameter) = parameter
                     && ["stream", "subscription", "connector", "query"].contains(&parameter.name.as_str())
                 {
-                    let name = ObjectBuilder::new().schema_type(Type::String).description(Some(NAME));
-                    let name = name.min_length(Some(1)).max_length(Some(LONGEST));
+                    let name =
+                        ObjectBuilder::new().schema_type(Type::String).description(Some(NAME_DESCRIPTION));
+                    let name = name.min_length(Some(1)).max_length(Some(MAX_NAME_LEN));
                     parameter.schema = Some(name.into());
                 }
             }

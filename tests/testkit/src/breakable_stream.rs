@@ -15,13 +15,13 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 type Cut = Pin<Box<dyn std::future::Future<Output = ()> + Send>>;
 
 /// Reads and writes fail as soon as the watched number changes.
-pub struct CuttingStream {
+pub struct BreakableStream {
     inner: TcpStream,
     cut: Cut,
     is_cut: bool,
 }
 
-impl CuttingStream {
+impl BreakableStream {
     /// A connection broken by the next change of `cuts`.
     pub fn new(inner: TcpStream, mut cuts: watch::Receiver<u64>) -> Self {
         cuts.mark_unchanged();
@@ -29,7 +29,7 @@ impl CuttingStream {
             // An error means the proxy is gone, which is a cut, too.
             let _ = cuts.changed().await;
         });
-        CuttingStream { inner, cut, is_cut: false }
+        BreakableStream { inner, cut, is_cut: false }
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -38,7 +38,7 @@ impl CuttingStream {
     }
 }
 
-impl AsyncRead for CuttingStream {
+impl AsyncRead for BreakableStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -49,7 +49,7 @@ impl AsyncRead for CuttingStream {
     }
 }
 
-impl AsyncWrite for CuttingStream {
+impl AsyncWrite for BreakableStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         if self.is_cut {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
@@ -66,7 +66,7 @@ impl AsyncWrite for CuttingStream {
     }
 }
 
-impl Connected for CuttingStream {
+impl Connected for BreakableStream {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
