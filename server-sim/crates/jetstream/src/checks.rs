@@ -1,10 +1,10 @@
 //! What is looked at before a store is used, so that what is wrong is said at the start and not at the first append.
 
+use super::attempt::Attempt;
 use super::connection::Connection;
 use super::failure::{ApiFailure, NOT_ENABLED, NOT_ENABLED_FOR_ACCOUNT};
 use super::open_error::OpenError;
-use super::opening::Attempt;
-use super::{FRAME_ROOM, JetStreamOptions};
+use super::options::{FRAME_ROOM, JetStreamOptions};
 use tokio::time::Instant;
 
 /// [`OLDEST`](super::open_error::OLDEST) as numbers.

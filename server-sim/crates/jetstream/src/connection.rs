@@ -3,11 +3,11 @@
 //! Metadata and leases have one for themselves: a lease that is not renewed in time is lost, so its renewal must not wait behind
 //! records, whichever way those go.
 
+use super::attempt::Attempt;
 use super::credentials::Credentials;
 use super::failure::{ApiError, ApiFailure, Lost};
 use super::log::LogConnections;
 use super::open_error::OpenError;
-use super::opening::Attempt;
 use super::url::Login;
 use super::{JetStreamOptions, StoreUrl};
 use async_nats::connection::State;

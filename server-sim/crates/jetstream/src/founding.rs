@@ -4,12 +4,12 @@
 //! listed first and the metadata are read second: if the metadata are still missing, no other node is founding the cluster.
 
 use crate::OpenError;
+use crate::attempt::Attempt;
 use crate::connection::Connection;
 use crate::failure::ApiFailure;
 use crate::inventory::{Inventory, marker_stream, metadata_stream, producers_stream};
 use crate::log::answers::NO_STREAM;
 use crate::log::directory::LANES;
-use crate::opening::Attempt;
 use hstream_store::MetaStore;
 use serde_json::Value;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@
 //! | `url`, `options` | where the store is and how it is reached |
 //! | `opening` | the store as a whole |
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
-//! | `checks`, `founding`, `open_error` | what is looked at before the store is used |
+//! | `checks`, `founding`, `attempt`, `open_error` | what is looked at before the store is used |
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `meta` | streams, subscriptions, leases: everything but records |
 //! | `log` | the records |
@@ -13,6 +13,7 @@
 #![warn(missing_docs)]
 
 mod account;
+mod attempt;
 pub mod backup;
 mod checks;
 pub(crate) mod connection;
@@ -33,6 +34,3 @@ pub use open_error::OpenError;
 pub use opening::JetStreamStore;
 pub use options::{JetStreamOptions, REPLICAS};
 pub use url::StoreUrl;
-
-/// What a message holds besides the largest batch: headers, and what stands before the batches of a frame.
-pub(crate) const FRAME_ROOM: usize = 4096;

@@ -81,7 +81,7 @@ pub enum OpenError {
         "max_payload of the NATS server {server} is {found} bytes, and batches of --max-record-size need {needed}: set \
          `max_payload: {}` or more in the configuration of every NATS server, or give --max-record-size {}",
         generous(*needed),
-        found.saturating_sub(super::FRAME_ROOM)
+        found.saturating_sub(super::options::FRAME_ROOM)
     )]
     SmallPayload {
         /// Its name.

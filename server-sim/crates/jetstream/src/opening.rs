@@ -1,7 +1,7 @@
 //! Opening the store, with patience for servers that are on their way up.
 
+use crate::attempt::Attempt;
 use crate::connection::Connection;
-use crate::failure::Lost;
 use crate::log::{JetStreamLog, LogSettings};
 use crate::meta::JetStreamMeta;
 use crate::{JetStreamOptions, OpenError, StoreUrl, checks, founding};
@@ -21,29 +21,6 @@ const REMIND: Duration = Duration::from_secs(10);
 
 /// What an attempt to open the store is at.
 pub(crate) type Step = watch::Sender<&'static str>;
-
-/// What one attempt to open ended with.
-#[derive(Debug)]
-pub(crate) enum Attempt {
-    /// Trying again changes nothing.
-    Final(OpenError),
-    /// Nobody answered; that may be better later.
-    Again(String),
-    /// It may be better later, and if not, this is why.
-    Later(OpenError),
-}
-
-impl From<OpenError> for Attempt {
-    fn from(error: OpenError) -> Self {
-        Attempt::Final(error)
-    }
-}
-
-impl From<Lost> for Attempt {
-    fn from(lost: Lost) -> Self {
-        Attempt::Again(lost.why)
-    }
-}
 
 /// A store that several nodes share. Dropping it ends what it does in the background; [`JetStreamStore::close`] is the
 /// orderly way.

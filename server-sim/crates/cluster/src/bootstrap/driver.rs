@@ -1,8 +1,11 @@
 //! Takes a node from its start to the moment it serves.
 
 use super::decision::{Awaited, Next, Role, View, decide};
+use super::error::BootstrapError;
+use super::markers;
+use super::progress::Progress;
 use super::record::{self, Record};
-use super::{BootstrapError, BootstrapStart, Progress, markers};
+use super::start::BootstrapStart;
 use crate::ownership::lease_holders;
 use crate::{MemberState, Members, Seed};
 use hstream_store::{MetaStore, MetaWatch, Seen, background};

@@ -1,6 +1,6 @@
 //! What the metadata say about the cluster as a whole.
 
-use super::BootstrapError;
+use super::error::BootstrapError;
 use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError, now_ms};
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,14 @@
+use super::decision::Role;
 use super::*;
 use crate::ownership::{Session, SessionStart};
-use crate::{Member, MemberState};
+use crate::{Member, MemberState, Members, Seed};
 use bytes::Bytes;
 use hstream_store::Expect;
 use hstream_store::disk::LocalDisk;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use tokio::time::Instant;
 
 const SOON: Duration = Duration::from_secs(10);
 

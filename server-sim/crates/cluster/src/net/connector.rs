@@ -1,22 +1,24 @@
 //! How gRPC clients inside a node get their connections.
 
-use super::{Net, Socket};
+use super::socket::Socket;
+use super::switch::Switch;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 /// Opens connections for a gRPC client: `Endpoint::connect_with_connector(net.connector())`.
 #[derive(Debug, Clone)]
 pub struct Connector {
-    net: Net,
+    switch: Arc<Switch>,
 }
 
 impl Connector {
-    pub(super) fn new(net: Net) -> Connector {
-        Connector { net }
+    pub(super) fn new(switch: Arc<Switch>) -> Connector {
+        Connector { switch }
     }
 }
 
@@ -30,14 +32,14 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let net = self.net.clone();
+        let switch = self.switch.clone();
         Box::pin(async move {
             let wrong = || io::Error::new(io::ErrorKind::InvalidInput, format!("{uri} has no host and port"));
             let host = uri.host().ok_or_else(wrong)?.trim_start_matches('[').trim_end_matches(']');
             let port = uri.port_u16().ok_or_else(wrong)?;
             let mut failed = io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address"));
             for address in tokio::net::lookup_host((host, port)).await? {
-                match net.connect(address).await {
+                match Socket::connect(address, &switch).await {
                     Ok(socket) => return Ok(TokioIo::new(socket)),
                     Err(error) => failed = error,
                 }

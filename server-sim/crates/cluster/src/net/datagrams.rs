@@ -1,6 +1,6 @@
 //! A socket for datagrams.
 
-use super::plain;
+use super::address::plain;
 use super::switch::Switch;
 use std::future::pending;
 use std::io;

@@ -1,7 +1,7 @@
 //! A listening socket.
 
+use super::address::plain;
 use super::descriptors;
-use super::plain;
 use super::socket::Socket;
 use super::switch::{Place, Switch};
 use hstream_store::Notice;

@@ -3,6 +3,7 @@
 //! A node has one [`Net`], and with it a switch by which tests take its network away: towards single peers, or all of it
 //! as if the machine had lost its power. A node whose switch nobody touched pays one atomic load per read and per write.
 
+mod address;
 mod connector;
 mod datagrams;
 pub mod descriptors;
@@ -22,22 +23,10 @@ pub use socket::Socket;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use switch::{Place, Switch};
-use tokio::net::TcpStream;
+use switch::Switch;
 
 /// How often a port is looked for that is free for TCP and for UDP.
 const PAIR_TRIES: usize = 64;
-
-/// An address as it is written elsewhere: a socket for both families writes IPv4 ones in IPv6.
-fn plain(address: SocketAddr) -> SocketAddr {
-    match address {
-        SocketAddr::V6(six) => match six.ip().to_ipv4_mapped() {
-            Some(four) => SocketAddr::new(four.into(), six.port()),
-            None => address,
-        },
-        SocketAddr::V4(_) => address,
-    }
-}
 
 /// The network as one node has it. Clones are the same network.
 #[derive(Debug, Clone, Default)]
@@ -89,19 +78,12 @@ impl Net {
     /// # Errors
     /// What the operating system reports.
     pub async fn connect(&self, to: SocketAddr) -> io::Result<Socket> {
-        let place = Place::new(self.switch.clone());
-        place.passable(to).await;
-        let connected = TcpStream::connect(to).await;
-        // What came of it is not heard of if the switch was thrown meanwhile.
-        place.passable(to).await;
-        let stream = connected?;
-        stream.set_nodelay(true)?;
-        Ok(Socket::new(stream, to, place))
+        Socket::connect(to, &self.switch).await
     }
 
     /// Opens connections for gRPC clients.
     pub fn connector(&self) -> Connector {
-        Connector::new(self.clone())
+        Connector::new(self.switch.clone())
     }
 
     /// Loses every packet to and from these addresses: datagrams vanish, connections that this node has opened there

@@ -1,6 +1,6 @@
 //! Who is at the other end.
 
-use super::Socket;
+use super::socket::Socket;
 use crate::listener::ListenerKey;
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;

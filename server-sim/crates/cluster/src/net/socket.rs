@@ -1,9 +1,10 @@
 //! A connection, whoever opened it.
 
-use super::switch::{Direction, Place};
+use super::switch::{Direction, Place, Switch};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -18,6 +19,18 @@ pub struct Socket {
 }
 
 impl Socket {
+    /// Connects, and waits while the switch blocks the peer.
+    pub(super) async fn connect(to: SocketAddr, switch: &Arc<Switch>) -> io::Result<Socket> {
+        let place = Place::new(switch.clone());
+        place.passable(to).await;
+        let connected = TcpStream::connect(to).await;
+        // What came of it is not heard of if the switch was thrown meanwhile.
+        place.passable(to).await;
+        let stream = connected?;
+        stream.set_nodelay(true)?;
+        Ok(Socket::new(stream, to, place))
+    }
+
     pub(super) fn new(stream: TcpStream, peer: SocketAddr, place: Place) -> Socket {
         Socket { stream: Some(stream), peer, place }
     }

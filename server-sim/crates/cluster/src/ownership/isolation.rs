@@ -5,8 +5,7 @@
 //! node, ends its session much earlier, and says in its lease that it does. Others take over once they have seen for long enough
 //! that it does not answer them and does not renew its lease, while the store worked: docs/decisions/0019.
 
-use super::lease::wait_for;
-use super::session::RENEWED_EVERY;
+use super::timing::{RENEWED_EVERY, wait_for};
 use crate::{MemberState, Members, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -7,6 +7,7 @@ use super::call_key::CallKey;
 use super::isolation::{Evidence, ISOLATED};
 use super::process::Process;
 use super::record::Holder;
+use super::timing::wait_for;
 use crate::{Members, NodeId};
 use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError};
@@ -21,9 +22,6 @@ use tokio::time::Instant;
 pub(super) const LEASES: &str = "lease/";
 /// Form of what is written.
 const FORM: u32 = 1;
-/// Two clocks run apart by at most this part of a lease, and what is shorter than the second figure counts as that.
-const DRIFT: u32 = 10;
-const LEAST_DRIFT: Duration = Duration::from_millis(100);
 /// A node whose lease was not renewed for so many quarters of the time that others wait for it serves nothing and gets nothing:
 /// twice the time, or a quarter more than once if it says itself that it has no lease. A store that is away for all and comes back
 /// before that moves nothing.
@@ -33,11 +31,6 @@ const SILENT_AND_SAYS_SO: u32 = 5;
 /// Key of a node's lease.
 pub(super) fn key(node: NodeId) -> String {
     format!("{LEASES}{node}")
-}
-
-/// How long a lease must be seen unchanged before it is over everywhere.
-pub(super) fn wait_for(lease: Duration) -> Duration {
-    lease + (lease / DRIFT).max(LEAST_DRIFT)
 }
 
 /// The newest session of a node.

@@ -10,6 +10,7 @@
 //! | `session` | this node's own lease: begin, renewal, end |
 //! | `term` | the time in which it may serve |
 //! | `lease` | the leases of others, as seen from here |
+//! | `timing` | the renewal interval and the allowance for clock drift |
 //! | `isolation` | taking over from a dead node before its lease is over |
 //! | `call_key` | by which a node knows calls of other nodes |
 //! | `process` | whether a process of this machine is gone, so that nobody waits for its lease |
@@ -41,6 +42,7 @@ mod spread;
 mod table;
 mod taking;
 mod term;
+mod timing;
 mod writes;
 
 pub use call_key::{CallKey, SIGNATURE};

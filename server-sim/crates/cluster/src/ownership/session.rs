@@ -3,8 +3,9 @@
 //! A session goes on from [`Term`] to term: each ends when its lease was not renewed in time, and the next one has a higher
 //! generation.
 
-use super::lease::{LeaseRecord, key, wait_for};
+use super::lease::{LeaseRecord, key};
 use super::term::Term;
+use super::timing::{RENEWED_EVERY, wait_for};
 use crate::NodeId;
 use hstream_store::{Expect, MetaStore, StoreError, Versioned, background, now_ms};
 use std::sync::Arc;
@@ -17,8 +18,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Attempts to renew a lease in its time, each of which may go without an answer.
 const ATTEMPTS: u32 = 3;
-/// Longest time between two renewals. Others see by them that a node lives, long before its lease is over.
-pub(super) const RENEWED_EVERY: Duration = Duration::from_secs(1);
 /// Pauses after a failure in the time of a lease.
 const RETRIES: u32 = 20;
 /// Writes of a lease without an answer that are remembered.

@@ -2,11 +2,11 @@
 
 use super::claim::{Claim, ClaimError};
 use super::decision::{Decision, decide};
-use super::lease::wait_for;
 use super::owners::State;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
 use super::term::Term;
+use super::timing::wait_for;
 use hstream_store::{Expect, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;

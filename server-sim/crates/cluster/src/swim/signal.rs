@@ -1,6 +1,6 @@
 //! What goes into membership and what comes out.
 
-use super::TimerToken;
+use super::timer::TimerToken;
 use crate::{NodeId, Phase};
 use bytes::Bytes;
 use std::fmt;

@@ -3,7 +3,7 @@
 //! Behind a line that says what the file is, each message has three numbers and three lengths of four bytes, then subject, headers and data.
 //! A message with the sequence 0 is the end: a file without it is not whole.
 
-use super::BackupError;
+use super::error::BackupError;
 use bytes::Bytes;
 use hstream_store::now_ms;
 use sha2::{Digest as _, Sha256};

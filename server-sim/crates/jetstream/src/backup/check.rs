@@ -1,7 +1,7 @@
 //! Whether a backup is whole, and what of it counts.
 
-use super::BackupError;
 use super::archive::{ArchiveReader, Stored, Sum};
+use super::error::BackupError;
 use super::manifest::{Listed, Manifest};
 use super::part::{Part, shard_of};
 use crate::log::directory;

@@ -1,7 +1,7 @@
 //! What a backup consists of. The manifest is written last: a folder without one is not a whole backup.
 
-use super::BackupError;
 use super::archive::Sum;
+use super::error::BackupError;
 use super::part::Part;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};

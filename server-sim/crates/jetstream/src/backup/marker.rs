@@ -3,7 +3,7 @@
 //! It exists from before the first record until the metadata are stored, and gets a heartbeat from the restore that created it. Nodes do
 //! not found a cluster beside it. A second restore is refused while the heartbeat lasts, and deletes the leftovers once it has ended.
 
-use super::BackupError;
+use super::error::BackupError;
 use super::target::{POLL_INTERVAL, Target};
 use crate::inventory::{Inventory, marker_stream};
 use crate::log::answers::ApiFailure;

@@ -7,6 +7,7 @@
 //! | file | what |
 //! | --- | --- |
 //! | `source` | a store that is copied: passes, and one moment for everything |
+//! | `progress` | the progress of a running backup |
 //! | `stream_copy` | one stream on its way into its file |
 //! | `part` | the streams of a store, and the names of their files |
 //! | `archive` | messages in a compressed file |
@@ -27,6 +28,7 @@ mod marker;
 mod part;
 mod peers;
 mod placement;
+mod progress;
 mod replicas;
 mod restore;
 mod source;
@@ -40,5 +42,6 @@ mod upload;
 
 pub use crate::account::format_bytes;
 pub use error::BackupError;
+pub use progress::Progress;
 pub use restore::{Report, Restore, Restored};
-pub use source::{Backup, Moment, Progress, Written};
+pub use source::{Backup, Moment, Written};

@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use crate::log::LogSettings;
 use crate::log::lane::{Lane, LaneId};
-use crate::log::stamps::Snapshots;
+use crate::log::snapshots::Snapshots;
 use crate::log::wire::Wire;
 use crate::opening::{Step, persist};
 use crate::{JetStreamOptions, OpenError, meta};

@@ -3,7 +3,7 @@
 //! Only the system account may ask a peer directly. Any account can create an empty stream, though: its replicas name the peers, and NATS
 //! places a stream with `max_bytes` only on peers that have so much free storage.
 
-use super::BackupError;
+use super::error::BackupError;
 use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
 use crate::account::Allowance;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS};

@@ -3,13 +3,13 @@
 //! NATS puts all of them on the peer with the most free storage. A lane is moved as in `log::spreading`: it gets more replicas, the chosen
 //! peer becomes its leader, and the other replicas are dropped. Here the lane has data, so the replicas are verified first.
 
-use super::BackupError;
+use super::error::BackupError;
 use super::peers::Peers;
 use super::replicas;
 use super::space::{Demand, PeerSpace, check_account};
 use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
-use crate::log::copies::Place;
 use crate::log::lane::{Lane, LaneId};
+use crate::log::replica_status::Place;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 

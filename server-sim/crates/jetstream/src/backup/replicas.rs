@@ -3,10 +3,10 @@
 //! `current` in the stream's info is about the Raft log, and is true for a replica that has not begun to copy the messages. A consumer
 //! with one replica is placed on a random peer of the stream and starts at the end of that peer's copy, which shows how far the copy is.
 
-use super::BackupError;
+use super::error::BackupError;
 use super::peers::Peers;
 use super::target::{POLL_INTERVAL, Target};
-use crate::log::copies::Place;
+use crate::log::replica_status::Place;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! A backup that is put back into servers without data.
 
-use super::BackupError;
 use super::check::Checked;
+use super::error::BackupError;
 use super::marker::{self, Marker};
 use super::part::Part;
 use super::peers::Peers;

@@ -1,9 +1,10 @@
 //! A store that is copied while nodes serve.
 
-use super::BackupError;
 use super::archive::{ArchiveWriter, Stored, now_ns};
+use super::error::BackupError;
 use super::manifest::{Listed, Manifest};
 use super::part::{Part, connect, is_there, shard_of};
+use super::progress::Progress;
 use super::stream_copy::StreamCopy;
 use crate::JetStreamOptions;
 use crate::connection::Connection;
@@ -19,7 +20,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 /// Streams that are copied at the same time.
 const AT_A_TIME: usize = 4;
@@ -32,13 +33,6 @@ pub struct Backup {
     folder: PathBuf,
     progress: Arc<Progress>,
     parts: BTreeMap<Part, StreamCopy>,
-}
-
-/// How far it is.
-#[derive(Debug, Default)]
-pub struct Progress {
-    pub(super) copied: AtomicU64,
-    total: AtomicU64,
 }
 
 /// The state that a backup gets: a copy of the metadata, and where each stream ended right behind it.
@@ -57,18 +51,6 @@ pub struct Written {
     pub taken: String,
     /// Bytes of all files.
     pub bytes: u64,
-}
-
-impl Progress {
-    /// Bytes that were read so far.
-    pub fn copied(&self) -> u64 {
-        self.copied.load(Ordering::Relaxed)
-    }
-
-    /// Bytes that the store had at the beginning.
-    pub fn total(&self) -> u64 {
-        self.total.load(Ordering::Relaxed)
-    }
 }
 
 impl std::fmt::Debug for Backup {

@@ -3,7 +3,7 @@
 //! NATS does not check this during a restore. An account or a majority of peers over its limit takes no message, so every cluster that
 //! uses these servers would stop.
 
-use super::BackupError;
+use super::error::BackupError;
 use super::peers::Peers;
 use super::target::Target;
 use crate::account::{Allowance, format_bytes, reserve};

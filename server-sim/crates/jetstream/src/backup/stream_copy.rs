@@ -1,10 +1,10 @@
 //! One stream on its way into its file.
 
-use super::BackupError;
 use super::archive::{ArchiveWriter, Stored};
+use super::error::BackupError;
 use super::manifest::Listed;
 use super::part::{Part, Stream};
-use super::source::Progress;
+use super::progress::Progress;
 use crate::log::answers::unreachable;
 use crate::log::pauses::{FIRST_PAUSE, rest};
 use crate::log::wire::{PublishError, Wire};

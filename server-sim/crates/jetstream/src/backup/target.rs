@@ -1,6 +1,6 @@
 //! The NATS servers that a restore writes to: requests, listing and deleting streams, and the stop signal.
 
-use super::BackupError;
+use super::error::BackupError;
 use super::part::connect;
 use crate::JetStreamOptions;
 use crate::connection::Connection;

@@ -1,8 +1,8 @@
 //! Turns one file of a backup into a NATS stream.
 
-use super::BackupError;
 use super::archive::{ArchiveReader, Stored, now_ns};
 use super::check::{Counting, header};
+use super::error::BackupError;
 use super::image::Image;
 use super::part::{Part, Stream};
 use super::space::Demand;

@@ -1,7 +1,7 @@
 //! Taking an epoch for a producer of a shard.
 
-use super::Engine;
 use super::answers::unreachable;
+use super::engine::Engine;
 use super::fences::Fence;
 use super::front::Front;
 use super::lane::Lane;

@@ -1,11 +1,11 @@
 //! One of the streams that hold the shards: many shards to a stream, because every stream is a Raft group.
 
 use super::barrier::Barrier;
-use super::copies::Copies;
 use super::expected::{Expected, OF_SUBJECT};
 use super::fences::{Fence, Fences};
 use super::front::{Front, HEADER};
 use super::pauses::{FIRST_PAUSE, rest};
+use super::replica_status::Copies;
 use super::wire::{PublishError, Wire};
 use async_nats::HeaderMap;
 use bytes::Bytes;

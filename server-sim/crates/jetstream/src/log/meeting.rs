@@ -4,9 +4,9 @@
 //! everything else.
 
 use super::answers::unreachable;
+use super::engine::{AT_A_TIME, Engine};
 use super::lane::{Lane, LaneId, Unmet};
 use super::shard::Shard;
-use super::{AT_A_TIME, Engine};
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{Result, StoreError, background};
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@
 //!
 //! | file | what |
 //! | --- | --- |
+//! | `engine` | the state that all parts share |
 //! | `place` | LSNs |
 //! | `front` | what stands in the header of a message |
 //! | `wire`, `answers`, `pauses` | requests to JetStream, what the answers mean, and how long to wait for another try |
@@ -13,13 +14,13 @@
 //! | `trail`, `past` | how many records are behind a place, from what came by; the same of earlier times |
 //! | `quota` | what the account may still store |
 //! | `lane`, `barrier` | the streams; everything acknowledged before |
-//! | `copies`, `spreading` | which servers have a lane and which copies are missing; where a lane with one copy goes |
+//! | `replica_status`, `copies`, `spreading` | which servers have a lane and which copies are missing; where a lane with one copy goes |
 //! | `fences`, `fencing` | epochs that producers have taken before they append; taking one |
 //! | `arrivals`, `follower` | what comes by, and for whom |
 //! | `directory` | which shards there are |
 //! | `known`, `shard` | what a node knows of a shard |
 //! | `append_queue`, `expected`, `writer` | batches in line; what a frame expects before it; appending |
-//! | `stamps` | producers' stamps, and writing them down |
+//! | `stamps`, `snapshots` | producers' stamps, and writing them down |
 //! | `chunk`, `cache`, `reader` | reading |
 //! | `upkeep` | trims, retention, deletion |
 //! | `outgrow` | going on above what the servers have lost |
@@ -31,8 +32,9 @@ mod arrivals;
 mod barrier;
 mod cache;
 mod chunk;
-pub(super) mod copies;
+mod copies;
 pub(super) mod directory;
+mod engine;
 mod expected;
 mod fences;
 mod fencing;
@@ -49,10 +51,12 @@ mod quota;
 mod reader;
 mod reads;
 mod recent;
+pub(super) mod replica_status;
 mod settings;
 mod shard;
+pub(super) mod snapshots;
 mod spreading;
-pub(super) mod stamps;
+mod stamps;
 #[cfg(test)]
 mod tests;
 mod trail;
@@ -66,28 +70,21 @@ pub use wire::LogConnections;
 use async_trait::async_trait;
 use cache::Cache;
 use directory::{Directory, Lanes};
-use futures::{StreamExt as _, TryStreamExt as _};
+use engine::Engine;
 use hstream_store::room_notice::RoomNotice;
 use hstream_store::{
     Appended, Lag, LogFigures, LogStore, Lsn, MetaStore, MissingCopies, NewBatch, ReadChunk, ReadLimits,
-    Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, TailWatch, background,
+    Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
-use lane::Lane;
 use shard::Shard;
-use stamps::Snapshots;
-use std::collections::{BTreeMap, HashSet};
+use snapshots::Snapshots;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wire::Wire;
-
-/// What a batch costs in the queue besides its bytes.
-const QUEUED: usize = 128;
-/// Messages of one call that are on their way at the same time.
-const AT_A_TIME: usize = 64;
 
 /// The records of every shard, on JetStream. What runs in the background ends when it is dropped.
 pub struct JetStreamLog {
@@ -99,25 +96,6 @@ impl fmt::Debug for JetStreamLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JetStreamLog").field("settings", &self.engine.settings).finish_non_exhaustive()
     }
-}
-
-/// What all parts share.
-#[derive(Debug)]
-struct Engine {
-    settings: LogSettings,
-    wire: Wire,
-    directory: Directory,
-    snapshots: Snapshots,
-    cache: Cache,
-    /// Bytes that may still wait to be appended.
-    room: Arc<Semaphore>,
-    closed: AtomicBool,
-    end: CancellationToken,
-    /// Room for looks into the time before this node came.
-    looks_back: Arc<Semaphore>,
-    /// Numbers of copies that were asked for and are not what this store keeps, of which it was said.
-    unusual: std::sync::Mutex<HashSet<u32>>,
-    notice: RoomNotice,
 }
 
 impl JetStreamLog {
@@ -197,98 +175,6 @@ impl JetStreamLog {
         let shard = self.shard(id)?;
         shard.lane.check_met()?;
         Ok(shard)
-    }
-}
-
-impl Engine {
-    fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
-    }
-
-    fn open(&self) -> Result<()> {
-        if self.is_closed() { Err(StoreError::Closed) } else { Ok(()) }
-    }
-
-    /// Waits for room to wait.
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
-        // What is larger than the queue gets all of it.
-        let wanted = bytes.saturating_add(QUEUED).min(self.settings.queue_bytes);
-        let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
-        Arc::clone(&self.room).acquire_many_owned(wanted).await.map_err(|_| StoreError::Closed)
-    }
-
-    /// Waits until everything that was stored before has come by, on the lanes of these shards.
-    async fn catch_up<'a>(&self, shards: impl IntoIterator<Item = &'a Arc<Shard>>) -> Result<()> {
-        let lanes: BTreeMap<_, _> = shards.into_iter().map(|shard| (shard.lane.id, &shard.lane)).collect();
-        futures::future::try_join_all(lanes.into_values().map(|lane| lane.catch_up())).await.map(|_| ())
-    }
-
-    /// As many copies as there can be of those that are asked for.
-    fn replicas(&self, wanted: u32) -> u32 {
-        let most = self.settings.replicas.max(1);
-        if wanted != most && wanted != ShardSpec::AS_METADATA {
-            let mut told = self.unusual.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            // As many as matter to anybody; a client can ask for any number.
-            if told.len() < 16 && told.insert(wanted) {
-                if wanted > most {
-                    tracing::warn!(
-                        "streams ask for {wanted} copies; this store keeps {most}, which is what its servers are set up for"
-                    );
-                } else if wanted <= 1 {
-                    tracing::warn!(
-                        "streams ask for one copy of their records: each is lost with the disk of one NATS server, and cannot be \
-                         used while that is away; this store keeps up to {most} (replication factor)"
-                    );
-                }
-            }
-        }
-        wanted.clamp(1, most)
-    }
-
-    async fn create(&self, specs: Vec<ShardSpec>) -> Result<()> {
-        let mut ids = HashSet::new();
-        for spec in &specs {
-            if !ids.insert(spec.shard) || self.directory.find(spec.shard).is_some() {
-                return Err(StoreError::ShardExists(spec.shard));
-            }
-        }
-        let begun: Vec<(ShardId, Arc<Lane>)> =
-            specs.iter().map(|spec| (spec.shard, self.directory.lanes.of(spec))).collect();
-        let lanes: BTreeMap<_, _> = begun.iter().map(|(_, lane)| (lane.id, lane)).collect();
-        futures::future::try_join_all(lanes.into_values().map(|lane| lane.make(self.settings.replicas)))
-            .await?;
-        let begun =
-            futures::stream::iter(begun).map(|(shard, lane)| async move { self.begin(&lane, shard).await });
-        begun.buffer_unordered(AT_A_TIME).try_collect::<()>().await?;
-        self.directory.add(&specs).await
-    }
-
-    async fn delete(self: &Arc<Self>, ids: &[ShardId]) -> Result<()> {
-        let gone = self.directory.remove(ids).await?;
-        gone.iter().for_each(|shard| shard.delete());
-        let engine = Arc::clone(self);
-        self.give_back(async move {
-            let purged = futures::stream::iter(gone).map(|shard| {
-                let engine = &engine;
-                async move {
-                    if let Err(error) = engine.purge(&shard.lane, shard.spec.shard).await {
-                        let shard = shard.spec.shard;
-                        tracing::warn!(shard, %error, "a deleted shard takes room until the next start");
-                    }
-                }
-            });
-            purged.buffer_unordered(AT_A_TIME).collect::<()>().await;
-        })
-        .await;
-        Ok(())
-    }
-
-    /// Gives space back, and waits for that unless it takes long.
-    async fn give_back(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let end = self.end.clone();
-        let work = background::spawn(async move { end.run_until_cancelled(work).await });
-        // It goes on, also if it is not waited for.
-        let _ = tokio::time::timeout(SPACE_WITHIN, work).await;
     }
 }
 

@@ -4,8 +4,8 @@
 //! LSNs are sequences of the lane, which go back with it. Where subscriptions, readers or what is written down of producers are
 //! further than that, the lane is moved up behind them before anything is appended.
 
-use super::Engine;
 use super::answers::unreachable;
+use super::engine::Engine;
 use super::lane::{Lane, LaneId};
 use super::pauses::{FIRST_PAUSE, rest};
 use super::place;

@@ -1,6 +1,6 @@
 //! How much there is behind places that were passed before this node began to follow their shard.
 
-use super::Engine;
+use super::engine::Engine;
 use super::front::Front;
 use super::place;
 use super::reads::Wanted;

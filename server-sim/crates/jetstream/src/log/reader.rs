@@ -1,9 +1,9 @@
 //! Reading: from what was appended or read here a moment ago, else from whatever server has time, and from the leader before
 //! anything is called missing.
 
-use super::Engine;
 use super::answers::Stored;
 use super::chunk::{Added, Chunk, Part};
+use super::engine::Engine;
 use super::front::{Frame, Front};
 use super::known::Known;
 use super::pauses::{FIRST_PAUSE, rest};

@@ -1,7 +1,7 @@
 //! What shards lose: trims, age, deletion; and what has to be done about it in time.
 
-use super::Engine;
 use super::answers::unreachable;
+use super::engine::Engine;
 use super::front::Front;
 use super::lane::Lane;
 use super::pauses::{FIRST_PAUSE, rest};

@@ -4,10 +4,10 @@
 //! before it, and a frame whose answer was lost does no harm: it has landed, and then it comes by like any other, or another
 //! message takes its place, and then it never can.
 
-use super::Engine;
 use super::answers::unreachable;
 use super::append_queue::Accepted;
 use super::chunk::Part;
+use super::engine::Engine;
 use super::expected::Expected;
 use super::fences::Fence;
 use super::front::{Frame, Front, HEADER, Mark};
@@ -16,8 +16,8 @@ use super::pauses::{FIRST_PAUSE, rest};
 use super::place;
 use super::shard::Shard;
 use super::wire::PublishError;
-use crate::FRAME_ROOM;
 use crate::failure::WENT_BACK;
+use crate::options::FRAME_ROOM;
 use async_nats::HeaderMap;
 use bytes::{Bytes, BytesMut};
 use hstream_store::{Appended, Lsn, NewBatch, Result, StampError, StoreError, background};

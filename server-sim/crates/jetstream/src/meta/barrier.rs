@@ -9,11 +9,12 @@
 //! what replaced it was stored by then. So the next mark stands behind that. When nothing was missing from the moment a mark was
 //! written until it came, everything before it is there.
 
-use super::{Meta, message};
+use super::message;
+use super::state::Meta;
+use super::write::Sent;
 use crate::failure::{Lost, WENT_BACK};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// Marks of one node, each of which takes the place of the one so many before it: by then that has come everywhere.
@@ -25,18 +26,6 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// A mark that does not come out of the consumer for so long says that something is wrong with that.
 const REPLACE_AFTER: Duration = Duration::from_secs(1);
-
-/// The turns of those who ask.
-#[derive(Debug, Default)]
-pub(super) struct Barrier {
-    asked: AtomicU64,
-    /// Everybody up to this one is served.
-    served: AtomicU64,
-    turn: Mutex<()>,
-    marks: AtomicU64,
-    /// Whether the log says already that the metadata went back.
-    told: AtomicBool,
-}
 
 impl Meta {
     /// Waits until the mirror has everything that was written before this call, by whomever.
@@ -110,10 +99,10 @@ impl Meta {
             let mark = format!("{}.{number}", self.mark);
             let sent = self.send(mark, message::barrier(), bytes::Bytes::new(), deadline).await;
             let why = match sent {
-                super::Sent::Stored(version) => return Ok(version),
-                super::Sent::Lost(lost) => lost.why,
-                super::Sent::Conflict(_) => "a mark was refused".to_owned(),
-                super::Sent::Refused(error) => error.to_string(),
+                Sent::Stored(version) => return Ok(version),
+                Sent::Lost(lost) => lost.why,
+                Sent::Conflict(_) => "a mark was refused".to_owned(),
+                Sent::Refused(error) => error.to_string(),
             };
             let next = Instant::now() + pause;
             if next >= deadline {

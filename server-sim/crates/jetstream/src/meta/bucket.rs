@@ -1,10 +1,10 @@
 //! The bucket that holds the metadata: a stream with the newest message of every key.
 
+use crate::attempt::Attempt;
 use crate::connection::Connection;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS, NOT_CLUSTERED};
 use crate::inventory::metadata_stream;
 use crate::open_error::OpenError;
-use crate::opening::Attempt;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -5,7 +5,8 @@
 //! `barrier`.
 
 use super::bucket::{STREAM_NOT_FOUND, nanos};
-use super::{Meta, message};
+use super::message;
+use super::state::Meta;
 use crate::failure::{ApiFailure, Lost};
 use async_nats::{Message, Subscriber, jetstream};
 use bytes::Bytes;

@@ -1,9 +1,11 @@
 //! Reports the states of the bucket that only an operator can end: it was deleted, or the servers have no storage left.
 
-use super::{Meta, Sent, message};
+use super::message;
+use super::state::Meta;
+use super::write::Sent;
 use crate::OpenError;
 use crate::account::{Allowance, format_bytes};
-use crate::opening::Attempt;
+use crate::attempt::Attempt;
 use bytes::Bytes;
 use hstream_store::StoreError;
 use serde_json::{Map, Value};

@@ -7,6 +7,7 @@
 //!
 //! | file | what |
 //! | --- | --- |
+//! | `state` | the state that all parts share |
 //! | `bucket` | the stream behind it |
 //! | `key`, `message` | how keys and changes look in it |
 //! | `mirror` | all of it in memory |
@@ -24,28 +25,27 @@ mod health;
 mod key;
 mod message;
 mod mirror;
+mod state;
 mod write;
 
+use super::attempt::Attempt;
 use super::connection::Connection;
-use super::failure::Lost;
-use super::opening::Attempt;
 use async_nats::HeaderMap;
 use async_trait::async_trait;
-use barrier::Barrier;
 use bucket::Bucket;
 use bytes::Bytes;
 use hstream_store::{
     Expect, Guard, MetaStore, MetaWatch, Result, StoreError, Versioned, Written, background,
 };
 use mirror::Mirror;
+use state::{Barrier, Meta, Outcome};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use write::{Sent, Write};
+use write::Write;
 
 /// A first list that takes longer is begun anew, with another connection.
 const FIRST_LIST_WITHIN: Duration = Duration::from_secs(30);
@@ -57,26 +57,6 @@ pub(super) struct JetStreamMeta {
     replicas: usize,
     closed: CancellationToken,
     _end: DropGuard,
-}
-
-/// What calls and the task that follows the bucket share.
-struct Meta {
-    connection: Arc<Connection>,
-    bucket: Bucket,
-    mirror: Mirror,
-    barrier: Barrier,
-    /// What the subjects of this node's marks start with.
-    mark: String,
-    /// Asks for a new consumer.
-    again: Notify,
-    /// Since when the servers say that the bucket does not exist.
-    missing_since: Mutex<Option<Instant>>,
-}
-
-impl fmt::Debug for Meta {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Meta").field("bucket", &self.bucket).finish_non_exhaustive()
-    }
 }
 
 impl JetStreamMeta {
@@ -150,30 +130,6 @@ pub(super) fn stream_config(connection: &Connection, copies: u32) -> serde_json:
 pub(super) fn as_stored(key: &str, value: &Bytes) -> (String, HeaderMap) {
     // No other key was ever written.
     (key::encode(key).unwrap_or_default(), message::put_back(key, value))
-}
-
-/// What is known of a write that was given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Outcome {
-    /// Nothing was written.
-    Nothing,
-    /// It may have been written, or may yet be.
-    Open,
-}
-
-impl Meta {
-    fn deadline(&self) -> Instant {
-        Instant::now() + self.connection.timeout()
-    }
-
-    fn unreachable(&self, what: &str, lost: &Lost, outcome: Outcome) -> StoreError {
-        let outcome = match outcome {
-            Outcome::Nothing => "nothing was changed",
-            Outcome::Open => "whether it took effect is not known",
-        };
-        let (timeout, why) = (self.connection.timeout(), self.deletion().unwrap_or_else(|| lost.why.clone()));
-        StoreError::Unreachable(format!("{what}: NATS did not do it within {timeout:?}: {why}; {outcome}"))
-    }
 }
 
 #[async_trait]

@@ -4,9 +4,10 @@
 //! refused and an earlier copy of it may have been what changed the key, the key's chain tells.
 
 use super::chain::Fate;
+use super::key;
 use super::message::{Condition, HEADER_ROOM, compose};
 use super::mirror::Last;
-use super::{Meta, Outcome, key};
+use super::state::{Meta, Outcome};
 use crate::failure::{ApiError, Lost};
 use async_nats::HeaderMap;
 use bytes::Bytes;

@@ -8,7 +8,7 @@ mod sim_store;
 mod spreading;
 mod world;
 
-use super::lease::wait_for;
+use super::timing::wait_for;
 use super::{Claim, ClaimError, Keeper, Kind, Ownership};
 use crate::{MemberState, NodeId, Phase};
 use hstream_store::{MetaStore, StoreError};

@@ -6,7 +6,7 @@
 
 use super::sim_store::Ms;
 use super::world::{LEASE, LONG_LEASE, World};
-use crate::ownership::lease::wait_for;
+use crate::ownership::timing::wait_for;
 use crate::ownership::{Claim, Kind, Ownership};
 use crate::{MemberState, NodeId};
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Scenarios as lists of operations.
 
-use super::World;
+use super::world::World;
 use std::time::Duration;
 
 /// What is done to a cluster.

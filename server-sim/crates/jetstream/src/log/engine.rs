@@ -1,0 +1,133 @@
+//! The state that all parts of the log share. Other modules add their methods to [`Engine`].
+
+use super::cache::Cache;
+use super::directory::Directory;
+use super::lane::Lane;
+use super::settings::LogSettings;
+use super::shard::Shard;
+use super::snapshots::Snapshots;
+use super::wire::Wire;
+use futures::{StreamExt as _, TryStreamExt as _};
+use hstream_store::room_notice::RoomNotice;
+use hstream_store::{Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, background};
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+/// What a batch costs in the queue besides its bytes.
+const QUEUED: usize = 128;
+/// Messages of one call that are on their way at the same time.
+pub(super) const AT_A_TIME: usize = 64;
+
+/// What all parts share.
+#[derive(Debug)]
+pub(super) struct Engine {
+    pub(super) settings: LogSettings,
+    pub(super) wire: Wire,
+    pub(super) directory: Directory,
+    pub(super) snapshots: Snapshots,
+    pub(super) cache: Cache,
+    /// Bytes that may still wait to be appended.
+    pub(super) room: Arc<Semaphore>,
+    pub(super) closed: AtomicBool,
+    pub(super) end: CancellationToken,
+    /// Room for looks into the time before this node came.
+    pub(super) looks_back: Arc<Semaphore>,
+    /// Numbers of copies that were asked for and are not what this store keeps, of which it was said.
+    pub(super) unusual: std::sync::Mutex<HashSet<u32>>,
+    pub(super) notice: RoomNotice,
+}
+
+impl Engine {
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    pub(super) fn open(&self) -> Result<()> {
+        if self.is_closed() { Err(StoreError::Closed) } else { Ok(()) }
+    }
+
+    /// Waits for room to wait.
+    pub(super) async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
+        // What is larger than the queue gets all of it.
+        let wanted = bytes.saturating_add(QUEUED).min(self.settings.queue_bytes);
+        let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
+        Arc::clone(&self.room).acquire_many_owned(wanted).await.map_err(|_| StoreError::Closed)
+    }
+
+    /// Waits until everything that was stored before has come by, on the lanes of these shards.
+    pub(super) async fn catch_up<'a>(&self, shards: impl IntoIterator<Item = &'a Arc<Shard>>) -> Result<()> {
+        let lanes: BTreeMap<_, _> = shards.into_iter().map(|shard| (shard.lane.id, &shard.lane)).collect();
+        futures::future::try_join_all(lanes.into_values().map(|lane| lane.catch_up())).await.map(|_| ())
+    }
+
+    /// As many copies as there can be of those that are asked for.
+    pub(super) fn replicas(&self, wanted: u32) -> u32 {
+        let most = self.settings.replicas.max(1);
+        if wanted != most && wanted != ShardSpec::AS_METADATA {
+            let mut told = self.unusual.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            // As many as matter to anybody; a client can ask for any number.
+            if told.len() < 16 && told.insert(wanted) {
+                if wanted > most {
+                    tracing::warn!(
+                        "streams ask for {wanted} copies; this store keeps {most}, which is what its servers are set up for"
+                    );
+                } else if wanted <= 1 {
+                    tracing::warn!(
+                        "streams ask for one copy of their records: each is lost with the disk of one NATS server, and cannot be \
+                         used while that is away; this store keeps up to {most} (replication factor)"
+                    );
+                }
+            }
+        }
+        wanted.clamp(1, most)
+    }
+
+    pub(super) async fn create(&self, specs: Vec<ShardSpec>) -> Result<()> {
+        let mut ids = HashSet::new();
+        for spec in &specs {
+            if !ids.insert(spec.shard) || self.directory.find(spec.shard).is_some() {
+                return Err(StoreError::ShardExists(spec.shard));
+            }
+        }
+        let begun: Vec<(ShardId, Arc<Lane>)> =
+            specs.iter().map(|spec| (spec.shard, self.directory.lanes.of(spec))).collect();
+        let lanes: BTreeMap<_, _> = begun.iter().map(|(_, lane)| (lane.id, lane)).collect();
+        futures::future::try_join_all(lanes.into_values().map(|lane| lane.make(self.settings.replicas)))
+            .await?;
+        let begun =
+            futures::stream::iter(begun).map(|(shard, lane)| async move { self.begin(&lane, shard).await });
+        begun.buffer_unordered(AT_A_TIME).try_collect::<()>().await?;
+        self.directory.add(&specs).await
+    }
+
+    pub(super) async fn delete(self: &Arc<Self>, ids: &[ShardId]) -> Result<()> {
+        let gone = self.directory.remove(ids).await?;
+        gone.iter().for_each(|shard| shard.delete());
+        let engine = Arc::clone(self);
+        self.give_back(async move {
+            let purged = futures::stream::iter(gone).map(|shard| {
+                let engine = &engine;
+                async move {
+                    if let Err(error) = engine.purge(&shard.lane, shard.spec.shard).await {
+                        let shard = shard.spec.shard;
+                        tracing::warn!(shard, %error, "a deleted shard takes room until the next start");
+                    }
+                }
+            });
+            purged.buffer_unordered(AT_A_TIME).collect::<()>().await;
+        })
+        .await;
+        Ok(())
+    }
+
+    /// Gives space back, and waits for that unless it takes long.
+    pub(super) async fn give_back(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let end = self.end.clone();
+        let work = background::spawn(async move { end.run_until_cancelled(work).await });
+        // It goes on, also if it is not waited for.
+        let _ = tokio::time::timeout(SPACE_WITHIN, work).await;
+    }
+}

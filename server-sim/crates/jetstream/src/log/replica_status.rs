@@ -1,0 +1,122 @@
+//! The replicas of a stream as NATS reports them, and the last known state of a lane's replicas.
+
+use serde_json::{Map, Value};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A server that the leader has not heard for so long is away.
+const SILENT: Duration = Duration::from_secs(5);
+/// A copy that lacks so many messages is behind. Under load the slowest one always lacks some.
+const BEHIND: u64 = 1000;
+
+/// Where the copies of a stream are, as the servers say.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Place {
+    pub leader: Option<String>,
+    /// Servers that have a copy and are not known to be away, in the order of their names.
+    pub servers: Vec<String>,
+    /// Servers whose copy is away or behind, in the order of their names.
+    pub missing: Vec<String>,
+    /// Copies, also those on servers that are away.
+    pub copies: usize,
+    /// Copies that it is set up for.
+    pub configured: u64,
+    /// Whether no message was ever stored.
+    pub is_new: bool,
+}
+
+impl Place {
+    /// Reads the answer to `STREAM.INFO`.
+    pub fn of(info: &Map<String, Value>) -> Place {
+        let cluster = info.get("cluster");
+        let name = |server: &Value, key: &str| server.get(key).and_then(Value::as_str).map(str::to_owned);
+        let leader = cluster.and_then(|cluster| name(cluster, "leader")).filter(|leader| !leader.is_empty());
+        let others = cluster.and_then(|cluster| cluster.get("replicas")).and_then(Value::as_array);
+        let others = others.map(Vec::as_slice).unwrap_or_default();
+        let sorted =
+            |names: &mut dyn Iterator<Item = String>| names.collect::<BTreeSet<_>>().into_iter().collect();
+        let here = others.iter().filter(|other| !is_offline(other)).filter_map(|other| name(other, "name"));
+        let missing = others.iter().filter(|other| is_missing(other)).filter_map(|other| name(other, "name"));
+        let number =
+            |part: &str, key: &str| info.get(part).and_then(|part| part.get(key)).and_then(Value::as_u64);
+        Place {
+            servers: sorted(&mut here.chain(leader.clone())),
+            missing: sorted(&mut { missing }),
+            copies: others.len() + usize::from(leader.is_some()),
+            leader,
+            configured: number("config", "num_replicas").unwrap_or_default(),
+            is_new: number("state", "last_seq") == Some(0),
+        }
+    }
+}
+
+fn is_offline(copy: &Value) -> bool {
+    copy.get("offline") == Some(&Value::Bool(true))
+}
+
+/// Whether a copy would be no help if the leader failed.
+fn is_missing(copy: &Value) -> bool {
+    let number = |key| copy.get(key).and_then(Value::as_u64).unwrap_or_default();
+    let is_current = copy.get("current") == Some(&Value::Bool(true));
+    // The time since it was last heard, in nanoseconds; 0 if this leader has never heard it.
+    let silent = Duration::from_nanos(number("active"));
+    is_offline(copy) || silent > SILENT || !is_current && (silent.is_zero() || number("lag") >= BEHIND)
+}
+
+/// What is known of the copies of a lane.
+#[derive(Debug, Default)]
+pub struct Copies {
+    /// Servers that had them when it had a leader.
+    pub(super) servers: Vec<String>,
+    pub(super) fault: Option<Fault>,
+}
+
+#[derive(Debug)]
+pub(super) struct Fault {
+    pub(super) since: Instant,
+    pub(super) is_reachable: bool,
+    pub(super) servers: Vec<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn place(info: &Value) -> Place {
+        Place::of(info.as_object().unwrap())
+    }
+
+    #[test]
+    fn copies_that_are_silent_or_far_behind_are_missing() {
+        let place = place(&json!({
+            "config": {"num_replicas": 5},
+            "cluster": {"leader": "b", "replicas": [
+                {"name": "f", "offline": true, "current": true, "active": 1},
+                {"name": "e", "current": false, "active": 0, "lag": 2},
+                {"name": "d", "current": true, "active": 6_000_000_000_u64},
+                {"name": "c", "current": false, "active": 9, "lag": 1000},
+                {"name": "a", "current": false, "active": 9, "lag": 7},
+            ]},
+            "state": {"last_seq": 0},
+        }));
+        let names = |names: &str| names.chars().map(String::from).collect::<Vec<_>>();
+        assert_eq!(
+            (place.leader.as_deref(), place.servers),
+            (Some("b"), names("abcde")),
+            "the last one is away"
+        );
+        assert_eq!((place.missing, place.copies, place.configured), (names("cdef"), 6, 5));
+        assert!(place.is_new);
+    }
+
+    #[test]
+    fn a_lone_server_says_nothing_of_copies() {
+        let place = place(&json!({"config": {"num_replicas": 1}, "state": {"last_seq": 7}}));
+        let none = Vec::new;
+        let expected =
+            Place { leader: None, servers: none(), missing: none(), copies: 0, configured: 1, is_new: false };
+        assert_eq!(place, expected);
+    }
+}
