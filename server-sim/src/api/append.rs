@@ -1,6 +1,6 @@
 //! Appends as they come over the wire.
 
-use super::with_capabilities;
+use super::capabilities::with_capabilities;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{FREE_ANSWER, charge_answer};
 use crate::node::access::Access;

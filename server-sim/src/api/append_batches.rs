@@ -1,13 +1,13 @@
 //! Batches for several shards in one call, for producers whose batches are small.
 
 use super::append::malformed;
-use super::status::status;
-use super::with_capabilities;
+use super::capabilities::with_capabilities;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::node::append::append;
 use crate::store::ProducerStamp;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
+use hstream_streams::status::status;
 use hstreamdb_proto::extension::{
     AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MAX_BATCHES, ShardBatch,
 };

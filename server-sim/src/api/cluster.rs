@@ -1,6 +1,6 @@
 //! Who is there.
 
-use super::with_capabilities;
+use super::capabilities::with_capabilities;
 use crate::cluster::{Member, MemberState, NodeId, Phase};
 use crate::connection::Peer;
 use crate::error::{Class, Result, ServerError};

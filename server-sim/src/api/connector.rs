@@ -1,17 +1,19 @@
 //! The RPCs of connectors: names checked, messages translated.
 
+use super::detached::run_detached;
 use super::peer::{Peer, forward};
-use super::status::status;
+use super::placement;
 use super::structure::structure;
-use super::{placement, run_detached};
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result};
 use crate::io::{ConnectorStatus as _, Shown};
 use crate::limits::{Charge, charge_answer};
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::store::now_ms;
 use crate::stream::check_name;
+use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use tonic::{Code, Request, Response, Status};
 

@@ -2,11 +2,11 @@
 
 use super::fetch::fetch_for_other;
 use super::forwarded_identity::verify_identity;
-use super::status::status;
 use super::{connector, node_stats};
 use crate::cluster::gossip::{CallsForOthers, Fetched};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
+use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::internal::{Figures, FiguresRequest};
 use std::sync::Arc;

@@ -6,12 +6,12 @@
 //! Earlier releases send and expect the token itself. It goes only to the address that the store has for the node, and it
 //! counts only as long as such a node is in the cluster.
 
-use super::status::status;
 use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{CallKey, SIGNATURE};
 use crate::error::{Class, ServerError};
 use crate::node::context::NodeContext;
+use hstream_streams::status::status;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};

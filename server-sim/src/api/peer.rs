@@ -2,10 +2,10 @@
 
 use super::forwarded_identity::attach_identity;
 use super::origin::Origin;
-use super::status::status;
 use crate::cluster::{Member, Members, NodeId};
 use crate::error::ServerError;
 use crate::node::access::Access;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::internal::node_client::NodeClient;
 use std::error::Error as _;

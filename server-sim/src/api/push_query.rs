@@ -1,8 +1,9 @@
 //! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/protocol.md` describes the messages.
 
+use super::detached::run_detached;
+use super::response_stream::responses;
 use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};
 use super::subscription::first_of;
-use super::{responses, run_detached};
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;

@@ -1,14 +1,15 @@
 //! The RPCs of queries: names checked, messages translated.
 
+use super::detached::run_detached;
 use super::peer::{Peer, forward_as_client};
-use super::status::status;
-use super::{placement, run_detached};
+use super::placement;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::query::{Definition, NewQuery, Queries, Shown, wrong_sql};
 use crate::stream::check_name;
 use hstream_query::engine::Statement;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::{self as wire, QueryType, TaskStatusPb};
 use serde_json::Value;
 use std::sync::Arc;

@@ -4,9 +4,11 @@
 use super::append::{self, AppendRequest};
 use super::append_batches::{Outcomes, append_batches};
 use super::push_query::push_query;
-use super::{Api, status::status, streaming_read};
+use super::service::Api;
+use super::streaming_read;
 use futures::future::{BoxFuture, Either, Ready, ready};
 use futures::stream::BoxStream;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
 use hstreamdb_proto::api::{AppendResponse, ReadStreamResponse};
 use hstreamdb_proto::extension::{

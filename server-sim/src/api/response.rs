@@ -4,10 +4,10 @@
 //! more, and published Erlang clients do not decode. tonic also answers CANCELLED to a call whose `grpc-timeout` is over;
 //! its clock runs outside of every layer, so the one here is a little ahead of it.
 
-use super::status::status;
 use crate::error::ServerError;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use hstream_streams::status::status;
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};

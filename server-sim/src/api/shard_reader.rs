@@ -1,11 +1,13 @@
 //! Polled readers.
 
-use super::{placement, run_detached};
+use super::detached::run_detached;
+use super::placement;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::charge_answer;
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::reader::{NewReader, Offset};
 use crate::stream::check_name;
 use hstreamdb_proto::{api as wire, metadata};

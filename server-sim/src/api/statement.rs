@@ -2,7 +2,6 @@
 
 use super::peer::{Peer, forward_as_client};
 use super::query::{create_here, queries};
-use super::status::status;
 use super::structure::{json_of, structure};
 use super::{connector, placement, query, stream, view};
 use crate::auth::Right;
@@ -13,6 +12,7 @@ use crate::node::append::append;
 use crate::query::{NewQuery, wrong_sql};
 use crate::records::encoder::Batch;
 use hstream_query::engine::{Kind, Options, Output, Query, Statement};
+use hstream_streams::status::status;
 use hstreamdb_proto::api::{self as wire, RecordId, TaskStatusPb};
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};

@@ -3,7 +3,8 @@
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::io::Counted;
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::stats::{Counter, LONGEST_INTERVAL, StreamStats, SubscriptionStats};
 use hstreamdb_proto::api::{self as wire, stat_type::Stat};
 use std::collections::HashMap;

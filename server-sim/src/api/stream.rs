@@ -1,10 +1,11 @@
 //! Streams and shards.
 
 use super::counts::{self, as_signed};
-use super::run_detached;
+use super::detached::run_detached;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::records::decoder::timestamp;
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use futures::FutureExt as _;

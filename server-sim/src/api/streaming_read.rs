@@ -1,9 +1,11 @@
 //! Streaming reads.
 
-use super::{responses, with_capabilities};
+use super::capabilities::with_capabilities;
+use super::response_stream::responses;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::reader::{Offset, ReadPlan, ShardRange, by_key as key_reader, run};
 use crate::records::received::with_each_id;
 use crate::store::{LogStore, ShardId, background};

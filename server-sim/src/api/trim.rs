@@ -1,9 +1,10 @@
 //! Trimming: by stream, by shard, by record ids.
 
-use super::run_detached;
+use super::detached::run_detached;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::reader::Offset;
 use crate::store::{LogStore, Lsn, ShardId};
 use crate::stream::check_name;

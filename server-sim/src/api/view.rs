@@ -1,15 +1,16 @@
 //! The RPCs of views, each of which is what a query knows.
 
+use super::detached::run_detached;
 use super::peer::{Peer, forward_as_client};
+use super::placement;
 use super::query::{queries, state};
-use super::status::status;
-use super::{placement, run_detached};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::query::{Shown, wrong_sql};
 use crate::stream::check_name;
 use hstream_query::engine::{Query, Statement};
+use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use prost::Message as _;
 use tonic::{Request, Response, Status};

@@ -1,18 +1,12 @@
 //! `hstream-server backup FOLDER` and `hstream-server restore FOLDER`.
 
+mod command;
 mod nats;
+
+pub use command::Command;
 
 use crate::store::jetstream::JetStreamOptions;
 use std::path::Path;
-
-/// What the program does instead of serving.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Command {
-    /// Copy the store into a new folder while nodes serve
-    Backup,
-    /// Put a backup into a store without data
-    Restore,
-}
 
 /// Does it for the store of these settings.
 ///

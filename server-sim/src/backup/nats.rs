@@ -1,6 +1,6 @@
 //! Backing up and restoring a store on NATS, and what the commands say meanwhile.
 
-use super::Command;
+use super::command::Command;
 use crate::query::{Requested, journals};
 use crate::signals::Signals;
 use crate::store::jetstream::JetStreamOptions;

@@ -4,13 +4,34 @@ use super::cluster::ClusterFlags;
 use super::connectors::ConnectorFlags;
 use super::http::{HostName, HttpPort};
 use super::store::StoreFlags;
-use super::test_server::{self, TestFlags};
 use crate::auth::Token;
 use crate::backup::Command;
+use crate::test_server::NO_SYNC;
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, CommandFactory as _, FromArgMatches as _, Parser};
 use std::net::IpAddr;
 use std::path::PathBuf;
+
+/// The flag that says that a test starts this server.
+pub(super) const FOR_TESTS: &str = "--for-tests";
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TestFlags {
+    /// Serve a test: on a free port, in a temporary folder, until stdin closes; takes commands there (see docs/testing.md)
+    #[arg(long)]
+    pub(super) for_tests: bool,
+    /// Answer before data are on the disk, which is faster: tests need not survive a power loss
+    #[arg(long, env = NO_SYNC, value_parser = BoolishValueParser::new())]
+    pub(super) no_sync: bool,
+    /// What `--for-tests` starts: a server on the port that is kept for it, whatever other flags say.
+    #[arg(long, hide = true, value_name = "PORT")]
+    pub(super) supervised: Option<u16>,
+}
+
+/// Whether a test starts this server. Its environment then says nothing: it is meant for the program that is tested.
+fn is_for_tests() -> bool {
+    std::env::args_os().any(|argument| argument == FOR_TESTS)
+}
 
 /// A durable, HStreamDB-compatible streaming server.
 #[derive(Debug, Parser)]
@@ -168,7 +189,7 @@ impl Arguments {
     /// What is wrong with them, or the help or version that was asked for.
     pub fn read() -> Result<Arguments, clap::Error> {
         let mut command = Arguments::command();
-        if test_server::is_for_tests() {
+        if is_for_tests() {
             command = command.mut_args(|argument| argument.env(None::<&'static str>));
         }
         let mut ignored = Vec::new();

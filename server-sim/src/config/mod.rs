@@ -10,7 +10,6 @@ mod store;
 mod test_server;
 
 pub use flags::Arguments;
-pub(crate) use test_server::NO_SYNC;
 
 use crate::auth::{Token, Tokens};
 use crate::backup::Command;

@@ -1,33 +1,9 @@
-//! Flags of a server for a test.
+//! Builds the settings of `--for-tests` from the command line.
 
-use super::Arguments;
+use super::flags::{Arguments, FOR_TESTS};
 use crate::test_server::TestServer;
 use clap::CommandFactory as _;
-use clap::builder::BoolishValueParser;
 use std::net::{IpAddr, Ipv4Addr};
-
-/// The flag that says that a test starts this server.
-const FOR_TESTS: &str = "--for-tests";
-/// The variable for `--no-sync`.
-pub(crate) const NO_SYNC: &str = "HSTREAM_NO_SYNC";
-
-#[derive(Debug, clap::Args)]
-pub(super) struct TestFlags {
-    /// Serve a test: on a free port, in a temporary folder, until stdin closes; takes commands there (see docs/testing.md)
-    #[arg(long)]
-    pub(super) for_tests: bool,
-    /// Answer before data are on the disk, which is faster: tests need not survive a power loss
-    #[arg(long, env = NO_SYNC, value_parser = BoolishValueParser::new())]
-    pub(super) no_sync: bool,
-    /// What `--for-tests` starts: a server on the port that is kept for it, whatever other flags say.
-    #[arg(long, hide = true, value_name = "PORT")]
-    pub(super) supervised: Option<u16>,
-}
-
-/// Whether a test starts this server. Its environment then says nothing: it is meant for the program that is tested.
-pub(super) fn is_for_tests() -> bool {
-    std::env::args_os().any(|argument| argument == FOR_TESTS)
-}
 
 impl Arguments {
     /// The server that `--for-tests` asks for.

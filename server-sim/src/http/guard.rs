@@ -3,9 +3,9 @@
 //! A browser sends what any page tells it to, also to ports that only this machine reaches. So a request of a page from elsewhere is
 //! refused, and one for a host name that may be the page's own ([`super::hosts`]). Programs other than browsers notice nothing.
 
-use super::HttpContext;
+use super::connection_info::{ConnectionInfo, Transport};
+use super::context::HttpContext;
 use super::hosts::Hosts;
-use super::port::{ConnectionInfo, Transport};
 use super::probes;
 use super::problem::Problem;
 use axum::extract::{Request, State};

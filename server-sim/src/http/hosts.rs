@@ -13,7 +13,7 @@
 
 use crate::cluster::Seed;
 use crate::listener::Advertised;
-use crate::node::NodeConfig;
+use crate::node::config::NodeConfig;
 use std::collections::BTreeSet;
 
 /// Ends of names that the public DNS does not have: RFC 2606, 6761, 6762 with its appendix G, 8375, and ICANN for `internal`.

@@ -2,8 +2,8 @@
 //!
 //! So limits, tokens, errors and the way to other nodes are those of every client.
 
+use super::caller::Caller;
 use crate::connection::{Connection, Peer};
-use crate::http::token::Caller;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hyper_util::rt::TokioIo;
 use std::io;

@@ -1,8 +1,10 @@
 //! Connections to the HTTP port.
 
+use super::connection_info::{ConnectionInfo, Transport};
+use super::context::HttpContext;
+use super::router::router;
 use super::socket::WatchedSocket;
 use super::upload::Upload;
-use super::{HttpContext, router};
 use crate::limits::Notice;
 use crate::net::{Listener, Socket};
 use crate::store::background;
@@ -47,27 +49,6 @@ impl std::fmt::Debug for HttpSocket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("HttpSocket").field("address", &self.address).finish_non_exhaustive()
     }
-}
-
-/// How a request came.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct ConnectionInfo {
-    /// The port listens on loopback.
-    pub(super) is_local: bool,
-    pub(super) transport: Transport,
-    /// The other end of the connection.
-    pub(super) from: Option<SocketAddr>,
-}
-
-/// What a connection speaks below HTTP.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Transport {
-    /// TCP alone, as the port does.
-    #[default]
-    Plain,
-    Tls,
-    /// TCP alone, although the port speaks TLS.
-    LacksTls,
 }
 
 /// The HTTP port, served until the node stops or this is dropped.

@@ -1,7 +1,7 @@
 //! `/livez` and `/readyz`, as orchestrators and load balancers ask for them: without a token, and without TLS also where
 //! the port speaks it.
 
-use super::HttpContext;
+use super::context::HttpContext;
 use crate::cluster::Phase;
 use axum::Router;
 use axum::extract::State;

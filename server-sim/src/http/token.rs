@@ -1,7 +1,8 @@
 //! Tokens of HTTP requests.
 
-use super::HttpContext;
-use super::port::ConnectionInfo;
+use super::caller::Caller;
+use super::connection_info::ConnectionInfo;
+use super::context::HttpContext;
 use super::problem::Problem;
 use crate::auth::{Principal, Tokens, credentials};
 use axum::extract::{Request, State};
@@ -9,21 +10,6 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-
-/// Who has sent a request.
-#[derive(Debug, Clone)]
-pub(crate) struct Caller {
-    /// The `authorization` of gRPC calls on behalf of the request.
-    pub(super) token: Option<HeaderValue>,
-    pub(super) principal: Principal,
-}
-
-/// One that has shown no token.
-impl Default for Caller {
-    fn default() -> Caller {
-        Caller { token: None, principal: Principal::unknown() }
-    }
-}
 
 /// Lets a request pass that carries a valid token, and keeps it for the calls it leads to.
 pub(super) async fn check(State(context): State<HttpContext>, mut request: Request, next: Next) -> Response {

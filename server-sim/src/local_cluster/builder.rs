@@ -1,11 +1,11 @@
 //! How a test cluster is set up.
 
+use super::cluster::{ClusterState, TestCluster};
 use super::error::TestClusterError;
 use super::machine::Machine;
 use super::node_slot::NodeSlot;
 use super::store::SharedStore;
 use super::threads::Threads;
-use super::{ClusterState, TestCluster};
 use crate::cluster::GossipSettings;
 use crate::node::NodeConfig;
 use crate::store::jetstream::JetStreamOptions;
@@ -43,6 +43,22 @@ impl Default for TestClusterBuilder {
             seed: None,
             ready_within: Duration::from_secs(60),
         }
+    }
+}
+
+// Boxed where a whole node is begun or ended, as in `node`.
+impl TestCluster {
+    /// Starts so many nodes on free ports and waits until each of them serves and sees all others do so.
+    ///
+    /// # Errors
+    /// [`TestClusterError`].
+    pub fn start(nodes: u32) -> BoxFuture<'static, Result<TestCluster, TestClusterError>> {
+        TestCluster::builder().nodes(nodes).start()
+    }
+
+    /// To start one that differs from [`TestCluster::start`].
+    pub fn builder() -> TestClusterBuilder {
+        TestClusterBuilder::default()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Why something could not be done with a test cluster.
 
-use super::NodeStatus;
+use super::status::NodeStatus;
 use crate::node::StartError;
 use std::io;
 use std::time::Duration;

@@ -3,11 +3,11 @@
 use super::error::TestClusterError;
 use super::machine::{KilledMachine, Machine};
 use super::ports::ReservedPorts;
+use super::status::NodeStatus;
 use super::store::SharedStore;
 use crate::cluster::Members;
 use crate::node::NodeConfig;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,31 +17,6 @@ use tokio::time::Instant;
 /// How long a node that is started again waits for its ports, and how often it looks.
 const REBIND_TIMEOUT: Duration = Duration::from_secs(10);
 const REBIND_INTERVAL: Duration = Duration::from_millis(2);
-
-/// How a node of a test cluster is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum NodeStatus {
-    /// It runs.
-    Running,
-    /// It stands still; see [`TestCluster::pause`](super::TestCluster::pause).
-    Paused,
-    /// It was stopped in an orderly way.
-    Stopped,
-    /// It was switched off; see [`TestCluster::kill`](super::TestCluster::kill).
-    Killed,
-}
-
-impl fmt::Display for NodeStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            NodeStatus::Running => "running",
-            NodeStatus::Paused => "paused",
-            NodeStatus::Stopped => "stopped",
-            NodeStatus::Killed => "killed",
-        })
-    }
-}
 
 /// One node: what stays when it is started again, and what runs now.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Waiting until a cluster is as a test needs it.
 
+use super::cluster::{ClusterState, TestCluster};
 use super::error::TestClusterError;
-use super::{ClusterState, TestCluster};
 use crate::cluster::{MemberState, Members, NodeId};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -4,31 +4,18 @@
 //! of the server itself goes through [`NodeContext::as_server`].
 
 use super::context::NodeContext;
+use super::resources::Resources;
 use crate::auth::{Names, Principal, Right, Tokens};
 use crate::error::{Class, Result, ServerError};
-use crate::io::{Connectors, Shown};
+use crate::io::Shown;
 use crate::query::{self, Queries};
-use crate::reader::PolledReaders;
 use crate::stats::SubscriptionStats;
-use crate::store::{LogStore, ShardId};
-use crate::stream::{CopyNotice, Stream, Streams, copy_notices};
-use crate::subscription::{Definition, Subscriptions};
+use crate::store::ShardId;
+use crate::stream::{CopyNotice, Stream, copy_notices};
+use crate::subscription::Definition;
 use std::ops::Deref;
 use std::sync::Arc;
 use tonic::{Code, Extensions};
-
-/// What belongs to streams.
-#[derive(Debug)]
-pub(crate) struct Resources {
-    pub(crate) log: Arc<dyn LogStore>,
-    /// The same for looks into it that are not to count as reads of a stream.
-    pub(crate) uncounted_log: Arc<dyn LogStore>,
-    pub(crate) streams: Arc<Streams>,
-    pub(crate) subscriptions: Arc<Subscriptions>,
-    pub(crate) readers: PolledReaders,
-    pub(crate) connectors: Arc<Connectors>,
-    pub(crate) queries: Arc<Queries>,
-}
 
 /// A node as one caller may use it.
 #[derive(Debug, Clone)]

@@ -1,8 +1,9 @@
 //! Appends of callers: the hot path.
 
+use super::resources::Resources;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::{Access, Resources, no_shard};
+use crate::node::access::{Access, no_shard};
 use crate::node::context::NodeContext;
 use crate::records::{ID_BYTES, MESSAGE_BYTES};
 use crate::store::{Appended, LogStore, NewBatch, ProducerStamp, ShardId, StampError, StoreError};

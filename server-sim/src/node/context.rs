@@ -1,7 +1,7 @@
 //! What the handlers of calls share.
 
-use super::access::Resources;
 use super::config::NodeConfig;
+use super::resources::Resources;
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::gossip::GossipMeter;
 use crate::cluster::ownership::Ownership;

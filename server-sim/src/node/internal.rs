@@ -1,6 +1,7 @@
 //! What a node answers to other nodes, on its internal port.
 
 use super::context::NodeContext;
+use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
 use crate::api::Api;
 use crate::api::forwarded_identity::VerifyForwarded;
@@ -47,7 +48,7 @@ impl InternalServer {
             .max_decoding_message_size(MAX_REQUEST_BYTES)
             .max_encoding_message_size(usize::MAX);
         let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
-        let (sender, opened) = mpsc::channel(super::ACCEPT_QUEUE_LEN);
+        let (sender, opened) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let door = Door { socket, key: None, tls: None };
         background::spawn(door.serve(Threshold::new(&limits, sender)));
         let stop = CancellationToken::new();

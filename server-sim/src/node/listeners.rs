@@ -1,16 +1,19 @@
 //! The sockets a node opens first of all.
 
-use super::config::NodeConfig;
+use super::config::{HttpListen, NodeConfig};
 use super::credential_reload::CredentialReload;
 use super::start_error::StartError;
 use crate::connection::Door;
-use crate::http::{HttpListen, HttpSocket};
+use crate::http::HttpSocket;
 use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
 use crate::tls::{self, Certificates};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
+
+/// Opened connections that wait to be served.
+pub(super) const ACCEPT_QUEUE_LEN: usize = 64;
 
 /// Every listening socket of a node, and what it is known by through them.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod append;
-mod config;
+pub(crate) mod config;
 pub(crate) mod context;
 mod credential_reload;
 mod grpc_only;
@@ -13,6 +13,7 @@ mod lease_expiry;
 mod listeners;
 mod membership;
 pub(crate) mod progress;
+pub(crate) mod resources;
 mod start_error;
 mod startup_gate;
 mod stores;
@@ -21,11 +22,11 @@ pub use config::{HttpListen, NodeConfig};
 pub use start_error::StartError;
 pub use stores::Stores;
 
-use access::Resources;
 use context::NodeContext;
 use internal::InternalServer;
 pub(crate) use listeners::NodeSockets;
 use membership::{Membership, MembershipStart};
+use resources::Resources;
 use startup_gate::ClientServer;
 use stores::open_embedded;
 pub(crate) use stores::{OwnStore, location_of, open_own};
@@ -58,9 +59,6 @@ use tokio::time::{Instant, timeout_at};
 const MAX_PARKED_APPENDS: usize = 256;
 /// Changes of streams and readers under way at a time; further ones wait.
 const MAX_CHANGES: usize = 1024;
-
-/// Opened connections that wait to be served.
-const ACCEPT_QUEUE_LEN: usize = 64;
 
 /// How long closing the store may take on top of a shutdown's timeout.
 const STORE_GRACE: Duration = Duration::from_secs(5);

@@ -2,13 +2,13 @@
 //!
 //! Calls wait until it can serve them, for a while, and are then told what it is still at. Probes are answered at once.
 
+use super::config::NodeConfig;
 use super::grpc_only::GrpcOnly;
 use super::health::Health;
 use super::identity::{ClusterCheck, Identity};
+use super::listeners::{ACCEPT_QUEUE_LEN, NodeSockets};
 use super::progress::Progress;
-use super::{NodeSockets, config::NodeConfig};
 use crate::api::response::ResponseLayer;
-use crate::api::status::status;
 use crate::api::{Api, RawService};
 use crate::connection::Threshold;
 use crate::error::{Class, ServerError};
@@ -17,6 +17,7 @@ use crate::limits::{CallLimits, Places};
 use crate::node::context::NodeContext;
 use crate::store::background;
 use futures::future::{BoxFuture, Either};
+use hstream_streams::status::status;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::api::h_stream_api_server::SERVICE_NAME;
 use std::convert::Infallible;
@@ -74,7 +75,7 @@ impl ClientServer {
             StartupGate { opened: opened.clone(), progress: progress.clone(), identity: identity.clone() };
         let entrance = ClusterCheck { identity: identity.clone(), tokens: config.tokens.clone() };
         let service = InterceptedService::new(gate, entrance);
-        let (sender, connections) = mpsc::channel(super::ACCEPT_QUEUE_LEN);
+        let (sender, connections) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let node = Arc::new(SetOnce::new());
         background::spawn(sockets.renewal(config).watch(stop.clone()));
         let hosts = Arc::new(Hosts::new(config, &sockets.advertised));

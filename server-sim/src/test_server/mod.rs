@@ -7,7 +7,6 @@
 mod ports;
 mod supervised;
 
-use crate::config::NO_SYNC;
 use crate::test_folder::{self, TestFolder};
 use ports::Ports;
 use std::ffi::OsString;
@@ -22,6 +21,9 @@ use tokio::sync::mpsc;
 
 /// How often it is checked that the test's process still runs. A process that the test has forked may keep stdin open.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The variable for `--no-sync`.
+pub(crate) const NO_SYNC: &str = "HSTREAM_NO_SYNC";
 
 /// What a test asks for.
 #[derive(Debug)]

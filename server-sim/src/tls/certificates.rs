@@ -3,7 +3,8 @@
 //! Listeners keep their acceptors; what these ask for the key and for the authorities is exchanged behind them. Connections that
 //! are open stay open.
 
-use super::{TlsError, TlsFiles};
+use super::error::TlsError;
+use super::files::TlsFiles;
 use hstreamdb_proto::written::encoding;
 use std::fmt::Debug;
 use std::path::Path;

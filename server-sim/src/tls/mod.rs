@@ -1,40 +1,19 @@
 //! TLS of the server: its certificate, and whom it lets in.
 
 mod certificates;
+mod error;
+mod files;
 
 pub(crate) use certificates::Certificates;
+pub use error::TlsError;
+pub use files::TlsFiles;
 
-use std::fmt;
-use std::path::PathBuf;
 use tokio_rustls::TlsAcceptor;
 
 /// What gRPC speaks over TLS.
 pub(crate) const GRPC: &[&[u8]] = &[b"h2"];
 /// What the HTTP port speaks there.
 pub(crate) const HTTP: &[&[u8]] = &[b"h2", b"http/1.1"];
-
-/// Where key and certificates lie. All TLS listeners of a node share them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TlsFiles {
-    /// PEM file with the private key.
-    pub key: PathBuf,
-    /// PEM file with the certificate and what leads from it to an authority clients know.
-    pub certificate: PathBuf,
-    /// PEM file with authorities; clients must then show a certificate that one of them signed.
-    pub client_authorities: Option<PathBuf>,
-}
-
-/// Why TLS cannot be offered.
-#[derive(Debug)]
-pub struct TlsError(String);
-
-impl fmt::Display for TlsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for TlsError {}
 
 impl TlsFiles {
     /// Reads the files; this acceptor does not read them again, a node's listeners do.

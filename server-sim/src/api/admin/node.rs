@@ -1,7 +1,7 @@
 //! The nodes of the cluster: their states, `init` and `ready`.
 
-use super::cluster;
 use super::output::CommandOutput;
+use crate::api::cluster;
 use crate::auth::Right;
 use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::{MemberState, NodeId};

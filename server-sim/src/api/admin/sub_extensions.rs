@@ -4,7 +4,8 @@
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::Result;
-use crate::node::access::{Access, Resources};
+use crate::node::access::Access;
+use crate::node::resources::Resources;
 use crate::subscription::{Policy, PolicyChange, Position, ShardLag};
 use clap::Subcommand;
 use hstreamdb_proto::api::RecordId;

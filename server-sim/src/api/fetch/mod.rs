@@ -3,36 +3,24 @@
 //! No status makes all published clients look a subscription up again, so a consumer that came to another node is passed
 //! on: this node opens the same call at the owner and hands everything through, both ways.
 
+mod call;
 mod relay;
 
-use super::origin::Origin;
-use super::status::status;
-use super::{placement, subscription, with_capabilities};
+pub(super) use call::Responses;
+
+use super::placement;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
-use crate::error::{Class, ServerError};
-use crate::node::access::{Access, Resources};
-use crate::subscription::{Caller, Claiming, NotServed, Serving};
+use crate::error::ServerError;
+use crate::node::access::Access;
+use crate::node::resources::Resources;
+use crate::subscription::{Claiming, NotServed};
+use call::{Call, unavailable};
 use futures::future::{BoxFuture, Shared};
-use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
-use hstreamdb_proto::api::{StreamingFetchRequest, StreamingFetchResponse};
-use hstreamdb_proto::metadata;
-use tonic::metadata::MetadataValue;
+use hstream_streams::status::status;
+use hstreamdb_proto::api::StreamingFetchRequest;
 use tonic::{Request, Response, Status, Streaming};
-
-/// Batches for a consumer.
-pub(super) type Responses = BoxStream<'static, Result<StreamingFetchResponse, Status>>;
-
-/// The messages of a consumer.
-type Requests = BoxStream<'static, Result<StreamingFetchRequest, Status>>;
-
-/// A consumer's call with its first message.
-struct Call {
-    origin: Origin,
-    first: StreamingFetchRequest,
-    rest: Requests,
-}
 
 /// A call of a client. It ends when the client loses the right to read, also if the client takes no more responses.
 pub(super) async fn fetch(
@@ -91,54 +79,4 @@ pub(super) async fn fetch_forwarded(
         }
         Err(NotServed::Refused(error)) => Err(status(error)),
     }
-}
-
-impl Call {
-    async fn begin(request: Request<Streaming<StreamingFetchRequest>>) -> Result<Self, Status> {
-        let origin = Origin::of(&request);
-        let mut rest = request.into_inner();
-        let first = subscription::first_message(&mut rest).await.map_err(status)?;
-        Ok(Call { origin, first, rest: rest.boxed() })
-    }
-
-    async fn answer(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
-        if self.origin.record_limit != Some(0) {
-            return self.attach(node, serving);
-        }
-        let acknowledged = serving.acknowledge(&self.first, self.origin.incarnation).await;
-        acknowledged.map_err(status)?;
-        Ok(with_capabilities(Response::new(futures::stream::empty().boxed())))
-    }
-
-    fn attach(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
-        let caller = Caller {
-            uri: self.origin.uri,
-            user_agent: self.origin.user_agent,
-            confirm: self.origin.confirm,
-            incarnation: self.origin.incarnation,
-            instance: self.origin.instance,
-            credit: self.origin.credit,
-            record_limit: self.origin.record_limit,
-            short_ids: self.origin.short_ids,
-            reports: self.origin.reports && self.origin.short_ids && self.origin.record_limit.is_none(),
-            memory: Some(node.deliveries.clone()),
-        };
-        let (short_ids, reports) = (caller.short_ids, caller.reports);
-        let fetch = serving.attach(&self.first, self.rest, caller).map_err(status)?;
-        let incarnation = fetch.incarnation();
-        let mut response = with_capabilities(Response::new(fetch.boxed()));
-        response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
-        if short_ids {
-            response.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
-        }
-        if reports {
-            response.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
-        }
-        Ok(response)
-    }
-}
-
-/// What makes every client look the subscription up again.
-fn unavailable(text: impl Into<String>) -> Status {
-    status(ServerError::new(Class::ServerNotAvailable, text.into()))
 }

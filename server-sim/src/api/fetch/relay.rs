@@ -5,7 +5,7 @@
 //! and as soon as the owner is found dead.
 
 use super::super::peer::Peer;
-use super::{Call, Requests, Responses, unavailable};
+use super::call::{Call, Requests, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};
 use crate::node::access::Access;

@@ -1,9 +1,9 @@
 //! Connectors: what they do, and why not.
 
 use super::cluster::ClusterStats;
+use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
 use super::view::View;
-use super::with_store_timeout;
 use crate::api::node_stats;
 use crate::http::problem::Problem;
 use crate::io::Shown;

@@ -1,9 +1,8 @@
 //! Since when nodes are as they are. A cluster tells only how they are.
 
-use super::now_ms;
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase};
-use crate::http::HttpContext;
-use crate::store::background;
+use crate::http::context::HttpContext;
+use crate::store::{background, now_ms};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

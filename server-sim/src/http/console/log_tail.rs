@@ -1,10 +1,11 @@
 //! The end of a connector's log. Logs are read from a line on, and their length is told nowhere.
 
-use super::problem;
+use super::error::problem;
 use crate::error::ServerError;
+use crate::http::caller::Caller;
+use crate::http::context::HttpContext;
+use crate::http::loopback::Loopback;
 use crate::http::problem::Problem;
-use crate::http::token::Caller;
-use crate::http::{HttpContext, Loopback};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};

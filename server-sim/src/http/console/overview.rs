@@ -2,7 +2,6 @@
 
 use super::cluster::{ClusterStats, NodeReport, NodeSummary};
 use super::connectors::all;
-use super::now_ms;
 use super::queries::{self, Row};
 use super::streams::Traffic;
 use super::view::View;
@@ -10,6 +9,7 @@ use crate::api::node_stats;
 use crate::cluster::{Member, MemberState, Phase};
 use crate::http::problem::Problem;
 use crate::io::Shown;
+use crate::store::now_ms;
 use crate::stream::CopyNotice;
 use axum::Json;
 use serde::Serialize;

@@ -1,6 +1,6 @@
 //! The files of the page, as they lie in `page/`.
 
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use axum::Router;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};

@@ -1,9 +1,9 @@
 //! Queries: how far they are, what they dropped, and why they wait.
 
 use super::cluster::ClusterStats;
+use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
 use super::view::View;
-use super::with_store_timeout;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use crate::query::Shown;

@@ -1,13 +1,14 @@
 //! Records: the newest ones of a stream, and one as a whole.
 
+use super::error::{problem, with_store_timeout};
 use super::shard_tail::shard_tail as newest_batches;
-use super::{Console, problem, with_store_timeout};
+use super::state::Console;
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
-use crate::http::HttpContext;
+use crate::http::caller::Caller;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::http::token::Caller;
-use crate::node::access::Resources;
+use crate::node::resources::Resources;
 use crate::records::MAX_CONTENT;
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;

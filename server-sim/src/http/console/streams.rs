@@ -1,12 +1,12 @@
 //! Streams: all of them, and one with its shards.
 
+use super::error::{problem, with_store_timeout};
 use super::listing::{Listing, Page, cut};
 use super::view::View;
-use super::{problem, with_store_timeout};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
-use crate::node::access::Resources;
+use crate::node::resources::Resources;
 use crate::stream::{Shard, Stream};
 use axum::Json;
 use axum::extract::{Path, Query};

@@ -1,15 +1,15 @@
 //! Subscriptions: how far they are behind, and who reads them.
 
 use super::cluster::fetch_report;
+use super::error::{problem, with_store_timeout};
 use super::listing::{Listing, Page, cut};
 use super::view::View;
-use super::{problem, with_store_timeout};
 use crate::auth::Right;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
-use crate::http::HttpContext;
+use crate::http::caller::Caller;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::http::token::Caller;
 use crate::node::access::Access;
 use crate::subscription::Definition;
 use axum::extract::{Path, Query, State};

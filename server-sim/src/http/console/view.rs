@@ -1,10 +1,10 @@
 //! What most views are made of.
 
-use super::Console;
 use super::cluster::ClusterStats;
-use crate::http::HttpContext;
+use super::state::Console;
+use crate::http::caller::Caller;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::http::token::Caller;
 use crate::node::access::Access;
 use axum::Extension;
 use axum::extract::FromRequestParts;

@@ -1,7 +1,7 @@
 //! Members of the cluster, gossip, and the lease of this node.
 
-use super::Snapshot;
 use super::page::Page;
+use super::snapshot::Snapshot;
 use crate::cluster::MemberState;
 use crate::cluster::gossip::Refusal;
 use crate::cluster::swim::SwimStats;

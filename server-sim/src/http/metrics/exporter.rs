@@ -2,16 +2,15 @@
 //!
 //! Durations are in microseconds here, as the exporter has them from its servers.
 
-use super::Snapshot;
 use super::page::Page;
 use super::queries;
+use super::scrapes::Scrapes;
+use super::snapshot::Snapshot;
 use crate::io::Counted;
 use crate::query::Shown;
 use crate::stats::{Histogram, StreamStats, SubscriptionStats};
-use prometheus_client::metrics::histogram::Histogram as Buckets;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 /// What all names begin with.
 const PREFIX: &str = "hstream_exporter";
@@ -46,31 +45,6 @@ const QUERY_COUNTERS: [QueryCounter; 3] = [
     ("total_output_records", |one| one.report.written),
     ("total_execute_errors", |one| one.report.dropped.values().map(|dropped| dropped.rows).sum()),
 ];
-
-/// How often the metrics were read, and how long that took.
-#[derive(Debug)]
-pub(super) struct Scrapes {
-    /// Held by the one that is under way.
-    pub(super) turn: tokio::sync::Mutex<()>,
-    count: AtomicU64,
-    /// In milliseconds.
-    took: Buckets,
-}
-
-impl Default for Scrapes {
-    fn default() -> Self {
-        let took = Buckets::new((0..10).map(|ten| f64::from(ten * 10)));
-        Scrapes { turn: tokio::sync::Mutex::default(), count: AtomicU64::new(0), took }
-    }
-}
-
-impl Scrapes {
-    /// Counts one that was answered.
-    pub(super) fn done(&self, took: Duration) {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        self.took.observe(took.as_secs_f64() * 1e3);
-    }
-}
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let node = &snapshot.node;

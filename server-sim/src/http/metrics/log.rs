@@ -1,7 +1,7 @@
 //! The log and the disk.
 
-use super::Snapshot;
 use super::page::{Distribution, NO_LABELS, Page};
+use super::snapshot::Snapshot;
 use crate::stats::Histogram;
 use std::fmt;
 

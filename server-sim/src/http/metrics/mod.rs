@@ -3,6 +3,7 @@
 //! | file | what |
 //! | --- | --- |
 //! | `page` | families with their samples, written as the library has it |
+//! | `snapshot`, `scrapes` | values collected for one scrape; statistics of the scrapes |
 //! | `format` | the text format that was asked for |
 //! | `exporter` | names of the published exporter, so that its dashboards work |
 //! | `node` | this node: its release, its process, its phase, its limits |
@@ -22,35 +23,29 @@ mod page;
 #[cfg(target_os = "linux")]
 mod process;
 mod queries;
+mod scrapes;
+mod snapshot;
 mod streams;
 
+use super::caller::Caller;
+use super::context::HttpContext;
 use super::problem::Problem;
-use super::token::Caller;
-use super::{HttpContext, ResponseMemory};
 use crate::auth::Right;
-use crate::io::Shown;
-use crate::node::context::NodeContext;
-use crate::query;
-use crate::store::now_ms;
-use crate::subscription::SubscriptionLag;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use exporter::Scrapes;
 use format::Format;
 use page::Page;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Registry;
+use scrapes::Scrapes;
+use snapshot::Snapshot;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::time::timeout;
-
-/// Longest wait for what only the store can tell.
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+use std::time::Instant;
 
 pub(super) fn routes() -> Router<HttpContext> {
     let scrapes = Arc::new(Scrapes::default());
@@ -88,30 +83,6 @@ async fn scrape(
     })?;
     scrapes.done(began.elapsed());
     Ok(([(header::CONTENT_TYPE, format.content_type())], text).into_response())
-}
-
-/// What has to be asked for in advance, because it may take a moment.
-#[derive(Debug)]
-struct Snapshot {
-    node: Arc<NodeContext>,
-    memory: ResponseMemory,
-    scrapes: Arc<Scrapes>,
-    lags: Vec<SubscriptionLag>,
-    connectors: Vec<Shown>,
-    queries: Vec<query::Shown>,
-    now_ms: u64,
-}
-
-impl Snapshot {
-    async fn take(node: Arc<NodeContext>, memory: ResponseMemory, scrapes: Arc<Scrapes>) -> Snapshot {
-        let connectors = timeout(STORE_TIMEOUT, node.as_server().connectors.list());
-        let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
-        let lags = node.as_server().subscriptions.lags();
-        let (lags, connectors, queries) = tokio::join!(lags, connectors, queries);
-        let connectors = connectors.ok().and_then(Result::ok).unwrap_or_default();
-        let queries = queries.unwrap_or_default();
-        Snapshot { node, memory, scrapes, lags, connectors, queries, now_ms: now_ms() }
-    }
 }
 
 impl Collector for Snapshot {

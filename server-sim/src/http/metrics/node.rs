@@ -1,7 +1,7 @@
 //! This node: its release, its process, how far it is, what clients take of it.
 
-use super::Snapshot;
 use super::page::Page;
+use super::snapshot::Snapshot;
 use crate::cluster::Phase;
 use crate::limits::Usage;
 use std::fmt;

@@ -1,7 +1,7 @@
 //! What queries do.
 
-use super::Snapshot;
 use super::page::Page;
+use super::snapshot::Snapshot;
 use crate::query::Shown;
 use hstreamdb_proto::api::TaskStatusPb;
 use std::fmt;

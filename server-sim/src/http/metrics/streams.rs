@@ -1,7 +1,7 @@
 //! How much there is, how far subscriptions are behind, what connectors do.
 
-use super::Snapshot;
 use super::page::Page;
+use super::snapshot::Snapshot;
 use crate::io::Shown;
 use crate::node::context::NodeContext;
 use crate::stream::copy_notices;

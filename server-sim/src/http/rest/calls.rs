@@ -3,9 +3,10 @@
 use super::grpc_status::status_to_problem;
 use crate::api::forwarded_identity::attach_identity;
 use crate::cluster::NodeId;
+use crate::http::caller::Caller;
+use crate::http::context::HttpContext;
+use crate::http::loopback::Loopback;
 use crate::http::problem::Problem;
-use crate::http::token::Caller;
-use crate::http::{HttpContext, Loopback};
 use crate::node::access::Access;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;

@@ -4,7 +4,7 @@ use super::calls::{Calls, Client};
 use super::input::{QueryParams, bad_request};
 use super::table::{Rows, Table};
 use crate::cluster::NodeId;
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use axum::http::StatusCode;

@@ -3,7 +3,7 @@
 use super::calls::{Calls, Client};
 use super::input::{JsonBody, PathParams, QueryParams, bad_request};
 use super::streams::{Done, done, written};
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use hstreamdb_proto::api::{

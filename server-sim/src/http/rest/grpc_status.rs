@@ -51,8 +51,8 @@ fn http_status(code: Code) -> StatusCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::status;
     use crate::error::{Class, ServerError};
+    use hstream_streams::status::status;
 
     #[test]
     fn refusals_keep_their_class_and_say_what_is_wrong() {

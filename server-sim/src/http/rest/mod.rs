@@ -40,9 +40,9 @@ mod table;
 mod text;
 mod unpacked;
 
-use super::HttpContext;
+use super::caller::Caller;
+use super::context::HttpContext;
 use super::problem::Problem;
-use super::token::Caller;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::uri::PathAndQuery;

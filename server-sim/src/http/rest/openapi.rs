@@ -1,6 +1,6 @@
 //! The OpenAPI document, written from the handlers.
 
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};

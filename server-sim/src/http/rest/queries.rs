@@ -5,9 +5,8 @@ use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, bad_request};
 use super::sql::{execute, read};
 use super::streams::{Done, done, written};
-use crate::api::status::status;
 use crate::error::{Class, ServerError};
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use crate::query::Shown;
@@ -15,6 +14,7 @@ use crate::records::decoder::timestamp;
 use crate::stream::check_name;
 use axum::Json;
 use hstream_query::engine::Statement;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::{
     CreateQueryRequest, DeleteQueryRequest, GetQueryRequest, PauseQueryRequest, ResourceType,
     ResumeQueryRequest, TaskStatusPb, TerminateQueryRequest,

@@ -3,6 +3,7 @@
 use super::calls::{Calls, Client};
 use super::input::{JsonBody, PathParams, QueryParams, bad_request, whole};
 use super::offset::Position;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -21,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub(super) fn routes() -> OpenApiRouter<crate::http::HttpContext> {
+pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new()
         .routes(routes!(list_streams, create_stream))
         .routes(routes!(get_stream, delete_stream))

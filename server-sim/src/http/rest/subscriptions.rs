@@ -4,11 +4,11 @@ use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, QueryParams, whole};
 use super::streams::{Done, done, written};
-use crate::api::status::status;
 use crate::error::{Class, ServerError};
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, ResourceType, SpecialOffset, Subscription,

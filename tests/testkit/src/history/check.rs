@@ -1,6 +1,7 @@
 //! The rules.
 
-use super::{Event, Id, Outcome, Promise, Violation, Violations};
+use super::event::{Event, Id, Outcome, Promise};
+use super::violation::{Violation, Violations};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// How much of what a history holds that passed.

@@ -1,6 +1,6 @@
 //! What must not have happened.
 
-use super::Id;
+use super::event::Id;
 use std::fmt;
 
 /// One thing that must not have happened.

@@ -1,6 +1,7 @@
 //! One connection through a link.
 
-use super::{Conditions, Counters, Ending, Flow, Way};
+use super::conditions::{Conditions, Ending, Flow, Way};
+use super::stats::Counters;
 use bytes::{Buf as _, Bytes};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::{

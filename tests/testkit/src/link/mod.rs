@@ -19,17 +19,19 @@
 //! # }
 //! ```
 
+mod conditions;
 mod connection;
+mod stats;
+
+pub use conditions::{Ending, Flow, Way};
+pub use stats::LinkStats;
 
 use anyhow::Result;
-use std::{
-    net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use conditions::Conditions;
+use stats::Counters;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::{
     net::{TcpListener, TcpSocket},
     sync::watch,
@@ -38,86 +40,6 @@ use tokio::{
 
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 128;
-
-/// A direction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Way {
-    /// What the client sends.
-    ToServer,
-    /// What the server sends.
-    ToClient,
-}
-
-/// How a connection ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Ending {
-    /// FIN, as from a process that closed its socket.
-    Close,
-    /// RST, as from a machine that knows nothing of the connection.
-    Reset,
-    /// Without a word: the server is told by RST, the client never, as when a machine or an address translation on the
-    /// way is gone.
-    Silence,
-}
-
-/// What one direction is like. The default is a good network.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Flow {
-    /// How long every byte is under way.
-    pub latency: Duration,
-    /// Up to so much more, drawn anew for every piece; order is kept.
-    pub jitter: Duration,
-    /// Bytes a second of each connection; `None` is without limit.
-    pub bytes_per_second: Option<u64>,
-    /// Half-open: what is sent, the end included, is taken and never arrives. A connection that lost something this way
-    /// is reset as soon as this is over.
-    pub swallow: bool,
-    /// Each connection ends so once it has carried this many more bytes.
-    pub ends_after: Option<(u64, Ending)>,
-}
-
-/// What happens to all connections.
-#[derive(Debug, Clone, Copy)]
-struct Conditions {
-    to_server: Flow,
-    to_client: Flow,
-    frozen: bool,
-    refusing: bool,
-    /// Grows with every cut.
-    cuts: u64,
-    cut: Ending,
-    target: SocketAddr,
-}
-
-impl Conditions {
-    fn flow(&self, way: Way) -> Flow {
-        match way {
-            Way::ToServer => self.to_server,
-            Way::ToClient => self.to_client,
-        }
-    }
-}
-
-/// What a link has done so far.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LinkStats {
-    /// Connections accepted.
-    pub accepted: u64,
-    /// Connections that were ended by the link itself.
-    pub broken: u64,
-    /// Bytes that arrived at the server.
-    pub to_server: u64,
-    /// Bytes that arrived at the client.
-    pub to_client: u64,
-}
-
-#[derive(Debug, Default)]
-struct Counters {
-    accepted: AtomicU64,
-    broken: AtomicU64,
-    to_server: AtomicU64,
-    to_client: AtomicU64,
-}
 
 /// A running link, stopped on drop together with its connections. Buffers at most about 1 MiB a connection.
 #[derive(Debug)]

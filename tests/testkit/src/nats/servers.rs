@@ -1,6 +1,9 @@
 //! One NATS server, or a cluster of them.
 
-use super::{NatsOptions, nats_binary, peer::Peer, ports::Ports};
+use super::binary::nats_binary;
+use super::options::NatsOptions;
+use super::peer::Peer;
+use super::ports::Ports;
 use crate::reaper;
 use anyhow::{Context as _, Result, bail, ensure};
 use std::{

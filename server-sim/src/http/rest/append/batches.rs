@@ -3,8 +3,7 @@
 //! How they become batches is the business of [`Lanes`]. What is here bounds what is in memory, and tells the client what became of
 //! its lines.
 
-use super::{AppendFailure, Span, Stored};
-use crate::api::status::status;
+use super::outcome::{AppendFailure, Span, Stored};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
@@ -17,6 +16,7 @@ use crate::store::{Appended, ShardId, background};
 use crate::stream::Stream;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use hstream_streams::status::status;
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Records on lines, stored as they come.
 
 use super::batches::Batches;
-use super::{AppendFailure, Stored};
+use super::outcome::{AppendFailure, Stored};
 use crate::http::rest::input::{BODY_IDLE_TIMEOUT, bad_request, read, stalled};
 use crate::http::rest::record::NewRecord;
 use axum::body::Body;

@@ -2,80 +2,27 @@
 
 mod batches;
 mod lines;
+mod outcome;
 
 use super::calls::Calls;
 use super::input::{
     JsonBody, PathParams, QueryParams, bad_request, bytes, check_encoding, content_type, parse, text,
 };
 use super::record::{NewRecord, raw};
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
 use batches::Batches;
 use hstreamdb_proto::api::RecordId;
+use outcome::{AppendFailure, AppendProblem, Stored};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(append_record)).routes(routes!(append))
-}
-
-/// What was stored.
-#[derive(Debug, Default, Serialize, ToSchema)]
-struct Stored {
-    /// Number of records.
-    stored: u64,
-    /// The id of each record, in the order of the request; not for `application/x-ndjson`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ids: Vec<String>,
-    /// By shard, the first and the last record.
-    shards: BTreeMap<String, Span>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Span {
-    first: String,
-    last: String,
-}
-
-/// Why not all records were stored.
-#[derive(Debug, Serialize, ToSchema)]
-struct AppendProblem {
-    /// As in other errors.
-    code: u32,
-    message: String,
-    /// Number of records that are stored all the same. Missing if the request was refused as a whole.
-    #[schema(required = false)]
-    stored: u64,
-    /// The first record that is not, or perhaps not: its line, or its place in the array, from 1. All before it are stored.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    line: Option<u64>,
-}
-
-/// An append that failed half-way.
-#[derive(Debug)]
-struct AppendFailure {
-    problem: Problem,
-    stored: u64,
-    line: Option<u64>,
-}
-
-impl From<Problem> for AppendFailure {
-    fn from(problem: Problem) -> Self {
-        AppendFailure { problem, stored: 0, line: None }
-    }
-}
-
-impl IntoResponse for AppendFailure {
-    fn into_response(self) -> Response {
-        let AppendFailure { problem: Problem { status, code, message }, stored, line } = self;
-        (status, Json(AppendProblem { code, message, stored, line })).into_response()
-    }
 }
 
 /// The id of a record as the published gateway gives it.

@@ -1,12 +1,11 @@
 //! A consumer that comes for a moment.
 
 use super::lease::Lease;
-use super::{Fetched, new_consumer_name};
 use crate::http::memory::{RESPONSE_BYTES, ResponseMemory};
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
-use crate::http::rest::record::render;
+use crate::http::rest::record::{StoredRecord, render};
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::http::rest::unpacked::{UnpackError, Unpacked};
@@ -17,11 +16,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use hstreamdb_proto::api::{ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse};
 use hstreamdb_proto::metadata;
+use serde::Serialize;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
+use utoipa::ToSchema;
 
 /// Once there is a record, the next one has so long to come.
 const NEXT_RECORD_TIMEOUT: Duration = Duration::from_millis(10);
@@ -29,6 +30,20 @@ const NEXT_RECORD_TIMEOUT: Duration = Duration::from_millis(10);
 const MAX_FETCH_BYTES: usize = 4 << 20;
 /// How long the node may take to end the call. What it has sent until then belongs to the fetch.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Records for a consumer. They are written as they are sent.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Fetched {
+    /// Acknowledges these records, at any node.
+    lease: String,
+    /// Those of one shard are in order. None if nothing came in time.
+    records: Vec<StoredRecord>,
+}
+
+/// A name that no other consumer has.
+pub(super) fn new_consumer_name() -> String {
+    format!("http-{:016x}", rand::random::<u64>())
+}
 
 /// Fetches up to `limit` records.
 ///

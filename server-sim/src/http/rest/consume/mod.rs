@@ -9,11 +9,11 @@ mod lease;
 use super::calls::Calls;
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, bad_request, whole};
-use super::record::StoredRecord;
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use axum::response::Response;
+use consumer::{Fetched, new_consumer_name};
 use hstreamdb_proto::api::{RecordId, StreamingFetchRequest};
 use hstreamdb_proto::metadata;
 use lease::Lease;
@@ -53,15 +53,6 @@ fn default_limit() -> u32 {
 
 fn default_wait_ms() -> u64 {
     1000
-}
-
-/// Records for a consumer. They are written as they are sent.
-#[derive(Debug, Serialize, ToSchema)]
-struct Fetched {
-    /// Acknowledges these records, at any node.
-    lease: String,
-    /// Those of one shard are in order. None if nothing came in time.
-    records: Vec<StoredRecord>,
 }
 
 /// Gives the next records of a subscription.
@@ -133,11 +124,6 @@ async fn ack(
     let mut messages = answer.into_inner();
     while messages.message().await.map_err(status_to_problem)?.is_some() {}
     Ok(Json(Acknowledged { acknowledged }))
-}
-
-/// A name that no other consumer has.
-fn new_consumer_name() -> String {
-    format!("http-{:016x}", rand::random::<u64>())
 }
 
 /// Records of a lease by their ids.

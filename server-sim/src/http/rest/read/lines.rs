@@ -1,11 +1,29 @@
 //! A read as lines.
 
-use super::Line;
+use super::gap::Gap;
 use super::source::{ReadItem, Source};
 use crate::http::problem::Problem;
+use crate::http::rest::record::StoredRecord;
 use crate::http::rest::streaming_body::{BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// A line of a read.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(untagged)]
+pub(super) enum Line {
+    #[allow(dead_code, reason = "it is there for the document")]
+    Record(StoredRecord),
+    Gap {
+        gap: Gap,
+    },
+    /// The read has failed; nothing follows.
+    Error {
+        error: Problem,
+    },
+}
 
 /// Writes the records of a source, up to `limit`. An error is the last line.
 pub(super) async fn write(

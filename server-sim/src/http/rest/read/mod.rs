@@ -1,6 +1,8 @@
 //! Reading without a subscription: pages in JSON, or lines without end.
 
+mod gap;
 mod lines;
+mod params;
 mod source;
 
 use super::calls::Calls;
@@ -8,15 +10,18 @@ use super::input::{PathParams, QueryParams, bad_request};
 use super::record::StoredRecord;
 use super::streaming_body;
 use super::text::Text;
-use crate::http::HttpContext;
+use crate::http::context::HttpContext;
 use crate::http::memory::RESPONSE_BYTES;
 use crate::http::problem::Problem;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use serde::{Deserialize, Serialize};
+use gap::Gap;
+use lines::Line;
+use params::Wanted;
+use serde::Serialize;
 use source::{ReadItem, Source};
-use utoipa::{IntoParams, ToSchema};
+use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -32,55 +37,6 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(read_records))
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-struct Wanted {
-    /// Where to begin: `earliest`, `latest`, back from now as `-10m`, a time as `2026-01-31T12:00:00Z`, milliseconds since 1970, or
-    /// the id of a record.
-    #[serde(default = "earliest")]
-    #[param(default = "earliest")]
-    from: String,
-    /// Where to end, written like `from`. Without it the read ends with what there is now.
-    until: Option<String>,
-    /// Most records: of a page up to 10000, and 100 without it; of lines any number.
-    #[param(minimum = 1)]
-    limit: Option<i64>,
-    /// Only records of this key.
-    key: Option<String>,
-    /// Only this shard.
-    #[param(pattern = "^[0-9]{1,19}$")]
-    shard: Option<String>,
-    /// Go on with what is appended from now on, until the client closes the connection. The answer comes as lines then.
-    #[serde(default)]
-    follow: bool,
-}
-
-fn earliest() -> String {
-    "earliest".to_owned()
-}
-
-/// Why records are missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum Reason {
-    /// They were trimmed or outlived their retention.
-    Trimmed,
-    /// They were acknowledged and cannot be read any more.
-    Lost,
-    /// They cannot be taken out of their batch.
-    Unreadable,
-}
-
-/// Batches that are missing in a read.
-#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
-struct Gap {
-    shard: String,
-    first_batch: String,
-    last_batch: String,
-    reason: Reason,
-}
-
 /// What a [`Page`] begins with.
 const PAGE_PREFIX: &str = r#"{"records":["#;
 
@@ -94,21 +50,6 @@ struct Page {
     /// Where the next page begins, as `from`. Only where one shard was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
-}
-
-/// A line of a read.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(untagged)]
-enum Line {
-    #[allow(dead_code, reason = "it is there for the document")]
-    Record(StoredRecord),
-    Gap {
-        gap: Gap,
-    },
-    /// The read has failed; nothing follows.
-    Error {
-        error: Problem,
-    },
 }
 
 /// Reads records, oldest first: as a page, or with `Accept: application/x-ndjson` one on each line.

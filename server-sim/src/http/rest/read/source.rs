@@ -1,6 +1,7 @@
 //! The records that a request wants, one after another.
 
-use super::{Gap, Reason, Wanted};
+use super::gap::{Gap, Reason};
+use super::params::Wanted;
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;

@@ -1,10 +1,10 @@
 //! `SELECT … EMIT CHANGES` as lines.
 
-use super::{status, status_to_problem};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
+use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::row::Row;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
@@ -13,6 +13,7 @@ use axum::body::Body;
 use axum::http::{Request, Response, StatusCode, Uri};
 use hstream_query::engine::Output;
 use hstream_query::{Failure, Watch};
+use hstream_streams::status::status;
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
 use serde_json::json;

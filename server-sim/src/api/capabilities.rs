@@ -1,0 +1,25 @@
+//! The protocol extensions that this server announces in response metadata.
+
+use hstreamdb_proto::metadata;
+use std::sync::LazyLock;
+use tonic::Response;
+use tonic::metadata::{Ascii, MetadataValue};
+
+/// Announces what this server does beyond the published protocol.
+pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
+    static CAPABILITIES: LazyLock<MetadataValue<Ascii>> = LazyLock::new(|| {
+        let names = [
+            metadata::CAPABILITY_PRODUCER_SEQUENCE,
+            metadata::CAPABILITY_ACK_CONFIRMATION,
+            metadata::CAPABILITY_SUBSCRIPTION_POLICY,
+            metadata::CAPABILITY_BATCH_CREDIT,
+            metadata::CAPABILITY_DELIVERY_REPORTS,
+            metadata::CAPABILITY_APPEND_BATCHES,
+            metadata::CAPABILITY_READ_SHARDS,
+            metadata::CAPABILITY_PUSH_QUERY,
+        ];
+        MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))
+    });
+    response.metadata_mut().insert(metadata::CAPABILITIES, CAPABILITIES.clone());
+    response
+}

@@ -1,0 +1,78 @@
+//! A consumer's `StreamingFetch` call, and serving it on this node.
+
+use crate::api::capabilities::with_capabilities;
+use crate::api::origin::Origin;
+use crate::api::subscription;
+use crate::error::{Class, ServerError};
+use crate::node::access::Access;
+use crate::subscription::{Caller, Serving};
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use hstream_streams::status::status;
+use hstreamdb_proto::api::{StreamingFetchRequest, StreamingFetchResponse};
+use hstreamdb_proto::metadata;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status, Streaming};
+
+/// Batches for a consumer.
+pub(in crate::api) type Responses = BoxStream<'static, Result<StreamingFetchResponse, Status>>;
+
+/// The messages of a consumer.
+pub(super) type Requests = BoxStream<'static, Result<StreamingFetchRequest, Status>>;
+
+/// A consumer's call with its first message.
+pub(super) struct Call {
+    pub(super) origin: Origin,
+    pub(super) first: StreamingFetchRequest,
+    pub(super) rest: Requests,
+}
+
+impl Call {
+    pub(super) async fn begin(request: Request<Streaming<StreamingFetchRequest>>) -> Result<Self, Status> {
+        let origin = Origin::of(&request);
+        let mut rest = request.into_inner();
+        let first = subscription::first_message(&mut rest).await.map_err(status)?;
+        Ok(Call { origin, first, rest: rest.boxed() })
+    }
+
+    pub(super) async fn answer(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
+        if self.origin.record_limit != Some(0) {
+            return self.attach(node, serving);
+        }
+        let acknowledged = serving.acknowledge(&self.first, self.origin.incarnation).await;
+        acknowledged.map_err(status)?;
+        Ok(with_capabilities(Response::new(futures::stream::empty().boxed())))
+    }
+
+    fn attach(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
+        let caller = Caller {
+            uri: self.origin.uri,
+            user_agent: self.origin.user_agent,
+            confirm: self.origin.confirm,
+            incarnation: self.origin.incarnation,
+            instance: self.origin.instance,
+            credit: self.origin.credit,
+            record_limit: self.origin.record_limit,
+            short_ids: self.origin.short_ids,
+            reports: self.origin.reports && self.origin.short_ids && self.origin.record_limit.is_none(),
+            memory: Some(node.deliveries.clone()),
+        };
+        let (short_ids, reports) = (caller.short_ids, caller.reports);
+        let fetch = serving.attach(&self.first, self.rest, caller).map_err(status)?;
+        let incarnation = fetch.incarnation();
+        let mut response = with_capabilities(Response::new(fetch.boxed()));
+        response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
+        if short_ids {
+            response.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
+        }
+        if reports {
+            response.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
+        }
+        Ok(response)
+    }
+}
+
+/// What makes every client look the subscription up again.
+pub(super) fn unavailable(text: impl Into<String>) -> Status {
+    status(ServerError::new(Class::ServerNotAvailable, text.into()))
+}

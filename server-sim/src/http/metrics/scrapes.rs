@@ -1,0 +1,30 @@
+//! Counts and times the scrapes of `/metrics`.
+
+use prometheus_client::metrics::histogram::Histogram as Buckets;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// How often the metrics were read, and how long that took.
+#[derive(Debug)]
+pub(super) struct Scrapes {
+    /// Held by the one that is under way.
+    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) count: AtomicU64,
+    /// In milliseconds.
+    pub(super) took: Buckets,
+}
+
+impl Default for Scrapes {
+    fn default() -> Self {
+        let took = Buckets::new((0..10).map(|ten| f64::from(ten * 10)));
+        Scrapes { turn: tokio::sync::Mutex::default(), count: AtomicU64::new(0), took }
+    }
+}
+
+impl Scrapes {
+    /// Counts one that was answered.
+    pub(super) fn done(&self, took: Duration) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.took.observe(took.as_secs_f64() * 1e3);
+    }
+}

@@ -1,0 +1,15 @@
+//! The error of a TLS configuration that cannot be used.
+
+use std::fmt;
+
+/// Why TLS cannot be offered.
+#[derive(Debug)]
+pub struct TlsError(pub(super) String);
+
+impl fmt::Display for TlsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for TlsError {}
