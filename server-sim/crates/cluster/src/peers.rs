@@ -1,9 +1,10 @@
 //! Calls to other nodes.
 
 use crate::net::Net;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::{Channel, Endpoint};
@@ -48,7 +49,7 @@ impl Peers {
     /// # Errors
     /// For an address that makes no URI.
     pub fn channel(&self, address: SocketAddr) -> Result<Channel, tonic::transport::Error> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&address) {
             return Ok(channel.clone());
         }

@@ -6,6 +6,7 @@
 //! | `opening` | the store as a whole |
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
 //! | `checks`, `founding`, `attempt`, `open_error` | what is looked at before the store is used |
+//! | `backoff` | delays between the attempts of a request |
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `meta` | streams, subscriptions, leases: everything but records |
 //! | `log` | the records |
@@ -14,6 +15,7 @@
 
 mod account;
 mod attempt;
+mod backoff;
 pub mod backup;
 mod checks;
 pub(crate) mod connection;

@@ -5,7 +5,7 @@ use crate::connection::Connection;
 use crate::log::{JetStreamLog, LogSettings};
 use crate::meta::JetStreamMeta;
 use crate::{JetStreamOptions, OpenError, StoreUrl, checks, founding};
-use hstream_store::{LogStore, MetaStore, StoreError};
+use hstream_store::{Backoff, LogStore, MetaStore, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long connecting may take, whatever the hosts of the store do.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
 /// Pauses between attempts to open.
-const PAUSE: Duration = Duration::from_millis(200);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
+const OPEN_BACKOFF: Backoff = Backoff::new(FIRST_RETRY_DELAY, Duration::from_secs(2));
 /// How often the log says that the store cannot be used yet, and why.
 const REMIND: Duration = Duration::from_secs(10);
 
@@ -110,11 +110,11 @@ pub(crate) async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, OpenError> {
     let began = Instant::now();
-    let mut pause = PAUSE;
+    let mut backoff = OPEN_BACKOFF;
     let mut told: Option<Instant> = None;
     let mut last: Option<(String, Option<OpenError>)> = None;
     loop {
-        let left = options.open_within.saturating_sub(began.elapsed()).max(PAUSE);
+        let left = options.open_within.saturating_sub(began.elapsed()).max(FIRST_RETRY_DELAY);
         match timeout(left, reminding(&options.url, step, attempt())).await {
             Ok(Ok(opened)) => return Ok(opened),
             Ok(Err(Attempt::Final(error))) => return Err(error),
@@ -125,7 +125,8 @@ pub(crate) async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
                 last.get_or_insert_with(|| (format!("{} took too long", *step.borrow()), None));
             }
         }
-        if began.elapsed() + pause >= options.open_within {
+        let delay = backoff.next_delay();
+        if began.elapsed() + delay >= options.open_within {
             let (url, within) = (options.url.to_string(), options.open_within);
             let (last, error) = last.unwrap_or_default();
             return Err(error.unwrap_or(OpenError::NoAnswer { url, within, last }));
@@ -139,8 +140,7 @@ pub(crate) async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
                 options.url
             );
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        sleep(delay).await;
     }
 }
 

@@ -9,11 +9,12 @@ use crate::swim::MAX_RECORDS;
 use bytes::Bytes;
 use hstreamdb_proto::internal::node_client::NodeClient;
 use hstreamdb_proto::internal::{HelloRequest, HelloResponse, Sealed};
+use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tonic::transport::{Channel, Endpoint};
@@ -155,7 +156,7 @@ impl Visitor {
     }
 
     async fn hello(&self, client: &mut NodeClient<Channel>) -> Result<(Peer, Option<SocketAddr>), Failure> {
-        let nonce = self.nonces.lock().unwrap_or_else(PoisonError::into_inner).random();
+        let nonce = self.nonces.lock().random();
         let question: HelloRequest = self.me.ask(nonce);
         let answer: HelloResponse = within(HELLO_WITHIN, async {
             let mut client = client.clone().max_decoding_message_size(MAX_HELLO);

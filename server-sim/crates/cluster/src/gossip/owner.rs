@@ -12,8 +12,9 @@ use crate::swim::{Event, Input, Membership, Output, Packet, SwimStats, TimerToke
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hstream_store::{Notice, background};
+use parking_lot::Mutex;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
@@ -214,7 +215,7 @@ impl Owner {
             self.members.send_replace(self.membership.members());
         }
         self.counted = self.membership.stats();
-        *self.stats.lock().unwrap_or_else(PoisonError::into_inner) = self.counted;
+        *self.stats.lock() = self.counted;
     }
 
     async fn send(&mut self, packets: &[Packet]) {

@@ -1,5 +1,6 @@
 //! How long to wait before a seed is tried again.
 
+use hstream_store::Backoff;
 use rand::Rng;
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ const CALM: Duration = Duration::from_secs(10);
 pub(super) fn pause(failures: u32, rng: &mut impl Rng) -> Duration {
     let due = match failures {
         0 => CALM,
-        1..=EAGER_TRIES => FIRST.saturating_mul(1 << (failures - 1).min(8)).min(EAGER),
-        _ => EAGER.saturating_mul(1 << (failures - EAGER_TRIES).min(8)).min(CALM),
+        1..=EAGER_TRIES => Backoff::new(FIRST, EAGER).delay_after(failures),
+        _ => Backoff::new(EAGER * 2, CALM).delay_after(failures - EAGER_TRIES),
     };
     due.mul_f64(rng.random_range(0.75..1.25))
 }

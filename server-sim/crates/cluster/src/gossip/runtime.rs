@@ -18,9 +18,10 @@ use crate::ownership::Session;
 use crate::swim::{GossipSettings, Membership, SwimStats};
 use crate::{Member, Members, NodeId, Phase, Seed};
 use hstream_store::{Notice, background};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -101,12 +102,7 @@ impl GossipMeter {
 impl Inner {
     fn stats(&self) -> GossipStats {
         let (visits, failed_visits) = self.visitor.counts();
-        GossipStats {
-            swim: *self.stats.lock().unwrap_or_else(PoisonError::into_inner),
-            refused: self.refusals.counts(),
-            visits,
-            failed_visits,
-        }
+        GossipStats { swim: *self.stats.lock(), refused: self.refusals.counts(), visits, failed_visits }
     }
 }
 
@@ -198,7 +194,7 @@ impl Gossip {
     pub fn seeds(&self) -> watch::Receiver<Vec<SeedStatus>> {
         let inner = &self.inner;
         let searches = inner.searches.get_or_init(|| {
-            let mut rng = inner.rng.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut rng = inner.rng.lock();
             joining::look_for(&inner.seeds, &inner.visitor, &inner.members, &inner.stop, &mut rng)
         });
         searches.clone()

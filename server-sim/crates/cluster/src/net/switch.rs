@@ -1,11 +1,12 @@
 //! By which a test takes the network from a node.
 
+use parking_lot::Mutex;
 use socket2::SockRef;
 use std::collections::{HashMap, HashSet};
 use std::future::poll_fn;
 use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 /// Everything passes.
@@ -67,10 +68,6 @@ fn stop_listening(listener: SockRef<'_>) {
 }
 
 impl Switch {
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The way of almost every read and write.
     pub(super) fn is_open(&self) -> bool {
         self.state.load(Ordering::Relaxed) == OPEN
@@ -85,12 +82,12 @@ impl Switch {
         match self.state.load(Ordering::Relaxed) {
             OPEN => false,
             DEAD => true,
-            _ => self.inside().blocked.contains(&peer),
+            _ => self.inside.lock().blocked.contains(&peer),
         }
     }
 
     pub(super) fn block(&self, peers: impl IntoIterator<Item = SocketAddr>) {
-        let mut inside = self.inside();
+        let mut inside = self.inside.lock();
         inside.blocked.extend(peers);
         if !inside.blocked.is_empty() && !self.is_dead() {
             self.state.store(PARTED, Ordering::Relaxed);
@@ -98,7 +95,7 @@ impl Switch {
     }
 
     pub(super) fn unblock(&self, peers: &HashSet<SocketAddr>) {
-        let mut inside = self.inside();
+        let mut inside = self.inside.lock();
         inside.blocked.retain(|peer| !peers.contains(peer));
         if self.is_dead() {
             return;
@@ -115,18 +112,18 @@ impl Switch {
     }
 
     pub(super) fn kill(&self) {
-        let mut inside = self.inside();
+        let mut inside = self.inside.lock();
         self.state.store(DEAD, Ordering::Relaxed);
         inside.waiting.clear();
     }
 
     #[cfg(test)]
     pub(super) fn nobody_waits(&self) -> bool {
-        self.inside().waiting.is_empty()
+        self.inside.lock().waiting.is_empty()
     }
 
     pub(super) fn close_buried(&self) {
-        let buried = std::mem::take(&mut self.inside().buried);
+        let buried = std::mem::take(&mut self.inside.lock().buried);
         drop(buried);
     }
 
@@ -135,7 +132,7 @@ impl Switch {
         if self.loses(peer)
             && let Ok(stream) = stream.into_std()
         {
-            self.inside().buried.push(Buried::Connection(stream, peer));
+            self.inside.lock().buried.push(Buried::Connection(stream, peer));
         }
     }
 
@@ -143,7 +140,7 @@ impl Switch {
         if !self.is_dead() {
             stop_listening(SockRef::from(&listener));
         } else if let Ok(listener) = listener.into_std() {
-            self.inside().buried.push(Buried::Listener(listener));
+            self.inside.lock().buried.push(Buried::Listener(listener));
         }
     }
 
@@ -151,7 +148,7 @@ impl Switch {
         if self.is_dead()
             && let Ok(socket) = socket.into_std()
         {
-            self.inside().buried.push(Buried::Datagrams(socket));
+            self.inside.lock().buried.push(Buried::Datagrams(socket));
         }
     }
 }
@@ -185,7 +182,7 @@ impl Place {
         if self.switch.is_open() {
             return Poll::Ready(());
         }
-        let mut inside = self.switch.inside();
+        let mut inside = self.switch.inside.lock();
         if self.switch.is_dead() {
             return Poll::Pending;
         }
@@ -209,7 +206,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         if !self.switch.is_open() {
-            self.switch.inside().waiting.remove(&self.number);
+            self.switch.inside.lock().waiting.remove(&self.number);
         }
     }
 }

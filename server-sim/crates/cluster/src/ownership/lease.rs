@@ -11,9 +11,9 @@ use super::timing::wait_for;
 use crate::{Members, NodeId};
 use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -225,26 +225,18 @@ impl Leases {
         Leases { me, lease, seen: Mutex::default(), evidence: Mutex::default(), news: watch::Sender::new(0) }
     }
 
-    fn evidence(&self) -> MutexGuard<'_, Evidence> {
-        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes which nodes answer now.
     pub(super) fn note_members(&self, members: &Members) {
-        if self.evidence().note_members(members, Instant::now()) {
+        if self.evidence.lock().note_members(members, Instant::now()) {
             self.news.send_modify(|count| *count += 1);
         }
-    }
-
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<NodeId, Seen>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes what `key` holds, seen now.
     pub(super) fn note(&self, key: &str, value: Option<&[u8]>, version: u64) {
         let Some(node) = key.strip_prefix(LEASES).and_then(|id| id.parse().ok()).map(NodeId) else { return };
         let now = Instant::now();
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         let before = seen.get(&node);
         if before.is_some_and(|before| before.version >= version) {
             return;
@@ -266,7 +258,7 @@ impl Leases {
         seen.insert(node, Seen { version, record, at: now, session_at });
         drop(seen);
         if node == self.me {
-            self.evidence().note_renewal(now);
+            self.evidence.lock().note_renewal(now);
         }
         self.news.send_modify(|count| *count += 1);
     }
@@ -275,7 +267,7 @@ impl Leases {
     pub(super) async fn list(&self, meta: &dyn MetaStore) -> Result<(), StoreError> {
         let found = meta.list(LEASES).await?;
         let there: Vec<&str> = found.iter().map(|(key, _)| key.as_str()).collect();
-        self.seen().retain(|&node, _| there.contains(&key(node).as_str()));
+        self.seen.lock().retain(|&node, _| there.contains(&key(node).as_str()));
         for (key, found) in &found {
             self.note(key, Some(&found.value), found.version);
         }
@@ -284,12 +276,12 @@ impl Leases {
 
     /// The newest session of a node.
     pub(super) fn session(&self, node: NodeId) -> Option<u64> {
-        self.seen().get(&node)?.record.as_ref().map(|record| record.generation)
+        self.seen.lock().get(&node)?.record.as_ref().map(|record| record.generation)
     }
 
     /// Where the newest process of a node is, and by which key it knows calls of other nodes.
     pub(super) fn process(&self, node: NodeId) -> Option<(String, Option<CallKey>)> {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         let record = seen.get(&node)?.record.as_ref()?;
         Some((record.address.clone(), record.call_key))
     }
@@ -300,7 +292,7 @@ impl Leases {
             let record = seen.record.as_ref().filter(|record| record.call_key.is_none() && !record.is_over());
             record.is_some_and(|record| seen.at.elapsed() < 2 * wait_for(record.lease()))
         };
-        self.seen().values().any(renews)
+        self.seen.lock().values().any(renews)
     }
 
     /// Whether another node may have a lease.
@@ -310,12 +302,12 @@ impl Leases {
             let lease = seen.record.as_ref().map_or(self.lease, LeaseRecord::lease);
             seen.record.as_ref().is_none_or(|record| !record.released) && seen.at + wait_for(lease) > now
         };
-        self.seen().iter().any(|(node, seen)| *node != self.me && may_serve(seen))
+        self.seen.lock().iter().any(|(node, seen)| *node != self.me && may_serve(seen))
     }
 
     /// Whether a session may still serve, by what has been seen. `None` if nothing was ever seen of its node.
     fn standing(&self, holder: &Holder, now: Instant) -> Option<Standing> {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         let seen = seen.get(&holder.node)?;
         let at = |end: Instant| if end <= now { Standing::Over } else { Standing::Until(end) };
         let until = |since: Instant, lease: Duration| at(since + wait_for(lease));
@@ -328,7 +320,7 @@ impl Leases {
                 let end = seen.at + wait_for(record.lease().max(holder.lease()));
                 let isolated = record.isolated_ms.map(Duration::from_millis);
                 let early = isolated
-                    .and_then(|isolated| self.evidence().over_at(holder.node, isolated, seen.at, now));
+                    .and_then(|isolated| self.evidence.lock().over_at(holder.node, isolated, seen.at, now));
                 at(early.map_or(end, |early| early.min(end)))
             }
             _ if record.has_ended(holder.session) => Standing::Over,
@@ -380,7 +372,7 @@ impl Leases {
     /// True if a node was seen to have no session any more: it serves nothing, whatever gossip says about it. `watching` is
     /// since when this node itself has had a lease: what was not renewed before may have been everybody's.
     pub(super) fn silent(&self, node: NodeId, now: Instant, watching: Instant, says_so: bool) -> bool {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         let Some(seen) = seen.get(&node) else { return false };
         let lease = seen.record.as_ref().map_or(self.lease, LeaseRecord::lease);
         let quarters = if says_so { SILENT_AND_SAYS_SO } else { SILENT };

@@ -12,10 +12,11 @@ use super::session::Session;
 use super::table::Table;
 use crate::{Members, NodeId, Phase};
 use hstream_store::{Follower, MetaStore, StoreError, background};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -279,7 +280,7 @@ impl Ownership {
     /// Names what serves the resources of a kind here. It is asked to let go of those that move to another node.
     pub fn keep(&self, kind: Kind, keeper: Weak<dyn Keeper>) {
         if let Some(Shared { state, .. }) = &self.shared {
-            state.keepers.lock().unwrap_or_else(PoisonError::into_inner).insert(kind, keeper);
+            state.keepers.lock().insert(kind, keeper);
         }
     }
 
@@ -450,25 +451,25 @@ impl State {
     }
 
     pub(super) fn claims(&self) -> MutexGuard<'_, HashMap<Resource, Claim>> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+        self.claims.lock()
     }
 
     pub(super) fn turns(&self) -> MutexGuard<'_, HashMap<Resource, Arc<Turn>>> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+        self.turns.lock()
     }
 
     pub(super) fn leaving(&self) -> MutexGuard<'_, HashMap<Resource, NodeId>> {
-        self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leaving.lock()
     }
 
     pub(super) fn keeper(&self, kind: Kind) -> Option<Arc<dyn Keeper>> {
-        let keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
+        let keepers = self.keepers.lock();
         keepers.get(&kind).and_then(Weak::upgrade)
     }
 
     /// Tells all keepers that there may be something for them to serve.
     pub(super) fn look(&self) {
-        let keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let keepers = self.keepers.lock().clone();
         keepers.values().filter_map(Weak::upgrade).for_each(|keeper| keeper.look());
     }
 

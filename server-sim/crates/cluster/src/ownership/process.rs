@@ -72,11 +72,16 @@ impl Stat {
         Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
+    #[cfg(target_os = "linux")]
     fn parse(text: &str) -> Option<Stat> {
-        // The name stands in brackets and may hold anything, brackets and spaces included.
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-        let number = |field: usize| fields.get(field - 3)?.parse().ok();
-        Some(Stat { state: fields.first()?.chars().next()?, threads: number(20)?, started: number(22)? })
+        use procfs::FromRead as _;
+        let stat = procfs::process::Stat::from_read(text.as_bytes()).ok()?;
+        Some(Stat { state: stat.state, threads: stat.num_threads.try_into().ok()?, started: stat.starttime })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn parse(_: &str) -> Option<Stat> {
+        None
     }
 
     /// Killed, but its parent has not looked yet. While it has other threads they may go on.

@@ -6,9 +6,10 @@
 
 use crate::listener::Advertised;
 use crate::{Member, NodeId, Phase};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Longest description in bytes: it has to fit into one packet, beside three identities. Some fifteen listeners do.
 pub const MAX_DESCRIPTION: usize = 900;
@@ -178,7 +179,7 @@ pub(super) struct Shared(Arc<Mutex<Descriptions>>);
 
 impl Shared {
     pub fn lock(&self) -> MutexGuard<'_, Descriptions> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,8 +5,8 @@ use super::error::BackupError;
 use super::manifest::Listed;
 use super::part::{Part, Stream};
 use super::progress::Progress;
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::log::answers::unreachable;
-use crate::log::pauses::{FIRST_PAUSE, rest};
 use crate::log::wire::{PublishError, Wire};
 use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
@@ -80,7 +80,7 @@ impl StreamCopy {
             headers.insert("Nats-TTL", END_STAYS);
         }
         let (subject, deadline) = (format!("{}{END}", self.stream.prefix), Instant::now() + PATIENCE);
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let marked = self.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await;
             let reason = match marked.map_err(PublishError::passing) {
@@ -88,7 +88,7 @@ impl StreamCopy {
                 Err(reason) => reason?,
             };
             let late = |()| unreachable(&format!("the stream {}", self.stream.name), &reason);
-            rest(&mut pause, deadline).await.map_err(late)?;
+            back_off(&mut backoff, deadline).await.map_err(late)?;
         }
     }
 
@@ -100,17 +100,17 @@ impl StreamCopy {
         mut end: u64,
         mut passed: impl FnMut(&str, u64),
     ) -> Result<(), BackupError> {
-        let (mut at, mut deadline, mut pause) = (self.next, Instant::now() + PATIENCE, FIRST_PAUSE);
+        let (mut at, mut deadline, mut backoff) = (self.next, Instant::now() + PATIENCE, REQUEST_BACKOFF);
         while at <= end {
             let found = self.wire.reads.whole(&self.stream.name, at, AT_ONCE).await?;
             if found.is_empty() {
                 // A server that lags has been asked, or the mark has gone by age. Behind a new one there is nothing left to miss.
                 let late = |()| unreachable(&format!("the stream {}", self.stream.name), "it brings nothing");
-                rest(&mut pause, deadline).await.map_err(late)?;
+                back_off(&mut backoff, deadline).await.map_err(late)?;
                 end = self.mark_end().await?;
                 continue;
             }
-            (deadline, pause) = (Instant::now() + PATIENCE, FIRST_PAUSE);
+            (deadline, backoff) = (Instant::now() + PATIENCE, REQUEST_BACKOFF);
             let before = at;
             for message in found.iter().filter_map(|message| stored(message, &self.stream.prefix)) {
                 at = message.seq + 1;

@@ -6,8 +6,9 @@ use super::known::Known;
 use super::lane::{About, Lane};
 use super::shard::Shard;
 use hstream_store::ShardId;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -39,13 +40,9 @@ impl Arrivals {
         Arc::new(Arrivals { lane, followed: OnceCell::new(), heard: Mutex::default() })
     }
 
-    fn heard_of(&self) -> MutexGuard<'_, HashMap<ShardId, Heard>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A shard is there from now on; it begins with what has come by. `make` is given that.
     pub fn enter(&self, id: ShardId, make: impl FnOnce(Known) -> Arc<Shard>) -> Arc<Shard> {
-        let mut heard = self.heard_of();
+        let mut heard = self.heard.lock();
         let known = match heard.get(&id) {
             Some(Heard::Shard(shard)) => return Arc::clone(shard),
             Some(Heard::Stranger(known, _)) => *known,
@@ -59,12 +56,12 @@ impl Arrivals {
     /// A shard is gone.
     pub fn leave(&self, id: ShardId) {
         self.lane.fences.leave(id);
-        self.heard_of().remove(&id);
+        self.heard.lock().remove(&id);
     }
 
     /// Shards of which messages have come by for at least so long, and of which nothing else is known.
     pub fn strangers(&self, before: Instant) -> Vec<ShardId> {
-        let heard = self.heard_of();
+        let heard = self.heard.lock();
         let old = |heard: &Heard| matches!(heard, Heard::Stranger(_, since) if *since <= before);
         heard.iter().filter(|(_, heard)| old(heard)).map(|(id, _)| *id).collect()
     }
@@ -79,7 +76,7 @@ impl Arrivals {
         {
             self.lane.fences.came(id, Fence { producer, epoch, seq });
             // Of a shard that is gone it is removed one day.
-            self.heard_of().entry(id).or_insert_with(Heard::stranger);
+            self.heard.lock().entry(id).or_insert_with(Heard::stranger);
         }
         if let Some(About::Shard(id)) = about {
             let front = front.and_then(|front| Front::decode(front, id));
@@ -109,7 +106,7 @@ impl Arrivals {
 
     fn take(&self, id: ShardId, seq: u64, front: Option<&Front>) {
         let shard = {
-            let mut heard = self.heard_of();
+            let mut heard = self.heard.lock();
             match heard.entry(id).or_insert_with(Heard::stranger) {
                 Heard::Shard(shard) => Arc::clone(shard),
                 Heard::Stranger(known, _) => {

@@ -4,8 +4,8 @@
 //! all who asked before it was sent. Nothing less will do: an answer of a server that still takes itself for the leader is old.
 
 use super::answers::unreachable;
-use super::pauses::{FIRST_PAUSE, rest};
 use super::wire::PublishError;
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::failure::WENT_BACK;
 use hstream_store::{Result, StoreError};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -65,7 +65,7 @@ impl Barrier {
         mut position: watch::Receiver<u64>,
         publish: impl Fn() -> F,
     ) -> Result<()> {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let before = *position.borrow();
             let reason = match publish().await {
@@ -94,7 +94,9 @@ impl Barrier {
                 ) => reason,
                 Err(PublishError::Wrong(_)) => "an answer that was not asked for".to_owned(),
             };
-            rest(&mut pause, deadline).await.map_err(|()| unreachable("asking for what is new", &reason))?;
+            back_off(&mut backoff, deadline)
+                .await
+                .map_err(|()| unreachable("asking for what is new", &reason))?;
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::chunk::Part;
 use hstream_store::ShardId;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
 /// What a frame costs besides its bytes.
 const ENTRY: usize = 256;
@@ -35,7 +35,7 @@ impl Cache {
         if cost > self.most {
             return;
         }
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         let held = &mut *held;
         let key = (shard, part.seq);
         if held.parts.insert(key, part).is_some() {
@@ -53,7 +53,7 @@ impl Cache {
 
     /// The first frame of a shard at or after this sequence, of those that are here.
     pub fn next(&self, shard: ShardId, seq: u64) -> Option<Part> {
-        let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = self.held.lock();
         held.parts.range((shard, seq)..=(shard, u64::MAX)).next().map(|(_, part)| part.clone())
     }
 }
@@ -70,8 +70,8 @@ mod tests {
             cache.put(seq % 2, part(seq, 0, 1, 100));
             cache.put(seq % 2, part(seq, 0, 1, 100));
         }
-        assert!(cache.held.lock().unwrap().bytes <= cache.most);
-        assert_eq!(cache.held.lock().unwrap().parts.len(), 10);
+        assert!(cache.held.lock().bytes <= cache.most);
+        assert_eq!(cache.held.lock().parts.len(), 10);
         assert_eq!(cache.next(0, 0).map(|part| part.seq), Some(42));
         assert_eq!(cache.next(1, 44).map(|part| part.seq), Some(45));
         assert_eq!(cache.next(1, 50).map(|part| part.seq), None);

@@ -9,7 +9,7 @@ use super::settings::LogSettings;
 use hstream_store::{MissingCopies, ShardId, ShardSpec};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -39,18 +39,14 @@ impl Lane {
         Ok(Place::of(&info))
     }
 
-    fn copies(&self) -> MutexGuard<'_, Copies> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     #[cfg(test)]
     pub fn has_been_seen(&self) -> bool {
-        !self.copies().servers.is_empty()
+        !self.copies.lock().servers.is_empty()
     }
 
     /// Whether a new shard had better lie in another lane.
     async fn is_away(&self) -> bool {
-        if self.copies().fault.as_ref().is_some_and(|fault| !fault.is_reachable) {
+        if self.copies.lock().fault.as_ref().is_some_and(|fault| !fault.is_reachable) {
             return true;
         }
         match timeout(ANSWERS_WITHIN, self.place()).await {
@@ -62,7 +58,7 @@ impl Lane {
 
     /// Remembers what a look has found; whether the lane can be reached.
     fn note(&self, found: Option<Place>) -> bool {
-        let mut copies = self.copies();
+        let mut copies = self.copies.lock();
         let wanted = self.id.replicas as usize;
         let (is_reachable, servers) = match found.filter(|place| place.leader.is_some()) {
             None => (false, copies.servers.clone()),
@@ -88,7 +84,7 @@ impl Lane {
         let found = match self.place().await {
             // It has no shard yet, and was asked for while the servers did not answer.
             Err(failure) if failure.is_no_stream() && !is_followed => {
-                self.copies().fault = None;
+                self.copies.lock().fault = None;
                 return;
             }
             found => found.ok(),
@@ -129,7 +125,8 @@ impl Engine {
         let settled = self.settings.copies_interval.saturating_mul(PAUSES);
         for arrivals in self.directory.lanes.all() {
             let lane = &arrivals.lane;
-            if let Some(fault) = lane.copies().fault.as_ref().filter(|fault| fault.since.elapsed() >= settled)
+            if let Some(fault) =
+                lane.copies.lock().fault.as_ref().filter(|fault| fault.since.elapsed() >= settled)
             {
                 let (is_reachable, servers) = (fault.is_reachable, fault.servers.clone());
                 let wanted = lane.id.replicas;
@@ -161,7 +158,7 @@ pub(super) async fn watch(engine: Weak<Engine>, interval: Duration, end: Cancell
         }
         let lanes = engine.directory.lanes.all();
         let is_watched = |arrivals: &&Arc<Arrivals>| {
-            arrivals.followed.initialized() || arrivals.lane.copies().fault.is_some()
+            arrivals.followed.initialized() || arrivals.lane.copies.lock().fault.is_some()
         };
         let looks = lanes
             .iter()

@@ -7,9 +7,10 @@ use super::shard::Shard;
 use super::wire::Wire;
 use bytes::Bytes;
 use hstream_store::{Expect, Follower, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -142,14 +143,14 @@ impl Lanes {
 
     fn arrivals(&self, spec: &ShardSpec) -> Arc<Arrivals> {
         let id = lane(spec, self.count);
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.lanes.lock();
         let new = || Arrivals::new(Lane::new(&self.namespace, id, self.wire.clone()));
         Arc::clone(lanes.entry(id).or_insert_with(new))
     }
 
     /// All that are used.
     pub fn all(&self) -> Vec<Arc<Arrivals>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.lanes.lock().values().cloned().collect()
     }
 }
 

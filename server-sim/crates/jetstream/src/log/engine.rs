@@ -10,6 +10,7 @@ use super::wire::Wire;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::room_notice::RoomNotice;
 use hstream_store::{Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, background};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,7 +37,7 @@ pub(super) struct Engine {
     /// Room for looks into the time before this node came.
     pub(super) looks_back: Arc<Semaphore>,
     /// Numbers of copies that were asked for and are not what this store keeps, of which it was said.
-    pub(super) unusual: std::sync::Mutex<HashSet<u32>>,
+    pub(super) unusual: Mutex<HashSet<u32>>,
     pub(super) notice: RoomNotice,
 }
 
@@ -67,7 +68,7 @@ impl Engine {
     pub(super) fn replicas(&self, wanted: u32) -> u32 {
         let most = self.settings.replicas.max(1);
         if wanted != most && wanted != ShardSpec::AS_METADATA {
-            let mut told = self.unusual.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut told = self.unusual.lock();
             // As many as matter to anybody; a client can ask for any number.
             if told.len() < 16 && told.insert(wanted) {
                 if wanted > most {

@@ -7,8 +7,8 @@
 
 use super::front::Batch;
 use hstream_store::{ProducerStamp, Result, ShardId, StampError};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The epoch that a producer has taken in a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,14 +24,10 @@ pub struct Fence {
 pub struct Fences(Mutex<BTreeMap<(ShardId, u128), (u32, u64)>>);
 
 impl Fences {
-    fn taken(&self) -> MutexGuard<'_, BTreeMap<(ShardId, u128), (u32, u64)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A fence came by, or was stored by this node.
     pub fn came(&self, shard: ShardId, fence: Fence) {
         let Fence { producer, epoch, seq } = fence;
-        let mut taken = self.taken();
+        let mut taken = self.0.lock();
         let known = taken.entry((shard, producer)).or_default();
         if seq > known.1 {
             *known = (epoch, seq);
@@ -40,19 +36,19 @@ impl Fences {
 
     /// A shard is gone.
     pub fn leave(&self, shard: ShardId) {
-        self.taken().retain(|(of, _), _| *of != shard);
+        self.0.lock().retain(|(of, _), _| *of != shard);
     }
 
     /// Those of a shard.
     pub fn of(&self, shard: ShardId) -> Vec<Fence> {
-        let taken = self.taken();
+        let taken = self.0.lock();
         let fences = taken.range((shard, 0)..=(shard, u128::MAX));
         fences.map(|(&(_, producer), &(epoch, seq))| Fence { producer, epoch, seq }).collect()
     }
 
     /// The one of a producer.
     pub fn find(&self, shard: ShardId, producer: u128) -> Option<Fence> {
-        let taken = self.taken().get(&(shard, producer)).copied();
+        let taken = self.0.lock().get(&(shard, producer)).copied();
         taken.map(|(epoch, seq)| Fence { producer, epoch, seq })
     }
 

@@ -5,9 +5,9 @@ use super::engine::Engine;
 use super::fences::Fence;
 use super::front::Front;
 use super::lane::Lane;
-use super::pauses::{FIRST_PAUSE, rest};
 use super::shard::Shard;
 use super::wire::PublishError;
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
 use hstream_store::{Result, StampError};
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ impl Engine {
         let subject = lane.fence_subject(id, producer);
         let front = Front::Fence { producer, epoch };
         let deadline = Instant::now() + self.settings.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         let mut unreadable = None;
         loop {
             shard.known()?;
@@ -48,7 +48,7 @@ impl Engine {
                 Err(error) => error.passing()?,
             };
             let late = || unreachable("taking an epoch for a producer", &reason);
-            rest(&mut pause, deadline).await.map_err(|()| late())?;
+            back_off(&mut backoff, deadline).await.map_err(|()| late())?;
         }
     }
 }

@@ -6,11 +6,12 @@
 use super::arrivals::Arrivals;
 use super::front::HEADER;
 use super::lane::Lane;
-use super::pauses::FIRST_PAUSE;
+use crate::backoff::FIRST_DELAY;
 use async_nats::jetstream::Message as JetStreamMessage;
 use async_nats::{Message, StatusCode, Subscriber};
 use bytes::Bytes;
 use futures::StreamExt as _;
+use hstream_store::Backoff;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +25,7 @@ const SILENCE: Duration = Duration::from_millis(1700);
 /// How often it is looked whether the connection is another one.
 const LOOK: Duration = Duration::from_millis(250);
 /// Longest pause between two tries to begin.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Messages that were missed and are read one by one; of more, only the last one of each subject.
 const READ_ALL: u64 = 20_000;
 
@@ -69,15 +70,16 @@ impl Progress {
 
 /// Follows a lane until told to stop.
 pub async fn follow(arrivals: Arc<Arrivals>, end: CancellationToken) {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_DELAY, MAX_RETRY_DELAY);
     let mut told = false;
     loop {
         let reason = tokio::select! {
             () = end.cancelled() => return,
-            reason = follow_once(&arrivals, &mut pause) => reason,
+            reason = follow_once(&arrivals, &mut backoff) => reason,
         };
+        let delay = backoff.next_delay();
         // The first time is the normal case of a server that moved.
-        if pause >= LONGEST_PAUSE && !told {
+        if delay >= MAX_RETRY_DELAY && !told {
             told = true;
             tracing::warn!(stream = arrivals.lane.stream, reason, "the log cannot be followed; trying on");
         } else {
@@ -85,15 +87,14 @@ pub async fn follow(arrivals: Arc<Arrivals>, end: CancellationToken) {
         }
         tokio::select! {
             () = end.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
-        pause = (pause * 2).min(LONGEST_PAUSE);
-        told &= pause >= LONGEST_PAUSE;
+        told &= delay >= MAX_RETRY_DELAY;
     }
 }
 
-/// Returns why it ended. `pause` is reset when it has begun.
-async fn follow_once(arrivals: &Arrivals, pause: &mut Duration) -> String {
+/// Returns why it ended. `backoff` is reset when it has begun.
+async fn follow_once(arrivals: &Arrivals, backoff: &mut Backoff) -> String {
     let lane = &*arrivals.lane;
     let client = lane.wire.client();
     let statistics = client.statistics();
@@ -103,7 +104,7 @@ async fn follow_once(arrivals: &Arrivals, pause: &mut Duration) -> String {
         Ok(Err(reason)) => return reason,
         Err(_) => return "the servers do not answer in time".to_owned(),
     };
-    *pause = FIRST_PAUSE;
+    backoff.reset();
     let mut expected = 1;
     let mut last_sign = tokio::time::Instant::now();
     let reason = loop {

@@ -4,15 +4,16 @@ use super::barrier::Barrier;
 use super::expected::{Expected, OF_SUBJECT};
 use super::fences::{Fence, Fences};
 use super::front::{Front, HEADER};
-use super::pauses::{FIRST_PAUSE, rest};
 use super::replica_status::Copies;
 use super::wire::{PublishError, Wire};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use hstream_store::{Result, ShardId, StoreError};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
@@ -137,7 +138,7 @@ impl Lane {
     async fn create(&self) -> Result<()> {
         let majority = self.id.replicas / 2 + 1;
         let deadline = Instant::now() + self.wire.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let mut refused = None;
             for copies in (majority..=self.id.replicas).rev() {
@@ -149,7 +150,7 @@ impl Lane {
                 }
             }
             // A server that went a moment ago may still count as one that could have a copy.
-            if rest(&mut pause, deadline).await.is_err() {
+            if back_off(&mut backoff, deadline).await.is_err() {
                 let what = format!("creating the stream {}", self.stream);
                 return refused.map_or(Ok(()), |failure| Err(failure.into_error(&what)));
             }
@@ -188,12 +189,12 @@ impl Lane {
 
     /// A message came by that the servers took at this time.
     pub fn note_time(&self, time_ms: u64) {
-        *self.told.lock().unwrap_or_else(PoisonError::into_inner) = (time_ms, Instant::now());
+        *self.told.lock() = (time_ms, Instant::now());
     }
 
     /// The servers' time when they took the last message that came by, in milliseconds since 1970, and when it came.
     pub fn told(&self) -> (u64, Instant) {
-        *self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.told.lock()
     }
 
     /// What time it is for the servers, in milliseconds since 1970.

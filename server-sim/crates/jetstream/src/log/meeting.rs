@@ -10,7 +10,7 @@ use super::shard::Shard;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{Result, StoreError, background};
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ impl Lane {
     /// # Errors
     /// [`StoreError::Unreachable`] otherwise.
     pub fn check_met(&self) -> Result<()> {
-        match &*self.unmet() {
+        match &*self.unmet.lock() {
             None => Ok(()),
             Some(unmet) => Err(unreachable(
                 "the NATS servers that have this shard have been away since this node started",
@@ -33,19 +33,15 @@ impl Lane {
         }
     }
 
-    fn unmet(&self) -> MutexGuard<'_, Option<Unmet>> {
-        self.unmet.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Remembers what its LSNs have to be above if it is away; false if it is not.
     pub fn will_outgrow(&self, highest: u64) -> bool {
-        let mut unmet = self.unmet();
+        let mut unmet = self.unmet.lock();
         unmet.as_mut().map(|unmet| unmet.above = unmet.above.max(highest)).is_some()
     }
 
     /// It is above this sequence and can be used from now on, unless more was asked of it meanwhile.
     fn met(&self, above: u64) -> bool {
-        let mut unmet = self.unmet();
+        let mut unmet = self.unmet.lock();
         if unmet.as_ref().is_some_and(|unmet| unmet.above <= above) {
             *unmet = None;
         }
@@ -54,7 +50,7 @@ impl Lane {
 
     /// Notes why it still cannot be used; true if that is news.
     fn still_unmet(&self, why: String) -> bool {
-        let mut unmet = self.unmet();
+        let mut unmet = self.unmet.lock();
         unmet.as_mut().is_some_and(|unmet| std::mem::replace(&mut unmet.why, why) != unmet.why)
     }
 }
@@ -77,7 +73,7 @@ impl Engine {
                         why,
                         "the NATS servers that have it are away: its shards cannot be used until they are back"
                     );
-                    *lane.unmet() = Some(Unmet { above: 0, why });
+                    *lane.unmet.lock() = Some(Unmet { above: 0, why });
                     background::spawn(wait_for(Arc::downgrade(self), lane, self.end.clone()));
                 }
                 Err(error) => return Err(error),
@@ -106,7 +102,7 @@ impl Engine {
     async fn welcome(&self, lane: &Lane) -> Result<()> {
         self.meet(lane).await?;
         loop {
-            let Some(above) = lane.unmet().as_ref().map(|unmet| unmet.above) else { return Ok(()) };
+            let Some(above) = lane.unmet.lock().as_ref().map(|unmet| unmet.above) else { return Ok(()) };
             self.outgrow_in(lane, above).await?;
             if lane.met(above) {
                 return Ok(());

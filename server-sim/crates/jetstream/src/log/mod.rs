@@ -9,7 +9,7 @@
 //! | `engine` | the state that all parts share |
 //! | `place` | LSNs |
 //! | `front` | what stands in the header of a message |
-//! | `wire`, `answers`, `pauses` | requests to JetStream, what the answers mean, and how long to wait for another try |
+//! | `wire`, `answers` | requests to JetStream, and what the answers mean |
 //! | `reads`, `recent` | reading, over a connection of its own; how much there is to read |
 //! | `trail`, `past` | how many records are behind a place, from what came by; the same of earlier times |
 //! | `quota` | what the account may still store |
@@ -45,7 +45,6 @@ pub(super) mod lane;
 mod meeting;
 mod outgrow;
 mod past;
-pub(super) mod pauses;
 pub(super) mod place;
 mod quota;
 mod reader;
@@ -76,6 +75,7 @@ use hstream_store::{
     Appended, Lag, LogFigures, LogStore, Lsn, MetaStore, MissingCopies, NewBatch, ReadChunk, ReadLimits,
     Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
+use parking_lot::Mutex;
 use shard::Shard;
 use snapshots::Snapshots;
 use std::fmt;
@@ -124,7 +124,7 @@ impl JetStreamLog {
             room: Arc::new(Semaphore::new(settings.queue_bytes)),
             closed: AtomicBool::new(false),
             looks_back: Arc::new(Semaphore::new(past::AT_A_TIME)),
-            unusual: std::sync::Mutex::default(),
+            unusual: Mutex::default(),
             notice: RoomNotice::default(),
             wire,
             directory,

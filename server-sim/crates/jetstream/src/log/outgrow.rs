@@ -7,9 +7,9 @@
 use super::answers::unreachable;
 use super::engine::Engine;
 use super::lane::{Lane, LaneId};
-use super::pauses::{FIRST_PAUSE, rest};
 use super::place;
 use super::shard::Shard;
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{Lsn, Result, ShardId, StoreError};
 use std::collections::BTreeMap;
@@ -79,15 +79,15 @@ impl Engine {
                 lane.stream
             )));
         }
-        let (mut deadline, mut pause) = (Instant::now() + self.settings.timeout, FIRST_PAUSE);
+        let (mut deadline, mut backoff) = (Instant::now() + self.settings.timeout, REQUEST_BACKOFF);
         let mut last = highest - missing;
         while last < highest {
             match lane.pass_over((highest - last).min(AT_ONCE)).await {
                 Ok(seq) => {
                     last = seq;
-                    (deadline, pause) = (Instant::now() + self.settings.timeout, FIRST_PAUSE);
+                    (deadline, backoff) = (Instant::now() + self.settings.timeout, REQUEST_BACKOFF);
                 }
-                Err(error) => rest(&mut pause, deadline)
+                Err(error) => back_off(&mut backoff, deadline)
                     .await
                     .map_err(|()| unreachable("moving the log up", &format!("{error:?}")))?,
             }

@@ -6,11 +6,11 @@ use super::chunk::{Added, Chunk, Part};
 use super::engine::Engine;
 use super::front::{Frame, Front};
 use super::known::Known;
-use super::pauses::{FIRST_PAUSE, rest};
 use super::place;
 use super::reads::Wanted;
 use super::shard::Shard;
-use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, Result};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
+use hstream_store::{Backoff, GapKind, Lsn, ReadChunk, ReadLimits, Result};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,8 +27,8 @@ const LAGS: Duration = Duration::from_secs(2);
 enum Missing {
     #[default]
     Nothing,
-    /// Everything that others did has been heard of; until then they are looked for, with this pause.
-    Since { until: Instant, pause: Duration },
+    /// Everything that others did has been heard of; until then they are looked for, with this back-off.
+    Since { until: Instant, backoff: Backoff },
 }
 
 /// A message that was asked for.
@@ -162,10 +162,10 @@ impl Engine {
         chunk: &mut Chunk,
         missing: &mut Missing,
     ) -> Result<bool> {
-        let Missing::Since { until, pause } = missing else {
+        let Missing::Since { until, backoff } = missing else {
             // Another node may have trimmed, the copies may lag.
             shard.lane.catch_up().await?;
-            *missing = Missing::Since { until: Instant::now() + LAGS, pause: FIRST_PAUSE };
+            *missing = Missing::Since { until: Instant::now() + LAGS, backoff: REQUEST_BACKOFF };
             return Ok(false);
         };
         let known = shard.known()?;
@@ -181,7 +181,7 @@ impl Engine {
         let kind = if went_by_age {
             shard.found_trimmed(to);
             GapKind::Trimmed
-        } else if rest(pause, *until).await.is_ok() {
+        } else if back_off(backoff, *until).await.is_ok() {
             return Ok(false);
         } else {
             let from = chunk.next();

@@ -5,7 +5,7 @@
 //! and however slow the way to this node is; and nothing but reads goes over this connection.
 
 use super::answers::{ApiFailure, Stored, read_answer, stored, stored_json, unreachable};
-use super::pauses::{FIRST_PAUSE, rest};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::connection::State;
 use async_nats::{Client, Message, StatusCode, Subscriber};
 use bytes::Bytes;
@@ -123,7 +123,7 @@ impl Reads {
         // As text, three bytes take four.
         let asked = self.admit(self.largest / 3 * 4).await?;
         let deadline = Instant::now() + self.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let answer = async {
                 let mut answers = self.ask(&subject, &request).await?;
@@ -145,7 +145,7 @@ impl Reads {
                 Ok(Err(failure)) => failure,
                 Err(reason) => ApiFailure::Transient(reason),
             };
-            if !failure.is_passing() || rest(&mut pause, deadline).await.is_err() {
+            if !failure.is_passing() || back_off(&mut backoff, deadline).await.is_err() {
                 asked.end();
                 return Err(failure.into_error("reading"));
             }
@@ -184,7 +184,7 @@ impl Reads {
         let asked = self.admit(bytes).await?;
         let subject = format!("$JS.API.DIRECT.GET.{stream}");
         let deadline = Instant::now() + self.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let failed = match self.messages_once(&subject, request).await {
                 Ok(found) => {
@@ -193,7 +193,7 @@ impl Reads {
                 }
                 Err(reason) => reason,
             };
-            if rest(&mut pause, deadline).await.is_err() {
+            if back_off(&mut backoff, deadline).await.is_err() {
                 asked.end();
                 return Err(unreachable("reading", &failed));
             }

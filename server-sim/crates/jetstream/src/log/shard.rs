@@ -8,7 +8,8 @@ use super::recent::{Recent, There};
 use super::trail::Trail;
 use hstream_store::append_time::{append_time, is_ahead};
 use hstream_store::{Lsn, Result, ShardSpec, StoreError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -93,7 +94,7 @@ impl Shard {
 
     /// The state. Held for memory operations only.
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The state of a shard that is there.

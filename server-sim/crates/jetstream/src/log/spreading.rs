@@ -7,7 +7,7 @@
 
 use super::answers::ApiFailure;
 use super::lane::Lane;
-use super::pauses::{FIRST_PAUSE, rest};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::background;
 use serde_json::json;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Lane {
                 break;
             }
         }
-        let (mut pause, deadline) = (FIRST_PAUSE, Instant::now() + wire.timeout());
+        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + wire.timeout());
         let place = loop {
             // Another node may have just asked for the stream: its name is taken, and it is not there yet.
             let failure = match self.place().await {
@@ -58,7 +58,7 @@ impl Lane {
                 Ok(_) => ApiFailure::Transient("no server leads it".to_owned()),
                 Err(failure) => failure,
             };
-            if rest(&mut pause, deadline).await.is_err() {
+            if back_off(&mut backoff, deadline).await.is_err() {
                 return Err(failure);
             }
         };
@@ -74,9 +74,9 @@ impl Lane {
             self.lead(server).await;
         }
         wire.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
-        let (mut pause, deadline) = (FIRST_PAUSE, Instant::now() + wire.timeout());
+        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + wire.timeout());
         while !self.place().await.is_ok_and(|place| place.leader.is_some() && place.copies == 1) {
-            if rest(&mut pause, deadline).await.is_err() {
+            if back_off(&mut backoff, deadline).await.is_err() {
                 break;
             }
         }
@@ -90,12 +90,12 @@ impl Lane {
         for _ in 0..REQUESTS {
             let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
             let _ = self.wire.api_once(&what, &wanted).await;
-            let (mut pause, deadline) = (FIRST_PAUSE, Instant::now() + ELECTION);
+            let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION);
             loop {
                 if self.place().await.is_ok_and(|place| place.leader.as_deref() == Some(server)) {
                     return true;
                 }
-                if rest(&mut pause, deadline).await.is_err() {
+                if back_off(&mut backoff, deadline).await.is_err() {
                     break;
                 }
             }

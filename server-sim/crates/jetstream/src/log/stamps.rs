@@ -7,10 +7,10 @@
 use super::answers::{Stored, unreachable};
 use super::chunk::Part;
 use super::engine::Engine;
-use super::pauses::{FIRST_PAUSE, rest};
 use super::place::{self, NOTHING};
 use super::shard::Shard;
 use super::snapshots::{Snapshots, decode_part};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use hstream_store::producer_table::ProducerTable;
@@ -51,7 +51,7 @@ impl Engine {
         }
         let _turn = shard.loading.lock().await;
         let _gathering = Gathering(shard);
-        let (lags_until, mut pause) = (Instant::now() + LAGS, FIRST_PAUSE);
+        let (lags_until, mut backoff) = (Instant::now() + LAGS, REQUEST_BACKOFF);
         let mut at_leader = false;
         let mut tries = 0;
         while tries < TRIES {
@@ -99,7 +99,7 @@ impl Engine {
                     record(part, covers, &mut table, &mut last, &mut whole);
                 }
             }
-            if !whole && rest(&mut pause, lags_until).await.is_ok() {
+            if !whole && back_off(&mut backoff, lags_until).await.is_ok() {
                 // It may have been written down, or removed, a moment ago.
                 shard.lane.catch_up().await?;
                 continue;
@@ -217,13 +217,13 @@ impl Engine {
 
     pub async fn store_part(&self, subject: &str, payload: Bytes) -> Result<()> {
         let deadline = Instant::now() + self.settings.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let written = self.wire.publish_until(subject, HeaderMap::new(), payload.clone(), deadline).await;
             let Err(error) = written else { return Ok(()) };
             let reason = error.passing()?;
             let failed = || unreachable("writing the stamps of producers down", &reason);
-            rest(&mut pause, deadline).await.map_err(|()| failed())?;
+            back_off(&mut backoff, deadline).await.map_err(|()| failed())?;
         }
     }
 

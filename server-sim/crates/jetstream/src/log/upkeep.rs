@@ -4,11 +4,11 @@ use super::answers::unreachable;
 use super::engine::Engine;
 use super::front::Front;
 use super::lane::Lane;
-use super::pauses::{FIRST_PAUSE, rest};
 use super::place;
 use super::shard::Shard;
 use super::stamps::QUIET;
 use super::wire::{PublishError, Wire};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use hstream_store::{Lsn, Result, ShardId};
@@ -67,7 +67,7 @@ impl Engine {
     async fn record_trim(&self, shard: &Shard, up_to: Lsn) -> Result<()> {
         let front = Front::Trim(up_to);
         let deadline = Instant::now() + self.settings.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         let mut unreadable = None;
         loop {
             let known = shard.known()?;
@@ -92,7 +92,7 @@ impl Engine {
                 }
                 Err(error) => error.passing()?,
             };
-            rest(&mut pause, deadline).await.map_err(|()| unreachable("trimming", &reason))?;
+            back_off(&mut backoff, deadline).await.map_err(|()| unreachable("trimming", &reason))?;
         }
     }
 
@@ -102,7 +102,7 @@ impl Engine {
             super::front::Mark { id: rand::random(), tail: Some(place::NOTHING), time_ms: 0, stamped: 0 };
         let (headers, subject) = (Lane::headers(&Front::Mark(mark), shard, 0), lane.subject(shard));
         let deadline = Instant::now() + self.settings.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let reason =
                 match lane.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await {
@@ -110,7 +110,7 @@ impl Engine {
                     Ok(_) | Err(PublishError::Wrong(_)) => return Ok(()),
                     Err(error) => error.passing()?,
                 };
-            rest(&mut pause, deadline).await.map_err(|()| unreachable("creating shards", &reason))?;
+            back_off(&mut backoff, deadline).await.map_err(|()| unreachable("creating shards", &reason))?;
         }
     }
 

@@ -1,10 +1,10 @@
 //! Requests to JetStream, as they stand on the wire.
 
 use super::answers::{Answer, ApiFailure, NO_STREAM, read_answer, unreachable};
-use super::pauses::{FIRST_PAUSE, rest};
 use super::quota::Quota;
 use super::reads::Reads;
 use super::settings::LogSettings;
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::failure::{ApiError, UNSAVED};
 use async_nats::connection::State;
 use async_nats::jetstream::Context;
@@ -268,13 +268,13 @@ impl Wire {
     async fn info(&self, stream: &str, request: &Value) -> Result<serde_json::Map<String, Value>> {
         let what = format!("asking for the stream {stream}");
         let deadline = Instant::now() + self.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             match self.api(&format!("STREAM.INFO.{stream}"), request).await {
                 // Another node has just asked for it: its name is taken, and it is not there yet.
                 Err(ApiFailure::Said(error)) if error.err_code == NO_STREAM => {
-                    let rested = rest(&mut pause, deadline).await;
-                    rested.map_err(|()| unreachable(&what, &error.to_string()))?;
+                    let waited = back_off(&mut backoff, deadline).await;
+                    waited.map_err(|()| unreachable(&what, &error.to_string()))?;
                 }
                 answer => return answer.map_err(|failure| failure.into_error(&what)),
             }
@@ -364,12 +364,12 @@ impl Wire {
         request: &Value,
     ) -> Result<serde_json::Map<String, Value>, ApiFailure> {
         let deadline = Instant::now() + self.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let late = |_| Err(ApiFailure::Transient("no answer in time".into()));
             match timeout_at(deadline, self.api_once(what, request)).await.unwrap_or_else(late) {
                 Err(ApiFailure::Transient(reason)) => {
-                    if rest(&mut pause, deadline).await.is_err() {
+                    if back_off(&mut backoff, deadline).await.is_err() {
                         return Err(ApiFailure::Transient(reason));
                     }
                 }

@@ -12,15 +12,15 @@ use super::expected::Expected;
 use super::fences::Fence;
 use super::front::{Frame, Front, HEADER, Mark};
 use super::lane::Lane;
-use super::pauses::{FIRST_PAUSE, rest};
 use super::place;
 use super::shard::Shard;
 use super::wire::PublishError;
+use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::failure::WENT_BACK;
 use crate::options::FRAME_ROOM;
 use async_nats::HeaderMap;
 use bytes::{Bytes, BytesMut};
-use hstream_store::{Appended, Lsn, NewBatch, Result, StampError, StoreError, background};
+use hstream_store::{Appended, Backoff, Lsn, NewBatch, Result, StampError, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -28,8 +28,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// How long what others have stored may take to come by before it is asked for.
 const COMES_BY: Duration = Duration::from_secs(1);
 
-/// Pauses before a frame goes again that met another message of its shard under way: the first and the longest.
-const UNDER_WAY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(500));
+/// Pauses before a frame goes again that met another message of its shard under way.
+const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(500));
 
 /// How much longer than its time an append may take, because its batch stands in line with others.
 const IN_LINE: Duration = Duration::from_millis(500);
@@ -179,7 +179,7 @@ impl Engine {
         headers.insert("Nats-Rollup", "sub");
         let subject = shard.subject();
         let deadline = Instant::now() + self.settings.timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let sent = shard.lane.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline);
             let reason = match sent.await {
@@ -204,7 +204,7 @@ impl Engine {
                 Err(PublishError::Refused(reason)) => return Err(StoreError::Io(reason)),
                 Err(PublishError::Unclear(reason) | PublishError::NotSent(reason)) => reason,
             };
-            rest(&mut pause, deadline).await.map_err(|()| unreachable("marking a shard", &reason))?;
+            back_off(&mut backoff, deadline).await.map_err(|()| unreachable("marking a shard", &reason))?;
         }
     }
 
@@ -225,8 +225,8 @@ impl Engine {
         let Sent { after, expected, fences, headers, payload, deadline } = sent;
         let mut expected = Some(expected);
         let id = shard.spec.shard;
-        let mut pause = FIRST_PAUSE;
-        let mut busy = UNDER_WAY.0;
+        let mut backoff = REQUEST_BACKOFF;
+        let mut busy = BUSY_BACKOFF;
         // Whether an earlier try may have stored it.
         let mut unclear = false;
         loop {
@@ -304,13 +304,12 @@ impl Engine {
                 }
                 // Mostly our own last frame: a leader answers it a moment before it takes it off its list.
                 Err(PublishError::Busy(reason)) => {
-                    if timeout(busy, shard.moved_on(after)).await.is_ok() {
+                    if timeout(busy.next_delay(), shard.moved_on(after)).await.is_ok() {
                         if !unclear {
                             shard.state().writer().is_sure();
                         }
                         return self.landed(shard, frame.id);
                     }
-                    busy = (busy * 2).min(UNDER_WAY.1);
                     if Instant::now() < deadline {
                         continue;
                     }
@@ -338,7 +337,7 @@ impl Engine {
                     | PublishError::Refused(reason),
                 ) => reason,
             };
-            if rest(&mut pause, deadline).await.is_err() {
+            if back_off(&mut backoff, deadline).await.is_err() {
                 return Flight::Failed(with_outcome(unreachable("appending", &reason), unclear));
             }
         }

@@ -12,17 +12,19 @@
 use super::message;
 use super::state::Meta;
 use super::write::Sent;
+use crate::backoff::back_off;
 use crate::failure::{Lost, WENT_BACK};
+use hstream_store::Backoff;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// Marks of one node, each of which takes the place of the one so many before it: by then that has come everywhere.
 const MARKS: u64 = 64;
 
 /// Pauses before a mark is written again.
-const PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(20);
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A mark that does not come out of the consumer for so long says that something is wrong with that.
 const REPLACE_AFTER: Duration = Duration::from_secs(1);
@@ -61,10 +63,10 @@ impl Meta {
         let mut mark = self.write_mark(deadline).await?;
         // If all that is missing are marks, the next ones are further.
         while mark <= before {
-            if self.mirror.is_ahead() || Instant::now() + LONGEST_PAUSE >= deadline {
+            if self.mirror.is_ahead() || Instant::now() + MAX_RETRY_DELAY >= deadline {
                 return Err(self.went_back());
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(FIRST_RETRY_DELAY).await;
             mark = self.write_mark(deadline).await?;
         }
         // A consumer that is alive and brings nothing is replaced, mostly in time for a second try.
@@ -93,7 +95,7 @@ impl Meta {
 
     /// Writes a mark and returns its place.
     pub(super) async fn write_mark(&self, deadline: Instant) -> Result<u64, Lost> {
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             let number = self.barrier.marks.fetch_add(1, Ordering::Relaxed) % MARKS;
             let mark = format!("{}.{number}", self.mark);
@@ -104,12 +106,7 @@ impl Meta {
                 Sent::Conflict(_) => "a mark was refused".to_owned(),
                 Sent::Refused(error) => error.to_string(),
             };
-            let next = Instant::now() + pause;
-            if next >= deadline {
-                return Err(Lost { sent: false, why });
-            }
-            sleep_until(next).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            back_off(&mut backoff, deadline).await.map_err(|()| Lost { sent: false, why })?;
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::failure::{ApiFailure, Lost};
 use async_nats::{Message, Subscriber, jetstream};
 use bytes::Bytes;
 use futures::StreamExt as _;
+use hstream_store::Backoff;
 use serde_json::{Value, json};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,14 +29,13 @@ const LIST_WITHIN: Duration = Duration::from_secs(30);
 /// The servers forget a consumer that nobody listens to.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
 /// Pauses before the next consumer.
-const PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const CONSUMER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// Interval at which the log repeats that the bucket is deleted.
 const DELETION_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Follows the bucket until it is told to stop.
 pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
-    let mut pause = PAUSE;
+    let mut backoff = CONSUMER_BACKOFF;
     let mut logged: Option<Instant> = None;
     loop {
         let before = meta.mirror.position();
@@ -44,7 +44,7 @@ pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
             why = follow_once(&meta) => why,
         };
         if meta.mirror.position() > before {
-            pause = PAUSE;
+            backoff.reset();
         }
         if let Some(deletion) = meta.deletion()
             && logged.is_none_or(|logged| logged.elapsed() >= DELETION_LOG_INTERVAL)
@@ -55,9 +55,8 @@ pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
         tracing::debug!(why = %why.why, "changes of the metadata may have been missed, listing them again");
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = backoff.wait() => {}
         }
-        pause = (pause * 2).min(LONGEST_PAUSE);
     }
 }
 

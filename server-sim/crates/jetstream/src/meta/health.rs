@@ -9,7 +9,6 @@ use crate::attempt::Attempt;
 use bytes::Bytes;
 use hstream_store::StoreError;
 use serde_json::{Map, Value};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,22 +33,18 @@ impl Meta {
 
     /// Records whether the servers found the bucket.
     pub(super) fn note_bucket(&self, is_found: bool) {
-        let mut since = self.missing_since();
+        let mut since = self.missing_since.lock();
         *since = if is_found { None } else { since.or(Some(Instant::now())) };
     }
 
     /// The message for the operator if the bucket is deleted.
     pub(super) fn deletion(&self) -> Option<String> {
-        self.missing_since().filter(|since| since.elapsed() >= DELETED_AFTER).map(|_| {
+        self.missing_since.lock().filter(|since| since.elapsed() >= DELETED_AFTER).map(|_| {
             format!(
                 "the metadata bucket {} was deleted from NATS, and the cluster cannot serve without it: stop the nodes and \
                  restore a backup",
                 self.bucket.stream
             )
         })
-    }
-
-    fn missing_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.missing_since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,10 +4,10 @@ use super::chain::{Chain, Fate};
 use super::message::{Change, Content, REMOVAL_TTL};
 use bytes::Bytes;
 use hstream_store::{MetaChange, MetaFeeds, Result, StoreError, Versioned};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -60,16 +60,12 @@ impl Mirror {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn get(&self, key: &str) -> Result<Option<Versioned>> {
-        self.state().entries.get(key).map_or(Ok(None), |entry| entry.value(key))
+        self.state.lock().entries.get(key).map_or(Ok(None), |entry| entry.value(key))
     }
 
     pub(super) fn list(&self, prefix: &str) -> Result<Vec<(String, Versioned)>> {
-        let state = self.state();
+        let state = self.state.lock();
         let from = state.entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let mut found = Vec::new();
         for (key, entry) in from.take_while(|(key, _)| key.starts_with(prefix)) {
@@ -79,7 +75,7 @@ impl Mirror {
     }
 
     pub(super) fn last(&self, key: &str) -> Last {
-        let state = self.state();
+        let state = self.state.lock();
         state
             .entries
             .get(key)
@@ -88,7 +84,7 @@ impl Mirror {
 
     /// What a write carries that expects this version.
     pub(super) fn chain(&self, key: &str, version: u64) -> Chain {
-        let state = self.state();
+        let state = self.state.lock();
         let entry = state.entries.get(key).filter(|entry| entry.version == version);
         match entry.and_then(|entry| Some((entry, entry.change.chain.as_ref()?))) {
             Some((entry, chain)) => chain.then(version, entry.change.id),
@@ -98,7 +94,7 @@ impl Mirror {
 
     /// What became of a write that expected a version of this key.
     pub(super) fn fate(&self, key: &str, expected: u64, id: u128) -> Fate {
-        let state = self.state();
+        let state = self.state.lock();
         let Some(entry) = state.entries.get(key) else { return Fate::Unknown };
         if entry.change.id == Some(id) {
             return Fate::Stored(entry.version);
@@ -110,7 +106,7 @@ impl Mirror {
     /// Takes a change and tells those who watch, unless something later is known of its key.
     pub(super) fn take(&self, key: &str, version: u64, change: Change) {
         let now = Instant::now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(listed) = &mut state.listed {
             listed.insert(key.to_owned(), version);
         }
@@ -122,13 +118,13 @@ impl Mirror {
 
     /// Everything will come again; what does not is gone.
     pub(super) fn begin_list(&self) {
-        self.state().listed = Some(HashMap::new());
+        self.state.lock().listed = Some(HashMap::new());
     }
 
     /// Everything up to `position` has come.
     pub(super) fn end_list(&self, position: u64) {
         let now = Instant::now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let listed = state.listed.take().unwrap_or_default();
         // What was in here before is older than the end of the list, and what came in it is the last there was by then.
         let is_ahead =
@@ -149,7 +145,7 @@ impl Mirror {
 
     /// Whether the servers have lost something that is in here. That stays so: whoever read it may have acted on it.
     pub(super) fn is_ahead(&self) -> bool {
-        self.state().ahead
+        self.state.lock().ahead
     }
 
     /// The changes up to this one have come.
@@ -314,8 +310,8 @@ mod tests {
         tokio::time::advance(REMOVAL_TTL + Duration::from_secs(1)).await;
         mirror.take("b", 3, value("1"));
         assert_eq!(mirror.last("a"), Last::default());
-        assert_eq!(mirror.state().entries.len(), 1);
-        assert!(mirror.state().removed.is_empty());
+        assert_eq!(mirror.state.lock().entries.len(), 1);
+        assert!(mirror.state.lock().removed.is_empty());
     }
 
     #[test]

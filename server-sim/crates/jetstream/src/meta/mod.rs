@@ -38,9 +38,10 @@ use hstream_store::{
     Expect, Guard, MetaStore, MetaWatch, Result, StoreError, Versioned, Written, background,
 };
 use mirror::Mirror;
+use parking_lot::Mutex;
 use state::{Barrier, Meta, Outcome};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;

@@ -5,9 +5,10 @@ use super::mirror::Mirror;
 use crate::connection::Connection;
 use crate::failure::Lost;
 use hstream_store::StoreError;
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

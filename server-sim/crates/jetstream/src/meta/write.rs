@@ -8,22 +8,22 @@ use super::key;
 use super::message::{Condition, HEADER_ROOM, compose};
 use super::mirror::Last;
 use super::state::{Meta, Outcome};
+use crate::backoff::back_off;
 use crate::failure::{ApiError, Lost};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
-use hstream_store::{Expect, Guard, Result, StoreError, Written};
+use hstream_store::{Backoff, Expect, Guard, Result, StoreError, Written};
 use serde::Deserialize;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 /// Writes of one call under way at a time.
 const AT_A_TIME: usize = 64;
 /// A write that was stored is answered when this node's watches have it, or after this long.
 const SEEN_WITHIN: Duration = Duration::from_secs(1);
 /// Pauses before a write is sent again.
-const PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+const WRITE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(200));
 
 const WRONG_LAST: u32 = 10071;
 /// The same while another write of the key is on its way.
@@ -87,14 +87,14 @@ impl Write {
 /// How often, how long and how it went so far.
 struct Attempts {
     deadline: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// An earlier copy may have been stored.
     open: bool,
 }
 
 impl Attempts {
     fn until(deadline: Instant) -> Self {
-        Attempts { deadline, pause: PAUSE, open: false }
+        Attempts { deadline, backoff: WRITE_BACKOFF, open: false }
     }
 
     fn outcome(&self) -> Outcome {
@@ -102,14 +102,8 @@ impl Attempts {
     }
 
     /// Waits before the next one; false if there is no time for it.
-    async fn pause(&mut self) -> bool {
-        let next = Instant::now() + self.pause;
-        if next >= self.deadline {
-            return false;
-        }
-        sleep_until(next).await;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
-        true
+    async fn back_off(&mut self) -> bool {
+        back_off(&mut self.backoff, self.deadline).await.is_ok()
     }
 }
 
@@ -152,7 +146,7 @@ impl Meta {
                 Sent::Refused(error) => return Err(error),
                 Sent::Lost(lost) => {
                     attempts.open |= lost.sent;
-                    if !attempts.pause().await {
+                    if !attempts.back_off().await {
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
@@ -183,7 +177,7 @@ impl Meta {
                         }
                     }
                     // Another write was on its way and may not have come about.
-                    if !attempts.pause().await {
+                    if !attempts.back_off().await {
                         let lost = Lost { sent: false, why: "others write it all the time".to_owned() };
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
@@ -230,7 +224,7 @@ impl Meta {
                 Sent::Refused(error) => return Err(error),
                 Sent::Lost(lost) => {
                     attempts.open |= lost.sent;
-                    if !attempts.pause().await {
+                    if !attempts.back_off().await {
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
@@ -241,7 +235,7 @@ impl Meta {
                     if self.mirror.last(&guard.key) != (Last { version, present: true }) {
                         return conflict();
                     }
-                    if !attempts.pause().await {
+                    if !attempts.back_off().await {
                         let lost = Lost { sent: false, why: "the guard is being written".to_owned() };
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
