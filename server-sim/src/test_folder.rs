@@ -74,9 +74,19 @@ pub(crate) fn remove_left(place: &Path) {
 
 /// What the names of folders begin with that are made on this start of this machine; `None` if the system does not tell it.
 fn prefix() -> Option<String> {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let boot = boot_id()?;
     let start = boot.split('-').next().filter(|start| !start.is_empty())?;
     Some(format!("{PREFIX}{start}-"))
+}
+
+#[cfg(target_os = "linux")]
+fn boot_id() -> Option<String> {
+    procfs::sys::kernel::random::boot_id().ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn boot_id() -> Option<String> {
+    None
 }
 
 /// Locks a folder of this user. `None` if it has an owner, is gone, or is a link.

@@ -3,6 +3,7 @@
 use super::command::Command;
 use crate::query::{Requested, journals};
 use crate::signals::Signals;
+use crate::store::Backoff;
 use crate::store::jetstream::JetStreamOptions;
 use crate::store::jetstream::backup::{
     Backup, BackupError, Moment, Progress, Restore, Restored, format_bytes,
@@ -18,8 +19,10 @@ use tokio_util::sync::CancellationToken;
 const SHORT_PASS: Duration = Duration::from_secs(2);
 /// Passes at most: what comes faster than it is copied is copied behind the moment.
 const MAX_PASSES: usize = 10;
-/// Time that nodes get to let their queries stand still: at first, and at most.
-const QUIESCE_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// Time that nodes get to quiesce their queries in the first attempt.
+const FIRST_QUIESCE_DELAY: Duration = Duration::from_millis(50);
+/// The same in the last attempt.
+const MAX_QUIESCE_DELAY: Duration = Duration::from_secs(2);
 /// How often the commands say how far they are.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -79,14 +82,15 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
 /// Finds a moment in which all queries stand still, and copies everything up to there.
 async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
     let meta = backup.meta();
-    let (mut patience, longest) = QUIESCE_DELAYS;
+    let mut backoff = Backoff::new(FIRST_QUIESCE_DELAY, MAX_QUIESCE_DELAY);
     loop {
+        let delay = backoff.next_delay();
         let has_queries = !journals(&*meta).await?.is_empty();
         let since = Instant::now();
         let moment = if has_queries {
             let requested = Requested::new(meta.clone()).await?;
             // Nodes do not answer: the journals show whether it was long enough.
-            sleep(patience).await;
+            sleep(delay).await;
             let moment = backup.moment(is_number_of_run).await;
             requested.take_back().await?;
             print_line(&format!("queries stood still for {:.2} s", since.elapsed().as_secs_f32()));
@@ -99,10 +103,9 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
         if is_still && (journals.is_empty() || Requested::journals_are_kept(since)) {
             return Ok(moment);
         }
-        if patience >= longest {
+        if delay >= MAX_QUIESCE_DELAY {
             return Err(BackupError::Restless);
         }
-        patience = (patience * 2).min(longest);
     }
 }
 

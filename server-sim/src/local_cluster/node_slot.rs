@@ -7,10 +7,10 @@ use super::status::NodeStatus;
 use super::store::SharedStore;
 use crate::cluster::Members;
 use crate::node::NodeConfig;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -96,13 +96,9 @@ impl NodeSlot {
         self.id
     }
 
-    fn config(&self) -> MutexGuard<'_, NodeConfig> {
-        self.config.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Changes what its next run is told, but for what others know it by.
     pub(super) fn reconfigure(&self, change: impl FnOnce(&mut NodeConfig)) {
-        let mut config = self.config();
+        let mut config = self.config.lock();
         let (port, internal_port) = (config.port, config.internal_port);
         change(&mut config);
         (config.server_id, config.port, config.internal_port) = (self.id, port, internal_port);
@@ -110,16 +106,12 @@ impl NodeSlot {
 
     /// Where it answers HTTP.
     pub(super) fn http_address(&self) -> Option<SocketAddr> {
-        self.config().http.map(|http| http.address)
+        self.config.lock().http.map(|http| http.address)
     }
 
     /// Where other nodes reach it.
     pub(super) fn addresses(&self) -> [SocketAddr; 2] {
         [self.client, self.internal]
-    }
-
-    fn partitioned(&self) -> MutexGuard<'_, BTreeSet<u32>> {
-        self.partitioned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn cannot(&self, what: &'static str, state: &State) -> TestClusterError {
@@ -143,7 +135,7 @@ impl NodeSlot {
         match state.take() {
             State::Running(machine) => {
                 let stopped = machine.stop(grace).await;
-                *state = State::Stopped(ReservedPorts::of(&self.config()));
+                *state = State::Stopped(ReservedPorts::of(&self.config.lock()));
                 stopped
             }
             other => {
@@ -219,9 +211,9 @@ impl NodeSlot {
                 return Err(error);
             }
         }
-        let mut config = self.config().clone();
+        let mut config = self.config.lock().clone();
         let mut machine = boot_again(&mut config, store).await?;
-        *self.config() = config.clone();
+        *self.config.lock() = config.clone();
         // What is broken around it is so before it wakes up.
         machine.net.block(self.partitioned_addresses(others));
         if self.cut.load(Ordering::SeqCst) {
@@ -233,7 +225,7 @@ impl NodeSlot {
     }
 
     fn partitioned_addresses(&self, others: &[NodeSlot]) -> Vec<SocketAddr> {
-        let partitioned = self.partitioned();
+        let partitioned = self.partitioned.lock();
         others
             .iter()
             .filter(|other| partitioned.contains(&other.id()))
@@ -243,7 +235,7 @@ impl NodeSlot {
 
     /// Loses packets to and from these nodes from now on.
     pub(super) async fn partition_from(&self, others: &[&NodeSlot]) {
-        self.partitioned().extend(others.iter().map(|other| other.id()));
+        self.partitioned.lock().extend(others.iter().map(|other| other.id()));
         if let Some(machine) = self.state.lock().await.machine() {
             machine.net.block(others.iter().flat_map(|other| other.addresses()));
         }
@@ -252,7 +244,7 @@ impl NodeSlot {
     /// Ends that for all nodes.
     pub(super) async fn rejoin(&self, others: &[NodeSlot]) {
         let partitioned = self.partitioned_addresses(others);
-        self.partitioned().clear();
+        self.partitioned.lock().clear();
         if let Some(machine) = self.state.lock().await.machine() {
             machine.net.unblock(partitioned);
         }

@@ -1,6 +1,7 @@
 //! Making a node stand still.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -20,21 +21,20 @@ struct PauseState {
 impl Pause {
     /// Holds the runtime; the receiver hears when it stands still, which is when its worker is done with what it is at.
     pub(super) fn hold(&self, runtime: &Handle) -> oneshot::Receiver<()> {
-        *self.state.held.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.state.held.lock() = true;
         let (still, heard) = oneshot::channel();
         let state = self.state.clone();
         runtime.spawn(async move {
             // Fails when nobody waits any more.
             let _ = still.send(());
-            let held = state.held.lock().unwrap_or_else(PoisonError::into_inner);
-            let _held = state.released.wait_while(held, |held| *held);
+            state.released.wait_while(&mut state.held.lock(), |held| *held);
         });
         heard
     }
 
     /// Lets it go on.
     pub(super) fn release(&self) {
-        *self.state.held.lock().unwrap_or_else(PoisonError::into_inner) = false;
+        *self.state.held.lock() = false;
         self.state.released.notify_all();
     }
 }

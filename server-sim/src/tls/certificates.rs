@@ -6,9 +6,10 @@
 use super::error::TlsError;
 use super::files::TlsFiles;
 use hstreamdb_proto::written::encoding;
+use parking_lot::{Mutex, RwLock};
 use std::fmt::Debug;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
@@ -53,11 +54,11 @@ struct Current<T: ?Sized>(RwLock<Arc<T>>);
 
 impl<T: ?Sized> Current<T> {
     fn get(&self) -> Arc<T> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     fn set(&self, new: Arc<T>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.0.write() = new;
     }
 }
 
@@ -80,7 +81,7 @@ impl Certificates {
     /// As [`Certificates::read`].
     pub(crate) fn renew(&self) -> Result<bool, TlsError> {
         let new = Contents::read(&self.files)?;
-        let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contents = self.contents.lock();
         if *contents == new {
             return Ok(false);
         }

@@ -1,10 +1,8 @@
 //! Ports for servers that have to keep theirs while they are away.
 
+use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
-use std::{
-    net::{Ipv4Addr, SocketAddr, UdpSocket},
-    sync::{Mutex, PoisonError},
-};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 /// A port of the loopback interface, TCP and UDP, kept as long as this lives: no socket that asks for any free port is given it,
 /// neither here nor in another process. A server can listen there, go away and come back; without one, whoever connects is
@@ -45,7 +43,7 @@ pub fn free_port() -> u16 {
     static RESERVED: Mutex<Vec<Port>> = Mutex::new(Vec::new());
     let port = Port::keep();
     let number = port.number();
-    RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(port);
+    RESERVED.lock().push(port);
     number
 }
 

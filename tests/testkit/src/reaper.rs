@@ -4,12 +4,13 @@
 //! run is killed. So one small shell waits at the other end of a pipe for as long as this process lives; when the pipe
 //! closes, it kills and removes what is left. It needs no `unsafe` and works wherever there is a `/bin/sh`.
 
+use parking_lot::Mutex;
 use std::{
     io::Write as _,
     os::unix::process::CommandExt as _,
     path::Path,
     process::{Child, Command, Stdio},
-    sync::{LazyLock, Mutex, PoisonError},
+    sync::LazyLock,
 };
 
 /// Reads `+ PID`, `- PID` and `/ FOLDER`. Signals that end a whole foreground group must not end the leash first.
@@ -63,7 +64,7 @@ pub(crate) fn remove_at_end(folder: &Path) {
 }
 
 fn send_line(line: &str) {
-    let mut shell = REAPER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shell = REAPER.lock();
     if let Some(input) = shell.as_mut().and_then(|shell| shell.stdin.as_mut()) {
         // Without the shell there is still the drop.
         let _ = input.write_all(line.as_bytes());

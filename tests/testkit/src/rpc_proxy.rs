@@ -10,11 +10,12 @@ use crate::{
 use anyhow::{Context as _, Result};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api;
+use parking_lot::Mutex;
 use std::{
     convert::Infallible,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU16, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
@@ -68,21 +69,9 @@ impl Drop for DelayedAppend {
 }
 
 impl Shared {
-    fn upstream(&self) -> MutexGuard<'_, Channel> {
-        self.upstream.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn fault(&self) -> MutexGuard<'_, Fault> {
-        self.fault.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn canned(&self) -> MutexGuard<'_, Option<(String, Status)>> {
-        self.canned.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Uses up one lost reply to `method`.
     fn lose_reply(&self, method: &str) -> bool {
-        match (method, &mut *self.fault()) {
+        match (method, &mut *self.fault.lock()) {
             ("Append" | "AppendBatches", Fault::LoseReplies(left))
             | ("ReadShard" | "CreateShardReader", Fault::LoseReaderReplies(left))
                 if *left > 0 =>
@@ -137,7 +126,7 @@ impl RpcProxy {
     /// # Errors
     /// As [`RpcProxy::start`].
     pub fn point_at(&self, upstream_port: u16) -> Result<()> {
-        *self.shared.upstream() = channel(upstream_port)?;
+        *self.shared.upstream.lock() = channel(upstream_port)?;
         Ok(())
     }
 
@@ -158,12 +147,12 @@ impl RpcProxy {
 
     /// What happens to calls from now on.
     pub fn set(&self, fault: Fault) {
-        *self.shared.fault() = fault;
+        *self.shared.fault.lock() = fault;
     }
 
     /// Answers every call of `method` with this status from now on; the server is not asked.
     pub fn answer(&self, method: &str, status: i32, message: &str) {
-        *self.shared.canned() = Some((method.to_owned(), Status::new(status.into(), message)));
+        *self.shared.canned.lock() = Some((method.to_owned(), Status::new(status.into(), message)));
     }
 
     /// Appends that were held up and have not been answered by the server.
@@ -219,12 +208,12 @@ impl Service<Request> for Proxy {
 impl Proxy {
     async fn pass(&mut self, mut request: Request) -> Result<Response, tonic::transport::Error> {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
-        let canned = self.shared.canned().clone();
+        let canned = self.shared.canned.lock().clone();
         if let Some((_, status)) = canned.as_ref().filter(|(of, _)| *of == method) {
             return Ok(status.clone().into_http());
         }
         let single = self.shared.broken.needs_single_appends()
-            || self.shared.fault().needs_single_appends()
+            || self.shared.fault.lock().needs_single_appends()
             || canned.is_some_and(|(of, _)| of == "Append");
         if single && method == "AppendBatches" {
             return Ok(Status::unimplemented(method).into_http());
@@ -254,7 +243,7 @@ impl Proxy {
             | Fault::DropPolicies
             | Fault::DropReports
             | Fault::Published
-            | Fault::WrongErrors => *self.shared.fault(),
+            | Fault::WrongErrors => *self.shared.fault.lock(),
             broken => broken,
         };
         if let Some(answer) = fault.instead(method) {
@@ -332,7 +321,7 @@ impl Proxy {
     }
 
     async fn forward(&mut self, request: Request) -> Result<Response, tonic::transport::Error> {
-        let mut channel = self.shared.upstream().clone();
+        let mut channel = self.shared.upstream.lock().clone();
         std::future::poll_fn(|cx| channel.poll_ready(cx)).await?;
         channel.call(request).await
     }

@@ -3,8 +3,9 @@
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase};
 use crate::http::context::HttpContext;
 use crate::store::{background, now_ms};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -44,7 +45,7 @@ impl History {
             loop {
                 let Some(node) = of.upgrade() else { return };
                 let now = members.borrow_and_update().clone();
-                lock(&kept).note(&now, !node.as_server().log.figures().is_writable, now_ms());
+                kept.lock().note(&now, !node.as_server().log.figures().is_writable, now_ms());
                 drop(node);
                 // The log sends no notice when it stops accepting appends.
                 if let Ok(Err(_)) = timeout(POLL_INTERVAL, members.changed()).await {
@@ -63,15 +64,11 @@ impl History {
 
     /// Since when a node is in its present state and phase, in milliseconds since 1970, if this node has seen it change.
     pub(super) fn since_ms(&self, member: &Member, is_read_only: bool) -> Option<u64> {
-        let seen = lock(&self.seen);
+        let seen = self.seen.lock();
         let condition = seen.0.get(&member.id)?;
         let is_read_only = is_read_only && member.phase == Phase::Running;
         condition.is_of(member, is_read_only).then_some(condition.since_ms)?
     }
-}
-
-fn lock(seen: &Mutex<Conditions>) -> MutexGuard<'_, Conditions> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Conditions {

@@ -27,8 +27,8 @@ pub use event::{Event, Id, Outcome, Promise};
 pub use payload::{payload, record_of};
 pub use violation::{Violation, Violations};
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Everything that happened in one run, in the order in which it was noticed.
 #[derive(Debug, Default)]
@@ -47,18 +47,14 @@ impl From<Vec<Event>> for History {
 }
 
 impl History {
-    fn lock(&self) -> MutexGuard<'_, Vec<Event>> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds an event.
     pub fn note(&self, event: Event) {
-        self.lock().push(event);
+        self.events.lock().push(event);
     }
 
     /// All events so far.
     pub fn events(&self) -> Vec<Event> {
-        self.lock().clone()
+        self.events.lock().clone()
     }
 
     /// A new caller of appends.
@@ -139,7 +135,7 @@ impl History {
     /// # Errors
     /// All that must not have happened.
     pub fn check(&self) -> Result<Summary, Violations> {
-        check::check(&self.lock())
+        check::check(&self.events.lock())
     }
 }
 

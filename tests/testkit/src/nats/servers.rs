@@ -6,12 +6,13 @@ use super::peer::Peer;
 use super::ports::Ports;
 use crate::reaper;
 use anyhow::{Context as _, Result, bail, ensure};
+use parking_lot::{Mutex, MutexGuard};
 use std::{
     fmt,
     path::Path,
     process::Command,
     sync::{
-        Arc, LazyLock, Mutex, MutexGuard, PoisonError,
+        Arc, LazyLock,
         atomic::{AtomicU32, Ordering},
     },
     time::{Duration, Instant},
@@ -281,17 +282,17 @@ impl Nats {
 impl Shared {
     fn peer(&self, number: usize) -> Result<MutexGuard<'_, Peer>> {
         let peer = self.peers.get(number).with_context(|| format!("there is no peer {number}"))?;
-        Ok(peer.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(peer.lock())
     }
 
     /// What those that run say.
     fn running(&self) -> Vec<super::monitor::Monitor> {
-        let peers = self.peers.iter().map(|peer| peer.lock().unwrap_or_else(PoisonError::into_inner));
+        let peers = self.peers.iter().map(|peer| peer.lock());
         peers.filter(|peer| peer.runs()).map(|peer| peer.monitor.clone()).collect()
     }
 
     fn number(&self, name: &str) -> Result<usize> {
-        let of = |peer: &Mutex<Peer>| peer.lock().unwrap_or_else(PoisonError::into_inner).name == name;
+        let of = |peer: &Mutex<Peer>| peer.lock().name == name;
         self.peers.iter().position(of).with_context(|| format!("nobody is called {name}"))
     }
 
@@ -315,11 +316,7 @@ impl Shared {
             }
             let Err(missing) = self.look() else { return Ok(()) };
             if Instant::now() > end {
-                let words: Vec<_> = self
-                    .peers
-                    .iter()
-                    .map(|peer| peer.lock().unwrap_or_else(PoisonError::into_inner).last_words())
-                    .collect();
+                let words: Vec<_> = self.peers.iter().map(|peer| peer.lock().last_words()).collect();
                 bail!(
                     "NATS was not ready within {READY_TIMEOUT:?}: {missing:#}; it said:\n{}",
                     words.join("\n--\n")
