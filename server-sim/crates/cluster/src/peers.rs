@@ -18,7 +18,7 @@ const CONNECTION_WINDOW: u32 = MAX_CALLS as u32 * STREAM_WINDOW;
 /// Connections that are kept. More nodes than any cluster has.
 const MAX_CHANNELS: usize = 256;
 /// How long a connection may take to open.
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A silent node is asked for a sign of life this often while calls are open, and given up after the timeout, by both ends.
 /// Gossip is slower, and does not see a path that breaks for one of two protocols.
 pub const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -30,18 +30,18 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Peers {
     net: Net,
     channels: Mutex<HashMap<SocketAddr, Channel>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Peers {
     /// Calls through this network.
     pub fn new(net: Net) -> Self {
-        Peers { net, channels: Mutex::default(), places: Arc::new(Semaphore::new(MAX_CALLS)) }
+        Peers { net, channels: Mutex::default(), permits: Arc::new(Semaphore::new(MAX_CALLS)) }
     }
 
     /// The right to one more long call, if there is room.
     pub fn place(&self) -> Option<OwnedSemaphorePermit> {
-        self.places.clone().try_acquire_owned().ok()
+        self.permits.clone().try_acquire_owned().ok()
     }
 
     /// The connection to the node with this internal address. Does not wait; a call waits until it is open.
@@ -54,7 +54,7 @@ impl Peers {
             return Ok(channel.clone());
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT_WITHIN)
+            .connect_timeout(CONNECT_TIMEOUT)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .http2_keep_alive_interval(KEEPALIVE)

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Bytes that a consumer of the plain stream asks for at a time: far less than what makes the servers cut it off.
-const ASKED_FOR: usize = 8 << 20;
+const FETCH_BYTES: usize = 8 << 20;
 
 /// How a load looks: `in_flight` callers, each with one batch of `batch` bytes under way.
 #[derive(Debug, Clone, Copy)]
@@ -192,7 +192,7 @@ async fn plain(nats: &Nats, shape: Shape, number: u32) -> (f64, f64) {
     };
     let consumer = stream.create_consumer(consumer).await.expect("a consumer");
     nats.ready().await.expect("leaders");
-    let at_a_time = (ASKED_FOR / shape.batch).min(1024);
+    let at_a_time = (FETCH_BYTES / shape.batch).min(1024);
     let messages = consumer.stream().max_messages_per_batch(at_a_time).messages().await;
     let mut messages = messages.expect("messages");
     for _ in 0..written.batches {

@@ -32,7 +32,7 @@ enum Messages {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Way {
+struct Method {
     name: &'static str,
     messages: Messages,
     /// The header that names the sequence of the message before.
@@ -41,12 +41,12 @@ struct Way {
     followed: bool,
 }
 
-const fn followed(name: &'static str, messages: Messages, check: Option<&'static str>) -> Way {
-    Way { name, messages, check, followed: true }
+const fn followed(name: &'static str, messages: Messages, check: Option<&'static str>) -> Method {
+    Method { name, messages, check, followed: true }
 }
 
-const WAYS: [Way; 7] = [
-    Way { name: "plain publishing, MiB/s", messages: Messages::OfBatches, check: None, followed: false },
+const METHODS: [Method; 7] = [
+    Method { name: "plain publishing, MiB/s", messages: Messages::OfBatches, check: None, followed: false },
     followed("no check, every batch in flight", Messages::OfBatches, None),
     followed("the lane's sequence predicted, every batch in flight", Messages::OfBatches, Some(OF_LANE)),
     followed("the lane's sequence predicted, two frames in flight", Messages::Frames(2), Some(OF_LANE)),
@@ -76,20 +76,20 @@ async fn main() {
 }
 
 async fn compare(nats: &Nats) {
-    let mut rates = vec![[const { Vec::new() }; LOADS.len()]; WAYS.len()];
+    let mut rates = vec![[const { Vec::new() }; LOADS.len()]; METHODS.len()];
     for round in 0..setting("HSTREAM_BENCH_ROUNDS", 5) as usize {
         for (load, (batch, waiting)) in LOADS.into_iter().enumerate() {
-            for turn in 0..WAYS.len() {
-                let way = (turn + round) % WAYS.len();
-                rates[way][load].push(measure(nats, WAYS[way], batch, waiting).await);
+            for turn in 0..METHODS.len() {
+                let way = (turn + round) % METHODS.len();
+                rates[way][load].push(measure(nats, METHODS[way], batch, waiting).await);
             }
         }
     }
     let medians: Vec<_> = rates.into_iter().map(|loads| loads.map(median)).collect();
     let plain = medians[0];
     println!("| | 64 KiB | 256 KiB |\n| --- | --- | --- |");
-    println!("| {} | {:.0} | {:.0} |", WAYS[0].name, plain[0], plain[1]);
-    for (way, rate) in WAYS.iter().zip(&medians).skip(1) {
+    println!("| {} | {:.0} | {:.0} |", METHODS[0].name, plain[0], plain[1]);
+    for (way, rate) in METHODS.iter().zip(&medians).skip(1) {
         println!(
             "| {} | {:.0} % | {:.0} % |",
             way.name,
@@ -100,7 +100,7 @@ async fn compare(nats: &Nats) {
 }
 
 /// MiB/s that the servers acknowledge.
-async fn measure(nats: &Nats, way: Way, batch: usize, waiting: usize) -> f64 {
+async fn measure(nats: &Nats, way: Method, batch: usize, waiting: usize) -> f64 {
     let mut lane = Lane::create(nats).await;
     let follower = match way.followed {
         true => Some(lane.follow().await),
@@ -190,7 +190,7 @@ impl Lane {
         self.context.publish_with_headers(self.name.clone(), headers, body).await.expect("is sent")
     }
 
-    async fn append_for(&mut self, lasts: Duration, way: Way, batches: &[Bytes]) -> Stored {
+    async fn append_for(&mut self, lasts: Duration, way: Method, batches: &[Bytes]) -> Stored {
         let (in_flight, each) = match way.messages {
             Messages::OfBatches => (batches.len(), 1),
             Messages::Frames(frames) => (frames, batches.len() / frames),

@@ -8,7 +8,7 @@ const RESERVE_DIVISOR: u64 = 8;
 
 /// The limits that apply to streams with a given number of replicas. Byte counts include all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Allowance {
+pub(crate) struct AccountLimits {
     /// `R1`, `R3` and so on; `None` if the account has one limit for all streams.
     pub tier: Option<String>,
     /// `None` if storage is unlimited.
@@ -22,9 +22,9 @@ pub(crate) struct Allowance {
     pub max_reservation: Option<u64>,
 }
 
-impl Allowance {
+impl AccountLimits {
     /// Reads the answer to `$JS.API.INFO`. `None` if the account has tiers, and none for this number of replicas.
-    pub fn of(account: &Map<String, Value>, replicas: u32) -> Option<Allowance> {
+    pub fn of(account: &Map<String, Value>, replicas: u32) -> Option<AccountLimits> {
         let replicas = u64::from(replicas.max(1));
         let tiers = account.get("tiers").and_then(Value::as_object).filter(|tiers| !tiers.is_empty());
         let tier = tiers.map(|_| format!("R{replicas}"));
@@ -40,7 +40,7 @@ impl Allowance {
         let reserved = count("reserved_storage");
         let unreserved =
             storage.map(|storage| storage.saturating_sub(reserved.saturating_mul(replicas)) / replicas);
-        Some(Allowance {
+        Some(AccountLimits {
             tier,
             limit: storage,
             used: count("storage"),
@@ -76,14 +76,14 @@ mod tests {
     fn only_the_limit_of_a_tier_is_multiplied_by_its_replicas() {
         let usage =
             json!({ "storage": 30, "streams": 2, "limits": { "max_storage": 900, "max_streams": 5 } });
-        let flat = Allowance::of(usage.as_object().unwrap(), 3).unwrap();
+        let flat = AccountLimits::of(usage.as_object().unwrap(), 3).unwrap();
         assert_eq!((flat.limit, flat.max_reservation, flat.free_streams), (Some(900), Some(300), Some(3)));
         let tiered = json!({ "tiers": { "R3": usage } });
-        let tier = Allowance::of(tiered.as_object().unwrap(), 3).unwrap();
+        let tier = AccountLimits::of(tiered.as_object().unwrap(), 3).unwrap();
         assert_eq!((tier.limit, tier.max_reservation, tier.used), (Some(2700), Some(900), 30));
-        assert_eq!(Allowance::of(tiered.as_object().unwrap(), 1), None);
+        assert_eq!(AccountLimits::of(tiered.as_object().unwrap(), 1), None);
         let unlimited = json!({ "limits": { "max_storage": -1, "max_streams": -1 } });
-        let unlimited = Allowance::of(unlimited.as_object().unwrap(), 3).unwrap();
+        let unlimited = AccountLimits::of(unlimited.as_object().unwrap(), 3).unwrap();
         assert_eq!((unlimited.limit, unlimited.max_reservation, unlimited.free_streams), (None, None, None));
     }
 }

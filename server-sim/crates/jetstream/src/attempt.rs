@@ -1,11 +1,11 @@
 //! The ways in which one attempt to open the store can fail.
 
-use crate::failure::Lost;
+use crate::failure::NoResponse;
 use crate::open_error::OpenError;
 
 /// What one attempt to open ended with.
 #[derive(Debug)]
-pub(crate) enum Attempt {
+pub(crate) enum AttemptError {
     /// Trying again changes nothing.
     Final(OpenError),
     /// Nobody answered; that may be better later.
@@ -14,14 +14,14 @@ pub(crate) enum Attempt {
     Later(OpenError),
 }
 
-impl From<OpenError> for Attempt {
+impl From<OpenError> for AttemptError {
     fn from(error: OpenError) -> Self {
-        Attempt::Final(error)
+        AttemptError::Final(error)
     }
 }
 
-impl From<Lost> for Attempt {
-    fn from(lost: Lost) -> Self {
-        Attempt::Again(lost.why)
+impl From<NoResponse> for AttemptError {
+    fn from(lost: NoResponse) -> Self {
+        AttemptError::Again(lost.why)
     }
 }

@@ -1,21 +1,21 @@
 //! What is looked at before a store is used, so that what is wrong is said at the start and not at the first append.
 
-use super::attempt::Attempt;
+use super::attempt::AttemptError;
 use super::connection::Connection;
 use super::failure::{ApiFailure, NOT_ENABLED, NOT_ENABLED_FOR_ACCOUNT};
 use super::open_error::OpenError;
-use super::options::{FRAME_ROOM, JetStreamOptions};
+use super::options::{FRAME_OVERHEAD, JetStreamOptions};
 use tokio::time::Instant;
 
-/// [`OLDEST`](super::open_error::OLDEST) as numbers.
-const OLDEST_PARTS: (u32, u32) = (2, 12);
+/// [`MIN_VERSION`](super::open_error::MIN_VERSION) as numbers.
+const MIN_VERSION_PARTS: (u32, u32) = (2, 12);
 
 /// Looks at the server that this node is connected to, and whether the account may keep anything.
-pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -> Result<(), Attempt> {
+pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -> Result<(), AttemptError> {
     let info = connection.client().server_info();
     let server =
         || if info.server_name.is_empty() { info.server_id.clone() } else { info.server_name.clone() };
-    if version(&info.version).is_none_or(|version| version < OLDEST_PARTS) {
+    if version(&info.version).is_none_or(|version| version < MIN_VERSION_PARTS) {
         return Err(OpenError::TooOld { server: server(), found: info.version.clone() }.into());
     }
     if is_faulty(&info.version) {
@@ -26,7 +26,7 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
             info.version
         );
     }
-    let needed = options.max_batch_bytes.saturating_add(FRAME_ROOM);
+    let needed = options.max_batch_bytes.saturating_add(FRAME_OVERHEAD);
     if info.max_payload < needed {
         return Err(OpenError::SmallPayload { server: server(), found: info.max_payload, needed }.into());
     }
@@ -39,7 +39,9 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
         {
             Err(off(error.to_string()).into())
         }
-        Err(ApiFailure::Refused(error)) if error.is_passing() => Err(Attempt::Again(error.to_string())),
+        Err(ApiFailure::Refused(error)) if error.is_transient() => {
+            Err(AttemptError::Again(error.to_string()))
+        }
         Err(ApiFailure::Refused(error)) => Err(OpenError::Denied {
             url: options.url.to_string(),
             what: "say what this account may use".to_owned(),
@@ -50,7 +52,7 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
         Err(ApiFailure::Lost(lost)) if !lost.sent && !info.jetstream && info.cluster.is_none() => {
             Err(off("the server does not offer it".to_owned()).into())
         }
-        Err(ApiFailure::Lost(lost)) => Err(Attempt::Again(lost.why)),
+        Err(ApiFailure::Lost(lost)) => Err(AttemptError::Again(lost.why)),
     }
 }
 
@@ -88,7 +90,7 @@ mod tests {
             ("", false),
             ("x", false),
         ] {
-            assert_eq!(version(text).is_some_and(|version| version >= OLDEST_PARTS), fits, "{text}");
+            assert_eq!(version(text).is_some_and(|version| version >= MIN_VERSION_PARTS), fits, "{text}");
         }
     }
 }

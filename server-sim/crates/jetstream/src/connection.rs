@@ -3,9 +3,9 @@
 //! Metadata and leases have one for themselves: a lease that is not renewed in time is lost, so its renewal must not wait behind
 //! records, whichever way those go.
 
-use super::attempt::Attempt;
+use super::attempt::AttemptError;
 use super::credentials::Credentials;
-use super::failure::{ApiError, ApiFailure, Lost};
+use super::failure::{ApiError, ApiFailure, NoResponse};
 use super::log::LogConnections;
 use super::open_error::OpenError;
 use super::url::Login;
@@ -30,13 +30,13 @@ use tokio::time::{Instant, timeout_at};
 /// A server that is silent for twice as long is given up.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// How long one server may take to let this node in.
-const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+const SERVER_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest pause between two attempts to connect again.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// A server that does not answer is asked again after this long, unless the call ends earlier.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two looks whether the connection is back.
-const LOOK: Duration = Duration::from_millis(50);
+const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What one store has in common: connections that come back, and who it is.
 pub(crate) struct Connection {
@@ -53,18 +53,18 @@ pub(crate) struct Connection {
 
 /// What a connection is for, as the servers and the log name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Use {
+enum ConnectionRole {
     Metadata,
     Appends,
     Reads,
 }
 
-impl Use {
+impl ConnectionRole {
     fn name(self) -> &'static str {
         match self {
-            Use::Metadata => "metadata",
-            Use::Appends => "appends",
-            Use::Reads => "reads",
+            ConnectionRole::Metadata => "metadata",
+            ConnectionRole::Appends => "appends",
+            ConnectionRole::Reads => "reads",
         }
     }
 }
@@ -77,14 +77,14 @@ impl fmt::Debug for Connection {
 
 impl Connection {
     /// Connects once; afterwards the connection comes back by itself, for ever.
-    pub(super) async fn open(options: &JetStreamOptions) -> Result<Arc<Connection>, Attempt> {
+    pub(super) async fn open(options: &JetStreamOptions) -> Result<Arc<Connection>, AttemptError> {
         let url = &options.url;
         check_files(options)?;
         let (lost, losses) = watch::channel(0);
         let (client, appends, reads) = tokio::try_join!(
-            dial(options, Use::Metadata, lost),
-            dial(options, Use::Appends, watch::Sender::new(0)),
-            dial(options, Use::Reads, watch::Sender::new(0)),
+            dial(options, ConnectionRole::Metadata, lost),
+            dial(options, ConnectionRole::Appends, watch::Sender::new(0)),
+            dial(options, ConnectionRole::Reads, watch::Sender::new(0)),
         )?;
         let log = LogConnections { writes: jetstream::new(appends), reads };
         let context = jetstream::new(client.clone());
@@ -137,12 +137,15 @@ impl Connection {
     }
 
     /// Waits until there is a connection.
-    pub(crate) async fn connected(&self, deadline: Instant) -> Result<(), Lost> {
+    pub(crate) async fn connected(&self, deadline: Instant) -> Result<(), NoResponse> {
         while self.client.connection_state() != State::Connected {
             if Instant::now() >= deadline {
-                return Err(Lost { sent: false, why: "there is no connection to a NATS server".to_owned() });
+                return Err(NoResponse {
+                    sent: false,
+                    why: "there is no connection to a NATS server".to_owned(),
+                });
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
         }
         Ok(())
     }
@@ -155,7 +158,7 @@ impl Connection {
         headers: Option<HeaderMap>,
         payload: Bytes,
         deadline: Instant,
-    ) -> Result<Message, Lost> {
+    ) -> Result<Message, NoResponse> {
         // Without a connection a message would wait in the client and be sent whenever that comes back. One that the client took
         // before it noticed the loss is sent late all the same.
         self.connected(deadline).await?;
@@ -165,8 +168,8 @@ impl Connection {
         if let Some(headers) = headers {
             request = request.headers(headers);
         }
-        let lost = |sent, why: &str| Err(Lost { sent, why: why.to_owned() });
-        let until = deadline.min(Instant::now() + ASK_AGAIN);
+        let lost = |sent, why: &str| Err(NoResponse { sent, why: why.to_owned() });
+        let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         let answer = async {
             tokio::select! {
                 biased;
@@ -199,7 +202,7 @@ impl Connection {
         let payload = if body.is_null() { Bytes::new() } else { Bytes::from(body.to_string()) };
         let answer = self.request(format!("$JS.API.{verb}"), None, payload, deadline).await?;
         let odd = |error: serde_json::Error| {
-            ApiFailure::Lost(Lost {
+            ApiFailure::Lost(NoResponse {
                 sent: true,
                 why: format!("the answer of the NATS server to {verb} is malformed: {error}"),
             })
@@ -223,9 +226,9 @@ impl Connection {
 /// Opens a connection. `lost` counts how often it is lost.
 async fn dial(
     options: &JetStreamOptions,
-    what_for: Use,
+    what_for: ConnectionRole,
     lost: watch::Sender<u64>,
-) -> Result<Client, Attempt> {
+) -> Result<Client, AttemptError> {
     let url = &options.url;
     let login = match options.credentials.clone() {
         Some(path) => ConnectOptions::with_auth_callback(move |nonce| {
@@ -237,16 +240,16 @@ async fn dial(
         .name(format!("hstream-server {}", what_for.name()))
         .require_tls(url.tls())
         .ping_interval(PING_INTERVAL)
-        .connection_timeout(CONNECT_WITHIN)
+        .connection_timeout(SERVER_CONNECT_TIMEOUT)
         .max_reconnects(None)
-        .reconnect_delay_callback(pause)
+        .reconnect_delay_callback(reconnect_delay)
         // Every call says how long it waits.
         .request_timeout(None)
         .event_callback(move |event| {
             if matches!(event, Event::Disconnected) {
                 lost.send_modify(|times| *times += 1);
             }
-            tell(what_for, &event);
+            log_event(what_for, &event);
             std::future::ready(())
         });
     connect = match url.login() {
@@ -269,17 +272,17 @@ async fn dial(
             false => format!("{scheme}://{host}:{port}").parse(),
         })
         .collect();
-    let servers = servers.map_err(|error: io::Error| Attempt::Again(error.to_string()))?;
+    let servers = servers.map_err(|error: io::Error| AttemptError::Again(error.to_string()))?;
     connect.connect(servers).await.map_err(|error| refusal(url, &error))
 }
 
 /// Before the next attempt to connect again.
-fn pause(attempts: usize) -> Duration {
+fn reconnect_delay(attempts: usize) -> Duration {
     let steps = u32::try_from(attempts.saturating_sub(1)).unwrap_or(u32::MAX);
-    Duration::from_millis(50).saturating_mul(steps).min(LONGEST_PAUSE)
+    Duration::from_millis(50).saturating_mul(steps).min(MAX_RECONNECT_DELAY)
 }
 
-fn tell(what_for: Use, event: &Event) {
+fn log_event(what_for: ConnectionRole, event: &Event) {
     let name = what_for.name();
     match event {
         Event::Disconnected => {
@@ -320,15 +323,15 @@ fn check_files(options: &JetStreamOptions) -> Result<(), OpenError> {
 }
 
 /// What it means that a connection did not come about.
-fn refusal(url: &StoreUrl, error: &async_nats::ConnectError) -> Attempt {
+fn refusal(url: &StoreUrl, error: &async_nats::ConnectError) -> AttemptError {
     let text = chain(error);
     match error.kind() {
         ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => {
-            Attempt::Final(OpenError::Refused { url: url.to_string(), reason: text })
+            AttemptError::Final(OpenError::Refused { url: url.to_string(), reason: text })
         }
-        ConnectErrorKind::Tls => Attempt::Final(OpenError::Tls { url: url.to_string(), reason: text }),
-        _ if is_tls(error) => Attempt::Final(OpenError::Tls { url: url.to_string(), reason: text }),
-        _ => Attempt::Again(text),
+        ConnectErrorKind::Tls => AttemptError::Final(OpenError::Tls { url: url.to_string(), reason: text }),
+        _ if is_tls(error) => AttemptError::Final(OpenError::Tls { url: url.to_string(), reason: text }),
+        _ => AttemptError::Again(text),
     }
 }
 

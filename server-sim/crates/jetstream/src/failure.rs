@@ -4,11 +4,11 @@ use serde::Deserialize;
 use std::fmt;
 
 /// What a node says that knows more than the servers. Starting it again is the cure: then it takes what is there.
-pub(crate) const WENT_BACK: &str = "the NATS servers have lost messages that they had acknowledged; start this node again to go on with what is left";
+pub(crate) const ROLLBACK_MESSAGE: &str = "the NATS servers have lost messages that they had acknowledged; start this node again to go on with what is left";
 
 /// No answer came.
 #[derive(Debug, Clone)]
-pub(crate) struct Lost {
+pub(crate) struct NoResponse {
     /// Whether what was asked may have been done, or may yet be.
     pub(crate) sent: bool,
     /// What happened.
@@ -37,7 +37,7 @@ impl fmt::Display for ApiError {
 
 impl ApiError {
     /// Whether it may be better in a moment: nobody leads, or the servers are busy.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         let stays = [NOT_ENABLED, NOT_ENABLED_FOR_ACCOUNT, NOT_CLUSTERED].contains(&self.err_code);
         (self.is_busy() || self.code >= 500) && !stays && !self.is_full()
     }
@@ -49,7 +49,7 @@ impl ApiError {
 
     /// Whether there is no room for it, in a server, in the account or in the stream.
     pub(crate) fn is_full(&self) -> bool {
-        FULL.contains(&self.err_code) || self.err_code == UNSAVED
+        FULL.contains(&self.err_code) || self.err_code == WRITE_FAILED
     }
 }
 
@@ -59,7 +59,7 @@ const TOO_MANY_REQUESTS: u32 = 429;
 /// Resources of the account, of all servers, of the one that answers. Nothing was stored.
 const FULL: [u32; 3] = [10002, 10023, 10047];
 /// Writing failed at this server. Another copy may have written it.
-pub(crate) const UNSAVED: u32 = 10077;
+pub(crate) const WRITE_FAILED: u32 = 10077;
 /// A lone server keeps one copy.
 pub(crate) const NOT_CLUSTERED: u32 = 10074;
 /// There are too few servers that can keep a copy right now.
@@ -70,12 +70,12 @@ pub(crate) const NOT_ENABLED_FOR_ACCOUNT: u32 = 10039;
 /// Why a request to the API was not granted.
 #[derive(Debug, Clone)]
 pub(crate) enum ApiFailure {
-    Lost(Lost),
+    Lost(NoResponse),
     Refused(ApiError),
 }
 
-impl From<Lost> for ApiFailure {
-    fn from(lost: Lost) -> Self {
+impl From<NoResponse> for ApiFailure {
+    fn from(lost: NoResponse) -> Self {
         ApiFailure::Lost(lost)
     }
 }
@@ -110,7 +110,7 @@ mod tests {
             (400, 10071, false, false),
         ] {
             let error = ApiError { code, err_code, description: String::new() };
-            assert_eq!((error.is_passing(), error.is_full()), (passes, full), "{err_code}");
+            assert_eq!((error.is_transient(), error.is_full()), (passes, full), "{err_code}");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! | `url`, `options` | where the store is and how it is reached |
 //! | `opening` | the store as a whole |
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
-//! | `checks`, `founding`, `attempt`, `open_error` | what is looked at before the store is used |
+//! | `checks`, `metadata_check`, `attempt`, `open_error` | what is looked at before the store is used |
 //! | `backoff` | delays between the attempts of a request |
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `meta` | streams, subscriptions, leases: everything but records |
@@ -21,10 +21,10 @@ mod checks;
 pub(crate) mod connection;
 mod credentials;
 mod failure;
-mod founding;
 mod inventory;
 pub mod log;
 mod meta;
+mod metadata_check;
 mod open_error;
 mod opening;
 mod options;

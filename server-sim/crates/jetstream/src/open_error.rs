@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Oldest version of the servers: the first whose writes can depend on another subject's last message.
-pub(super) const OLDEST: &str = "2.12";
+pub(super) const MIN_VERSION: &str = "2.12";
 
 /// Why a replicated store cannot be used. Each is one sentence an operator can act on.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ pub enum OpenError {
     /// The server is too old.
     #[error(
         "the NATS server {server} is of version {found}; a store needs {} or later: upgrade every server of the cluster",
-        OLDEST
+        MIN_VERSION
     )]
     TooOld {
         /// Its name.
@@ -81,7 +81,7 @@ pub enum OpenError {
         "max_payload of the NATS server {server} is {found} bytes, and batches of --max-record-size need {needed}: set \
          `max_payload: {}` or more in the configuration of every NATS server, or give --max-record-size {}",
         generous(*needed),
-        found.saturating_sub(super::options::FRAME_ROOM)
+        found.saturating_sub(super::options::FRAME_OVERHEAD)
     )]
     SmallPayload {
         /// Its name.

@@ -1,10 +1,10 @@
 //! Opening the store, with patience for servers that are on their way up.
 
-use crate::attempt::Attempt;
+use crate::attempt::AttemptError;
 use crate::connection::Connection;
 use crate::log::{JetStreamLog, LogSettings};
 use crate::meta::JetStreamMeta;
-use crate::{JetStreamOptions, OpenError, StoreUrl, checks, founding};
+use crate::{JetStreamOptions, OpenError, StoreUrl, checks, metadata_check};
 use hstream_store::{Backoff, LogStore, MetaStore, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How long connecting may take, whatever the hosts of the store do.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pauses between attempts to open.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 const OPEN_BACKOFF: Backoff = Backoff::new(FIRST_RETRY_DELAY, Duration::from_secs(2));
 /// How often the log says that the store cannot be used yet, and why.
-const REMIND: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What an attempt to open the store is at.
-pub(crate) type Step = watch::Sender<&'static str>;
+pub(crate) type OpenStep = watch::Sender<&'static str>;
 
 /// A store that several nodes share. Dropping it ends what it does in the background; [`JetStreamStore::close`] is the
 /// orderly way.
@@ -38,16 +38,16 @@ impl JetStreamStore {
     /// # Errors
     /// [`OpenError`].
     pub async fn open(options: JetStreamOptions) -> Result<JetStreamStore, OpenError> {
-        let step = Step::new("connecting to the NATS servers");
-        persist(&options, &step, || JetStreamStore::try_open(&options, &step)).await
+        let step = OpenStep::new("connecting to the NATS servers");
+        retry_open(&options, &step, || JetStreamStore::try_open(&options, &step)).await
     }
 
-    async fn try_open(options: &JetStreamOptions, step: &Step) -> Result<JetStreamStore, Attempt> {
+    async fn try_open(options: &JetStreamOptions, step: &OpenStep) -> Result<JetStreamStore, AttemptError> {
         let connection = connect(options, step).await?;
         step.send_replace("reading the metadata");
-        founding::check_bucket(&connection).await?;
+        metadata_check::check_bucket(&connection).await?;
         let meta = JetStreamMeta::open(connection.clone(), options.replicas).await?;
-        founding::check_content(&connection, &*meta).await?;
+        metadata_check::check_content(&connection, &*meta).await?;
         let count = |copies: usize| u32::try_from(copies).unwrap_or(1);
         let settings = LogSettings {
             replicas: count(meta.replicas()),
@@ -61,8 +61,8 @@ impl JetStreamStore {
         step.send_replace("reading where the shards end");
         let log = JetStreamLog::open(connection.log(), meta.clone(), settings).await;
         let log = log.map_err(|error| match error {
-            StoreError::Unreachable(why) => Attempt::Again(why),
-            source => Attempt::Final(OpenError::Store { url: options.url.to_string(), source }),
+            StoreError::Unreachable(why) => AttemptError::Again(why),
+            source => AttemptError::Final(OpenError::Store { url: options.url.to_string(), source }),
         })?;
         Ok(JetStreamStore { connection, meta, log: Arc::new(log) })
     }
@@ -91,12 +91,15 @@ impl JetStreamStore {
 }
 
 /// Connects once and looks whether the servers can be used.
-pub(crate) async fn connect(options: &JetStreamOptions, step: &Step) -> Result<Arc<Connection>, Attempt> {
+pub(crate) async fn connect(
+    options: &JetStreamOptions,
+    step: &OpenStep,
+) -> Result<Arc<Connection>, AttemptError> {
     step.send_replace("connecting to the NATS servers");
     // Names that do not resolve and hosts that swallow packets have no bound of their own.
     // Boxed: three handshakes make a large future, which every caller would hold on its stack.
-    let connecting = timeout(CONNECTED_WITHIN, Box::pin(Connection::open(options))).await;
-    let late = || Attempt::Again(format!("no connection came about within {CONNECTED_WITHIN:?}"));
+    let connecting = timeout(CONNECT_TIMEOUT, Box::pin(Connection::open(options))).await;
+    let late = || AttemptError::Again(format!("no connection came about within {CONNECT_TIMEOUT:?}"));
     let connection = connecting.map_err(|_| late())??;
     step.send_replace("asking the NATS servers what they can do");
     checks::check(&connection, options).await?;
@@ -104,22 +107,22 @@ pub(crate) async fn connect(options: &JetStreamOptions, step: &Step) -> Result<A
 }
 
 /// Tries the same again and again while it may yet work, for as long as a store may take to open.
-pub(crate) async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
+pub(crate) async fn retry_open<T, F: Future<Output = Result<T, AttemptError>>>(
     options: &JetStreamOptions,
-    step: &Step,
+    step: &OpenStep,
     attempt: impl Fn() -> F,
 ) -> Result<T, OpenError> {
     let began = Instant::now();
     let mut backoff = OPEN_BACKOFF;
-    let mut told: Option<Instant> = None;
+    let mut logged: Option<Instant> = None;
     let mut last: Option<(String, Option<OpenError>)> = None;
     loop {
         let left = options.open_within.saturating_sub(began.elapsed()).max(FIRST_RETRY_DELAY);
-        match timeout(left, reminding(&options.url, step, attempt())).await {
+        match timeout(left, log_progress(&options.url, step, attempt())).await {
             Ok(Ok(opened)) => return Ok(opened),
-            Ok(Err(Attempt::Final(error))) => return Err(error),
-            Ok(Err(Attempt::Later(error))) => last = Some((error.to_string(), Some(error))),
-            Ok(Err(Attempt::Again(why))) => last = Some((why, None)),
+            Ok(Err(AttemptError::Final(error))) => return Err(error),
+            Ok(Err(AttemptError::Later(error))) => last = Some((error.to_string(), Some(error))),
+            Ok(Err(AttemptError::Again(why))) => last = Some((why, None)),
             // What an earlier attempt ended with says more.
             Err(_) => {
                 last.get_or_insert_with(|| (format!("{} took too long", *step.borrow()), None));
@@ -131,8 +134,8 @@ pub(crate) async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
             let (last, error) = last.unwrap_or_default();
             return Err(error.unwrap_or(OpenError::NoAnswer { url, within, last }));
         }
-        if told.is_none_or(|told| told.elapsed() >= REMIND) {
-            told = Some(Instant::now());
+        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+            logged = Some(Instant::now());
             let left = options.open_within.saturating_sub(began.elapsed()).as_secs();
             let why = last.as_ref().map_or("", |(why, _)| why);
             tracing::warn!(
@@ -145,14 +148,14 @@ pub(crate) async fn persist<T, F: Future<Output = Result<T, Attempt>>>(
 }
 
 /// Says now and then what an attempt is at, until it ends.
-async fn reminding<T>(url: &StoreUrl, step: &Step, attempt: impl Future<Output = T>) -> T {
+async fn log_progress<T>(url: &StoreUrl, step: &OpenStep, attempt: impl Future<Output = T>) -> T {
     let mut attempt = std::pin::pin!(attempt);
     let mut waited = Duration::ZERO;
     loop {
-        if let Ok(outcome) = timeout(REMIND, &mut attempt).await {
+        if let Ok(outcome) = timeout(LOG_INTERVAL, &mut attempt).await {
             return outcome;
         }
-        waited += REMIND;
+        waited += LOG_INTERVAL;
         tracing::warn!("the store at {url} is not open after {waited:?}: still {}", *step.borrow());
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// What a message holds besides the largest batch: headers, and what stands before the batches of a frame.
-pub(crate) const FRAME_ROOM: usize = 4096;
+pub(crate) const FRAME_OVERHEAD: usize = 4096;
 
 /// How a store on a JetStream cluster is reached.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ const DEFAULT_PORT: u16 = 4222;
 /// What the store is called unless the address says otherwise.
 const DEFAULT_NAME: &str = "hstream";
 /// Longest name: names of streams and subjects begin with it.
-const MAX_NAME: usize = 64;
+const MAX_NAME_LEN: usize = 64;
 
 /// Address of a JetStream cluster and the name of the store in it. Shows no password, however it is printed.
 #[derive(Clone, PartialEq, Eq)]
@@ -67,12 +67,12 @@ impl FromStr for StoreUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str = "nats://[user:password@]host[:port],host[:port],…[/name]";
+        const SYNTAX: &str = "nats://[user:password@]host[:port],host[:port],…[/name]";
         let text = text.trim();
         let (tls, rest) = match text.split_once("://") {
             Some(("nats", rest)) => (false, rest),
             Some(("tls", rest)) => (true, rest),
-            _ => return Err(format!("it begins with neither nats:// nor tls://; the form is {FORM}")),
+            _ => return Err(format!("it begins with neither nats:// nor tls://; the form is {SYNTAX}")),
         };
         // A password may hold anything but what has to be written as %XX.
         let (login, rest) = match rest.rsplit_once('@') {
@@ -95,7 +95,7 @@ impl FromStr for StoreUrl {
             }
         }
         if servers.is_empty() {
-            return Err(format!("it names no host; the form is {FORM}"));
+            return Err(format!("it names no host; the form is {SYNTAX}"));
         }
         Ok(StoreUrl { tls, servers, login, name: name.to_owned() })
     }
@@ -103,11 +103,11 @@ impl FromStr for StoreUrl {
 
 fn check_name(name: &str) -> Result<(), String> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if !name.is_empty() && name.len() <= MAX_NAME && name.chars().all(fits) {
+    if !name.is_empty() && name.len() <= MAX_NAME_LEN && name.chars().all(fits) {
         return Ok(());
     }
     Err(format!(
-        "the name of the store, {name:?}, is invalid: use 1 to {MAX_NAME} letters, digits, dashes and underscores"
+        "the name of the store, {name:?}, is invalid: use 1 to {MAX_NAME_LEN} letters, digits, dashes and underscores"
     ))
 }
 

@@ -35,14 +35,14 @@ pub(super) enum Next {
     /// Write that the cluster is founded.
     Found,
     /// Wait until something changes.
-    Await(Awaited),
+    Await(WaitReason),
     /// Serve.
     Serve,
 }
 
 /// What is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Awaited {
+pub(super) enum WaitReason {
     /// Somebody who says `hstream init`.
     Init,
     /// The other seeds, so that the cluster can be founded.
@@ -55,17 +55,17 @@ pub(super) enum Awaited {
 
 pub(super) fn decide(view: &View) -> Next {
     if view.role == Role::Joiner && !view.company {
-        return Next::Await(Awaited::Company);
+        return Next::Await(WaitReason::Company);
     }
     if !view.founded {
         return match view.role {
             Role::Alone => Next::Found,
             Role::Seed if view.auto_init && view.seeds_up => Next::Found,
-            Role::Seed if view.auto_init => Next::Await(Awaited::Seeds),
-            Role::Seed | Role::Joiner => Next::Await(Awaited::Init),
+            Role::Seed if view.auto_init => Next::Await(WaitReason::Seeds),
+            Role::Seed | Role::Joiner => Next::Await(WaitReason::Init),
         };
     }
-    if view.strangers && !view.patient { Next::Await(Awaited::Peers) } else { Next::Serve }
+    if view.strangers && !view.patient { Next::Await(WaitReason::Peers) } else { Next::Serve }
 }
 
 #[cfg(test)]
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn several_seeds_wait_for_init_however_many_are_up() {
         for seeds_up in [false, true] {
-            assert_eq!(decide(&View { seeds_up, company: seeds_up, ..VIEW }), Next::Await(Awaited::Init));
+            assert_eq!(decide(&View { seeds_up, company: seeds_up, ..VIEW }), Next::Await(WaitReason::Init));
         }
         assert_eq!(decide(&View { founded: true, ..VIEW }), Next::Serve);
     }
@@ -100,16 +100,19 @@ mod tests {
     #[test]
     fn auto_init_founds_as_soon_as_all_seeds_are_up_and_not_before() {
         let auto = View { auto_init: true, company: true, ..VIEW };
-        assert_eq!(decide(&auto), Next::Await(Awaited::Seeds));
+        assert_eq!(decide(&auto), Next::Await(WaitReason::Seeds));
         assert_eq!(decide(&View { seeds_up: true, ..auto }), Next::Found);
     }
 
     #[test]
     fn a_joiner_never_founds_and_needs_a_live_node_every_time() {
         let joiner = View { role: Role::Joiner, auto_init: true, seeds_up: true, ..VIEW };
-        assert_eq!(decide(&joiner), Next::Await(Awaited::Company));
-        assert_eq!(decide(&View { company: true, ..joiner }), Next::Await(Awaited::Init));
-        assert_eq!(decide(&View { founded: true, patient: true, ..joiner }), Next::Await(Awaited::Company));
+        assert_eq!(decide(&joiner), Next::Await(WaitReason::Company));
+        assert_eq!(decide(&View { company: true, ..joiner }), Next::Await(WaitReason::Init));
+        assert_eq!(
+            decide(&View { founded: true, patient: true, ..joiner }),
+            Next::Await(WaitReason::Company)
+        );
         assert_eq!(decide(&View { founded: true, company: true, ..joiner }), Next::Serve);
     }
 
@@ -117,7 +120,7 @@ mod tests {
     fn a_seed_that_comes_back_waits_for_those_who_hold_leases_but_not_for_ever() {
         for role in [Role::Alone, Role::Seed] {
             let back = View { role, founded: true, strangers: true, ..VIEW };
-            assert_eq!(decide(&back), Next::Await(Awaited::Peers));
+            assert_eq!(decide(&back), Next::Await(WaitReason::Peers));
             assert_eq!(decide(&View { strangers: false, ..back }), Next::Serve);
             assert_eq!(decide(&View { patient: true, ..back }), Next::Serve);
         }

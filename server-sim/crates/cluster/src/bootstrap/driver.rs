@@ -1,6 +1,6 @@
 //! Takes a node from its start to the moment it serves.
 
-use super::decision::{Awaited, Next, Role, View, decide};
+use super::decision::{Next, Role, View, WaitReason, decide};
 use super::error::BootstrapError;
 use super::markers;
 use super::progress::Progress;
@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// What nobody tells about is looked at this often: addresses of seeds, leases, a store that did not answer.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The log says this often what a node still waits for.
-const REMIND: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 struct Driver {
     start: BootstrapStart,
@@ -27,12 +27,12 @@ struct Driver {
     /// What this node is among the seeds, once that is certain.
     role: Option<Role>,
     /// What was said last, and when.
-    said: Option<(Said, Instant)>,
+    logged: Option<(LogState, Instant)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Said {
-    Awaited(Awaited),
+enum LogState {
+    WaitReason(WaitReason),
     Error(BootstrapError),
 }
 
@@ -42,7 +42,7 @@ pub(super) fn spawn(
     progress: Arc<Progress>,
     stop: CancellationToken,
 ) {
-    let mut driver = Driver { start, changes, progress, role: None, said: None };
+    let mut driver = Driver { start, changes, progress, role: None, logged: None };
     background::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
@@ -59,11 +59,11 @@ impl Driver {
                 Next::Found => {
                     let founded = record::found(&*self.start.meta, &self.start.cluster_name).await;
                     if !self.learn(founded.map(Some)) {
-                        tokio::time::sleep(LOOK_AGAIN).await;
+                        tokio::time::sleep(POLL_INTERVAL).await;
                     }
                 }
                 Next::Await(awaited) => {
-                    self.tell(Said::Awaited(awaited));
+                    self.log_wait(LogState::WaitReason(awaited));
                     self.wait().await;
                 }
             }
@@ -112,7 +112,7 @@ impl Driver {
         let name = &self.start.cluster_name;
         let looked = tokio::select! {
             () = self.progress.look.notified() => Ok(None),
-            () = tokio::time::sleep(LOOK_AGAIN) => Ok(None),
+            () = tokio::time::sleep(POLL_INTERVAL) => Ok(None),
             changed = self.start.members.changed() => match changed {
                 Ok(()) => Ok(None),
                 // Nobody tells any more: the node is stopping.
@@ -136,38 +136,38 @@ impl Driver {
         match outcome {
             Ok(record) => record.into_iter().for_each(|record| self.progress.learn(record)),
             Err(error) => {
-                self.tell(Said::Error(error));
+                self.log_wait(LogState::Error(error));
                 return false;
             }
         }
         true
     }
 
-    fn tell(&mut self, what: Said) {
-        if let Some((said, when)) = &self.said
-            && *said == what
-            && when.elapsed() < REMIND
+    fn log_wait(&mut self, what: LogState) {
+        if let Some((logged, when)) = &self.logged
+            && *logged == what
+            && when.elapsed() < LOG_INTERVAL
         {
             return;
         }
         let node = self.start.me;
         let seeds = self.start.seeds.iter().map(Seed::to_string).collect::<Vec<_>>().join(",");
         match &what {
-            Said::Awaited(Awaited::Init) => {
+            LogState::WaitReason(WaitReason::Init) => {
                 tracing::info!(%node, "waiting for `hstream init`, once for the whole cluster");
             }
-            Said::Awaited(Awaited::Seeds) => {
+            LogState::WaitReason(WaitReason::Seeds) => {
                 tracing::info!(%node, "waiting until all seeds are up: {seeds}");
             }
-            Said::Awaited(Awaited::Company) => {
+            LogState::WaitReason(WaitReason::Company) => {
                 tracing::warn!(%node, "no other node answers yet, this one cannot join: seeds {seeds}");
             }
-            Said::Awaited(Awaited::Peers) => {
+            LogState::WaitReason(WaitReason::Peers) => {
                 tracing::info!(%node, "waiting for the nodes that hold leases, or for their leases to lapse");
             }
-            Said::Error(error) => tracing::error!(%node, "this node cannot serve yet: {error}"),
+            LogState::Error(error) => tracing::error!(%node, "this node cannot serve yet: {error}"),
         }
-        self.said = Some((what, Instant::now()));
+        self.logged = Some((what, Instant::now()));
     }
 }
 

@@ -16,7 +16,7 @@ mod tests;
 
 pub use error::BootstrapError;
 pub use markers::{extra_listener, http, started};
-pub use start::{BootstrapStart, Place};
+pub use start::{BootstrapStart, NodeAddress};
 
 use super::{NodeId, Phase};
 use hstream_store::{MetaStore, background, now_ms};
@@ -144,3 +144,7 @@ pub fn extra_delay() -> Duration {
     let given = std::env::var(EXTRA_DELAY).ok().and_then(|text| text.trim().parse().ok());
     Duration::from_millis(given.unwrap_or_default())
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeAddress`")]
+pub type Place = NodeAddress;

@@ -16,7 +16,7 @@ pub struct BootstrapStart {
     /// Name of its cluster.
     pub cluster_name: String,
     /// Where it is, which says what it is among the seeds.
-    pub place: Place,
+    pub place: NodeAddress,
     /// The seeds.
     pub seeds: Vec<Seed>,
     /// Whether the seeds found the cluster as soon as all of them are up.
@@ -33,14 +33,14 @@ pub struct BootstrapStart {
 
 /// Where a node is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeAddress {
     /// Where others reach it.
     pub internal: SocketAddr,
     /// Where it listens.
     pub bind: IpAddr,
 }
 
-impl Place {
+impl NodeAddress {
     /// What the node is among the seeds, and whether that is certain: a name that leads nowhere yet, or to where the node was
     /// before it was started again, may be its own.
     pub(super) async fn role(self, seeds: &[Seed]) -> (Role, bool) {

@@ -60,7 +60,7 @@ impl World {
         let mut start = BootstrapStart {
             me: NodeId(me),
             cluster_name: "hstream".into(),
-            place: Place { internal: at(me), bind: at(me).ip() },
+            place: NodeAddress { internal: at(me), bind: at(me).ip() },
             seeds,
             auto_init: false,
             delay: Duration::ZERO,
@@ -291,10 +291,10 @@ async fn what_a_node_is_among_the_seeds_follows_from_addresses() {
         (&["10.0.0.2"], any, Role::Joiner),
         (&[], any, Role::Alone),
     ] {
-        let place = Place { internal: mine, bind };
+        let place = NodeAddress { internal: mine, bind };
         assert_eq!(place.role(&seeds(texts)).await, (expected, expected != Role::Joiner), "{texts:?}");
     }
-    let place = Place { internal: mine, bind: any };
+    let place = NodeAddress { internal: mine, bind: any };
     let unknown = place.role(&seeds(&["nowhere.invalid"])).await;
     assert_eq!(unknown, (Role::Joiner, false), "its name may lead here in a moment");
 }
@@ -303,7 +303,7 @@ async fn what_a_node_is_among_the_seeds_follows_from_addresses() {
 #[tokio::test]
 async fn a_seed_whose_own_name_leads_to_loopback_counts_as_up() {
     let world = World::new().await;
-    let place = Place { internal: at(1), bind: "0.0.0.0".parse().unwrap() };
+    let place = NodeAddress { internal: at(1), bind: "0.0.0.0".parse().unwrap() };
     let own = SocketAddr::new("127.0.1.1".parse().unwrap(), at(1).port());
     let (node, members_of) = world
         .try_node(1, 2, |start| {

@@ -1,14 +1,14 @@
 //! What the task that owns the membership is told and asked.
 
+use super::envelope::Run;
 use super::refusal::Refusal;
-use super::seal::Run;
 use crate::{NodeId, Phase};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use tokio::sync::{mpsc, oneshot};
 
 /// Messages that wait; who sends more waits, too.
-const ROOM: usize = 64;
+const CAPACITY: usize = 64;
 
 /// One of them.
 #[derive(Debug)]
@@ -38,12 +38,12 @@ pub(super) struct Inbox(mpsc::Sender<Message>);
 impl Inbox {
     /// An inbox and its other end.
     pub(super) fn new() -> (Inbox, mpsc::Receiver<Message>) {
-        let (sender, receiver) = mpsc::channel(ROOM);
+        let (sender, receiver) = mpsc::channel(CAPACITY);
         (Inbox(sender), receiver)
     }
 
     /// Waits for room only.
-    pub(super) async fn tell(&self, message: Message) {
+    pub(super) async fn send(&self, message: Message) {
         // A task that has ended has nobody to tell it to.
         let _ = self.0.send(message).await;
     }
@@ -62,21 +62,21 @@ impl Inbox {
     pub(super) async fn ask_now<T>(
         &self,
         message: impl FnOnce(oneshot::Sender<T>) -> Message,
-    ) -> Result<T, Turned> {
+    ) -> Result<T, RejectReason> {
         let (reply, answer) = oneshot::channel();
         self.0.try_send(message(reply)).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => Turned::Away,
-            mpsc::error::TrySendError::Closed(_) => Turned::Off,
+            mpsc::error::TrySendError::Full(_) => RejectReason::Full,
+            mpsc::error::TrySendError::Closed(_) => RejectReason::Closed,
         })?;
-        answer.await.map_err(|_| Turned::Off)
+        answer.await.map_err(|_| RejectReason::Closed)
     }
 }
 
 /// Why a message was not taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turned {
+pub(super) enum RejectReason {
     /// Too many wait.
-    Away,
+    Full,
     /// The task has ended.
-    Off,
+    Closed,
 }

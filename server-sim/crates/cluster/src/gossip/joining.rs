@@ -1,8 +1,8 @@
 //! Looking for the seeds, for ever: at first eagerly, then now and then.
 
+use super::backoff::seed_delay;
 use super::error::GossipError;
-use super::exchange::{Failure, Visit, Visitor};
-use super::pause::pause;
+use super::push_pull::{SyncClient, SyncError, SyncOutcome};
 use crate::{MemberState, Members, NodeId, Seed};
 use futures::future::join_all;
 use hstream_store::{Notice, background};
@@ -16,12 +16,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How long [`join`] waits for seeds that do not answer.
-const FIRST_ROUND: Duration = Duration::from_secs(2);
+const FIRST_ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it waits for a run of this node at another address to be found dead.
-const SUCCESSION: Duration = Duration::from_secs(30);
+const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a name may take to be resolved.
-const RESOLVE_WITHIN: Duration = Duration::from_secs(3);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Addresses of a name that are tried.
 const MAX_ADDRESSES: usize = 16;
 
@@ -41,9 +41,9 @@ pub struct SeedStatus {
 }
 
 /// Starts looking for all of them.
-pub(super) fn look_for(
+pub(super) fn search_seeds(
     seeds: &[Seed],
-    visitor: &Arc<Visitor>,
+    sync_client: &Arc<SyncClient>,
     members: &watch::Receiver<Members>,
     stop: &CancellationToken,
     rng: &mut StdRng,
@@ -59,10 +59,10 @@ pub(super) fn look_for(
     let (statuses, view) = watch::channel(seeds.iter().map(unknown).collect());
     let statuses = Arc::new(statuses);
     for (position, seed) in seeds.iter().enumerate() {
-        let search = Search {
+        let search = SeedSearch {
             seed: seed.clone(),
             position,
-            visitor: visitor.clone(),
+            sync_client: sync_client.clone(),
             members: members.clone(),
             statuses: statuses.clone(),
             rng: StdRng::seed_from_u64(rng.random()),
@@ -91,10 +91,10 @@ pub(super) async fn join(
     let started = Instant::now();
     loop {
         let waited = started.elapsed();
-        if let Some(outcome) = judge(&statuses.borrow_and_update(), me, waited) {
+        if let Some(outcome) = join_outcome(&statuses.borrow_and_update(), me, waited) {
             return outcome;
         }
-        let next = if waited < FIRST_ROUND { FIRST_ROUND } else { SUCCESSION };
+        let next = if waited < FIRST_ROUND_TIMEOUT { FIRST_ROUND_TIMEOUT } else { PREDECESSOR_TIMEOUT };
         tokio::select! {
             () = stop.cancelled() => return Err(GossipError::Stopped),
             _ = statuses.changed() => {}
@@ -104,7 +104,7 @@ pub(super) async fn join(
 }
 
 /// What to make of the seeds after that time; nothing while something may still change.
-fn judge(seeds: &[SeedStatus], me: NodeId, waited: Duration) -> Option<Result<(), GossipError>> {
+fn join_outcome(seeds: &[SeedStatus], me: NodeId, waited: Duration) -> Option<Result<(), GossipError>> {
     let verdicts = || seeds.iter().filter_map(|seed| seed.verdict.as_ref());
     if let Some(duplicate) = verdicts().find(|verdict| matches!(verdict, GossipError::DuplicateId { .. })) {
         return Some(Err(duplicate.clone()));
@@ -112,54 +112,54 @@ fn judge(seeds: &[SeedStatus], me: NodeId, waited: Duration) -> Option<Result<()
     if seeds.iter().any(|seed| seed.nodes.iter().any(|node| *node != me)) {
         return Some(Ok(()));
     }
-    if waited < FIRST_ROUND && seeds.iter().any(|seed| seed.tries == 0) {
+    if waited < FIRST_ROUND_TIMEOUT && seeds.iter().any(|seed| seed.tries == 0) {
         return None;
     }
     if let Some(stranger) = verdicts().next() {
         return Some(Err(stranger.clone()));
     }
     match seeds.iter().find_map(|seed| seed.predecessor) {
-        Some(_) if waited < SUCCESSION => None,
+        Some(_) if waited < PREDECESSOR_TIMEOUT => None,
         Some(address) => Some(Err(GossipError::IdLives { id: me, address })),
         None => Some(Ok(())),
     }
 }
 
 /// The search for one seed.
-struct Search {
+struct SeedSearch {
     seed: Seed,
     position: usize,
-    visitor: Arc<Visitor>,
+    sync_client: Arc<SyncClient>,
     members: watch::Receiver<Members>,
     statuses: Arc<watch::Sender<Vec<SeedStatus>>>,
     rng: StdRng,
     notice: Notice,
 }
 
-impl Search {
+impl SeedSearch {
     async fn run(mut self) {
         let mut failures = 0;
         loop {
-            let found = self.look().await;
+            let found = self.poll_seed().await;
             failures = if found { 0_u32 } else { failures.saturating_add(1) };
-            tokio::time::sleep(pause(failures, &mut self.rng)).await;
+            tokio::time::sleep(seed_delay(failures, &mut self.rng)).await;
         }
     }
 
     /// Whether there is a node.
-    async fn look(&mut self) -> bool {
+    async fn poll_seed(&mut self) -> bool {
         let mut nodes = Vec::new();
         let (mut trouble, mut verdict, mut predecessor) = (None, None, None);
         match self.resolve().await {
             Err(reason) => trouble = Some(reason),
             Ok(addresses) => {
-                let visits = addresses.into_iter().map(|address| self.visit(address));
+                let visits = addresses.into_iter().map(|address| self.sync(address));
                 for (address, outcome) in join_all(visits).await {
                     match outcome {
                         Ok(node) => nodes.push(node),
                         Err(failure) => {
-                            verdict = verdict.or(failure.verdict(address, &self.visitor.me));
-                            if let Failure::IdLives(address) = &failure {
+                            verdict = verdict.or(failure.verdict(address, &self.sync_client.me));
+                            if let SyncError::IdLives(address) = &failure {
                                 predecessor = Some(*address);
                             }
                             trouble = Some(failure.to_string());
@@ -190,11 +190,11 @@ impl Search {
     }
 
     async fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
-        let found = tokio::time::timeout(RESOLVE_WITHIN, self.seed.resolve()).await;
+        let found = tokio::time::timeout(RESOLVE_TIMEOUT, self.seed.resolve()).await;
         let mut addresses = match found {
             Ok(Ok(addresses)) => addresses,
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("its name was not resolved within {RESOLVE_WITHIN:?}")),
+            Err(_) => return Err(format!("its name was not resolved within {RESOLVE_TIMEOUT:?}")),
         };
         addresses.sort_unstable();
         addresses.dedup();
@@ -202,18 +202,18 @@ impl Search {
         if addresses.is_empty() { Err("its name has no address".to_owned()) } else { Ok(addresses) }
     }
 
-    async fn visit(&self, address: SocketAddr) -> (SocketAddr, Result<NodeId, Failure>) {
+    async fn sync(&self, address: SocketAddr) -> (SocketAddr, Result<NodeId, SyncError>) {
         let known = self.members.borrow().nodes.values().find_map(|member| {
             let lives = matches!(member.state, MemberState::Alive | MemberState::Suspect);
-            let other = member.id != self.visitor.me.run().id;
+            let other = member.id != self.sync_client.me.run().id;
             (lives && other && member.internal == address).then_some(member.id)
         });
         if let Some(node) = known {
             return (address, Ok(node));
         }
-        let outcome = self.visitor.visit(address).await.map(|visit| match visit {
-            Visit::Done(peer) => peer.run.id,
-            Visit::Myself => self.visitor.me.run().id,
+        let outcome = self.sync_client.sync(address).await.map(|visit| match visit {
+            SyncOutcome::Done(peer) => peer.run.id,
+            SyncOutcome::Myself => self.sync_client.me.run().id,
         });
         (address, outcome)
     }
@@ -247,24 +247,24 @@ mod tests {
     #[test]
     fn a_node_has_joined_when_one_other_knows_it() {
         let early = Duration::from_millis(1);
-        assert_eq!(judge(&[seed(0, &[]), seed(1, &[2])], ME, early), Some(Ok(())));
+        assert_eq!(join_outcome(&[seed(0, &[]), seed(1, &[2])], ME, early), Some(Ok(())));
         let refused = SeedStatus { verdict: Some(stranger()), ..seed(1, &[]) };
-        assert_eq!(judge(&[refused, seed(1, &[2])], ME, early), Some(Ok(())));
+        assert_eq!(join_outcome(&[refused, seed(1, &[2])], ME, early), Some(Ok(())));
     }
 
     #[test]
     fn absent_seeds_are_waited_for_once_and_not_for_ever() {
         let seeds = [seed(1, &[1]), seed(0, &[])];
-        assert_eq!(judge(&seeds, ME, Duration::ZERO), None);
-        assert_eq!(judge(&seeds, ME, FIRST_ROUND), Some(Ok(())));
-        assert_eq!(judge(&[seed(1, &[1]), seed(1, &[])], ME, Duration::ZERO), Some(Ok(())));
+        assert_eq!(join_outcome(&seeds, ME, Duration::ZERO), None);
+        assert_eq!(join_outcome(&seeds, ME, FIRST_ROUND_TIMEOUT), Some(Ok(())));
+        assert_eq!(join_outcome(&[seed(1, &[1]), seed(1, &[])], ME, Duration::ZERO), Some(Ok(())));
     }
 
     #[test]
     fn a_node_whom_all_refuse_does_not_take_part() {
         let refused = SeedStatus { verdict: Some(stranger()), ..seed(1, &[]) };
         let seeds = [seed(1, &[1]), refused];
-        assert_eq!(judge(&seeds, ME, Duration::ZERO), Some(Err(stranger())));
+        assert_eq!(join_outcome(&seeds, ME, Duration::ZERO), Some(Err(stranger())));
     }
 
     #[test]
@@ -272,15 +272,15 @@ mod tests {
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let duplicate = GossipError::DuplicateId { id: ME, address };
         let refused = SeedStatus { verdict: Some(duplicate.clone()), ..seed(1, &[]) };
-        assert_eq!(judge(&[seed(1, &[2]), refused], ME, Duration::ZERO), Some(Err(duplicate)));
+        assert_eq!(join_outcome(&[seed(1, &[2]), refused], ME, Duration::ZERO), Some(Err(duplicate)));
     }
 
     #[test]
     fn a_run_that_others_still_believe_in_is_waited_for() {
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let seeds = [SeedStatus { predecessor: Some(address), ..seed(3, &[]) }];
-        assert_eq!(judge(&seeds, ME, FIRST_ROUND), None);
-        let outcome = judge(&seeds, ME, SUCCESSION);
+        assert_eq!(join_outcome(&seeds, ME, FIRST_ROUND_TIMEOUT), None);
+        let outcome = join_outcome(&seeds, ME, PREDECESSOR_TIMEOUT);
         assert_eq!(outcome, Some(Err(GossipError::IdLives { id: ME, address })));
     }
 }

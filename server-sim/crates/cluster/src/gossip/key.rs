@@ -10,7 +10,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 /// Fewer bytes can be guessed.
-const LEAST_BYTES: usize = 16;
+const MIN_BYTES: usize = 16;
 /// More do not make it stronger, and a file that is larger is none with a key.
 const MAX_BYTES: usize = 1024;
 /// Text of that many bytes in either notation, also with two bytes a character, and room for line ends.
@@ -41,7 +41,7 @@ pub enum KeyError {
     Notation,
     /// It has too few or too many bytes.
     #[error(
-        "the gossip key has {0} bytes; it needs {LEAST_BYTES} to {MAX_BYTES}, make one with `openssl rand -hex 32`"
+        "the gossip key has {0} bytes; it needs {MIN_BYTES} to {MAX_BYTES}, make one with `openssl rand -hex 32`"
     )]
     Length(usize),
     /// There are too many keys.
@@ -115,7 +115,7 @@ impl FromStr for GossipKey {
 }
 
 fn checked(bytes: Vec<u8>) -> Result<Box<[u8]>, KeyError> {
-    if !(LEAST_BYTES..=MAX_BYTES).contains(&bytes.len()) {
+    if !(MIN_BYTES..=MAX_BYTES).contains(&bytes.len()) {
         return Err(KeyError::Length(bytes.len()));
     }
     Ok(bytes.into())

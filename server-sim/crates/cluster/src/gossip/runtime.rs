@@ -1,18 +1,18 @@
 //! Gossip of one node, from its start to its leave.
 
+use super::envelope::{ClusterIdentity, EnvelopeCodec, Run};
 use super::error::GossipError;
-use super::exchange::Visitor;
-use super::hello::Myself;
+use super::event_loop::EventLoop;
+use super::handshake::LocalIdentity;
 use super::inbox::{Inbox, Message};
+use super::isolation_probe;
 use super::joining::{self, SeedStatus};
 use super::key::GossipKey;
-use super::owner::Owner;
+use super::push_pull::SyncClient;
 use super::refusal::Refusals;
-use super::seal::{Circle, Run, Seal};
 use super::service::InternalService;
 use super::stats::GossipStats;
 use super::timers::Timers;
-use super::touch;
 use crate::net::{Datagrams, Net};
 use crate::ownership::Session;
 use crate::swim::{GossipSettings, Membership, SwimStats};
@@ -30,7 +30,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// Most seeds there may be; every one of them is looked for as long as the node runs.
 const MAX_SEEDS: usize = 64;
 /// How long leaving may take.
-const LEAVE_WITHIN: Duration = Duration::from_secs(2);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What gossip of a node begins with.
 #[derive(Debug)]
@@ -66,12 +66,12 @@ pub struct Gossip {
 
 #[derive(Debug)]
 struct Inner {
-    me: Arc<Myself>,
+    me: Arc<LocalIdentity>,
     inbox: Inbox,
     members: watch::Receiver<Members>,
     stats: Arc<Mutex<SwimStats>>,
     refusals: Arc<Refusals>,
-    visitor: Arc<Visitor>,
+    sync_client: Arc<SyncClient>,
     seeds: Vec<Seed>,
     searches: OnceLock<watch::Receiver<Vec<SeedStatus>>>,
     rng: Mutex<StdRng>,
@@ -94,14 +94,14 @@ impl GossipMeter {
     /// Tells all nodes that a dead one does not come back: it is listed no more, as if it had left. One that is alive stays.
     pub async fn write_off(&self, node: NodeId) {
         if let Some(inner) = self.0.upgrade() {
-            inner.inbox.tell(Message::WriteOff(node)).await;
+            inner.inbox.send(Message::WriteOff(node)).await;
         }
     }
 }
 
 impl Inner {
     fn stats(&self) -> GossipStats {
-        let (visits, failed_visits) = self.visitor.counts();
+        let (visits, failed_visits) = self.sync_client.counts();
         GossipStats { swim: *self.stats.lock(), refused: self.refusals.counts(), visits, failed_visits }
     }
 }
@@ -121,19 +121,20 @@ impl Gossip {
         }
         let mut rng = StdRng::seed_from_u64(seed);
         let run = Run { id: me.id, generation: me.generation };
-        let circle = Circle::new(&cluster_name, store_id, key.as_ref());
-        let myself = Arc::new(Myself::new(run, me.internal, cluster_name, store_id, circle.clone()));
+        let cluster_identity = ClusterIdentity::new(&cluster_name, store_id, key.as_ref());
+        let myself =
+            Arc::new(LocalIdentity::new(run, me.internal, cluster_name, store_id, cluster_identity.clone()));
         let (membership, first) = Membership::new(&me, settings, rng.random(), Instant::now().into_std())
-            .map_err(|error| GossipError::Description(error.to_string()))?;
+            .map_err(|error| GossipError::NodeMetadata(error.to_string()))?;
         let (inbox, messages) = Inbox::new();
         let nonces = StdRng::seed_from_u64(rng.random());
-        let visitor = Arc::new(Visitor::new(net, myself.clone(), inbox.clone(), nonces));
+        let sync_client = Arc::new(SyncClient::new(net, myself.clone(), inbox.clone(), nonces));
         let (sender, members) = watch::channel(Members::alone(me));
         let (stats, refusals) = (Arc::new(Mutex::new(SwimStats::default())), Arc::new(Refusals::default()));
         let stop = CancellationToken::new();
-        let owner = Owner {
+        let owner = EventLoop {
             membership,
-            seal: Seal::new(circle, run),
+            codec: EnvelopeCodec::new(cluster_identity, run),
             socket,
             session: session.clone(),
             inbox: messages,
@@ -142,15 +143,16 @@ impl Gossip {
             counted: SwimStats::default(),
             stats: stats.clone(),
             refusals: refusals.clone(),
-            visitor: visitor.clone(),
-            visits: Owner::places_for_visits(),
+            sync_client: sync_client.clone(),
+            visits: EventLoop::sync_permits(),
             stop: stop.clone(),
             lost: Notice::default(),
             doubles: Notice::default(),
         };
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
-        let (touch, stopped) = (touch::stay(session, visitor.clone(), members.clone()), stop.clone());
+        let (touch, stopped) =
+            (isolation_probe::probe_peers(session, sync_client.clone(), members.clone()), stop.clone());
         background::spawn(async move {
             tokio::select! {
                 () = stopped.cancelled() => {}
@@ -167,7 +169,7 @@ impl Gossip {
             members,
             stats,
             refusals,
-            visitor,
+            sync_client,
             seeds,
             searches: OnceLock::new(),
             rng: Mutex::new(rng),
@@ -184,7 +186,7 @@ impl Gossip {
     ///
     /// # Errors
     /// [`GossipError::DuplicateId`] and [`GossipError::IdLives`] when another node has the same number, and
-    /// [`GossipError::Stranger`] when the seeds that answered are none of us. This node must stop then.
+    /// [`GossipError::HandshakeError`] when the seeds that answered are none of us. This node must stop then.
     pub async fn join(&self) -> Result<(), GossipError> {
         let inner = &self.inner;
         joining::join(self.seeds(), inner.me.run().id, &inner.stop).await
@@ -195,7 +197,7 @@ impl Gossip {
         let inner = &self.inner;
         let searches = inner.searches.get_or_init(|| {
             let mut rng = inner.rng.lock();
-            joining::look_for(&inner.seeds, &inner.visitor, &inner.members, &inner.stop, &mut rng)
+            joining::search_seeds(&inner.seeds, &inner.sync_client, &inner.members, &inner.stop, &mut rng)
         });
         searches.clone()
     }
@@ -207,20 +209,20 @@ impl Gossip {
 
     /// Tells everybody how far this node is.
     pub async fn set_phase(&self, phase: Phase) {
-        self.inner.inbox.tell(Message::Phase(phase)).await;
+        self.inner.inbox.send(Message::Phase(phase)).await;
     }
 
     /// Goes on under a new session of the metadata store; lower generations than the present one are ignored.
     pub async fn set_generation(&self, generation: u64) {
         if self.inner.me.renew(generation) {
-            self.inner.inbox.tell(Message::Generation(generation)).await;
+            self.inner.inbox.send(Message::Generation(generation)).await;
         }
     }
 
     /// Says that the session of a run of a node is over, by the metadata store. If it is a suspect, it is found dead by that;
     /// otherwise this changes nothing.
     pub async fn session_over(&self, node: NodeId, generation: u64) {
-        self.inner.inbox.tell(Message::SessionOver(node, generation)).await;
+        self.inner.inbox.send(Message::SessionOver(node, generation)).await;
     }
 
     /// Says goodbye and closes the socket. Takes two seconds at most; a second call waits for the first.
@@ -229,7 +231,7 @@ impl Gossip {
             let _ = self.inner.inbox.ask(|reply| Message::Leave { reply }).await;
             self.inner.ended.cancelled().await;
         };
-        if tokio::time::timeout(LEAVE_WITHIN, told).await.is_err() {
+        if tokio::time::timeout(LEAVE_TIMEOUT, told).await.is_err() {
             tracing::warn!("other nodes could not be told in time that this one leaves; they find out");
         }
         self.inner.stop.cancel();

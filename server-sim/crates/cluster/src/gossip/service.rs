@@ -1,8 +1,8 @@
 //! What a node answers on its internal port.
 
-use super::exchange::MAX_EXCHANGE;
-use super::hello::Myself;
-use super::inbox::{Inbox, Message, Turned};
+use super::handshake::LocalIdentity;
+use super::inbox::{Inbox, Message, RejectReason};
+use super::push_pull::MAX_PUSH_PULL_BYTES;
 use super::refusal::{Refusal, Refusals};
 use crate::net::Peer;
 use crate::{MemberState, Members, NodeId};
@@ -24,12 +24,12 @@ use tonic::{Request, Response, Status, Streaming};
 const MAX_REQUEST: usize = 4 * 1024 * 1024;
 
 /// Batches on their way to a consumer.
-pub type Fetched = Pin<Box<dyn Stream<Item = Result<StreamingFetchResponse, Status>> + Send>>;
+pub type FetchStream = Pin<Box<dyn Stream<Item = Result<StreamingFetchResponse, Status>> + Send>>;
 
 /// Serves clients that came to another node. The node fills it in: gossip knows nothing of clients, and the gossip key says
 /// nothing about them, so each call has to show the client's token, as on every other listener.
 #[tonic::async_trait]
-pub trait CallsForOthers: Send + Sync + fmt::Debug + 'static {
+pub trait ForwardedCalls: Send + Sync + fmt::Debug + 'static {
     /// A consumer's stream that another node passes on.
     ///
     /// # Errors
@@ -37,7 +37,7 @@ pub trait CallsForOthers: Send + Sync + fmt::Debug + 'static {
     async fn streaming_fetch(
         &self,
         request: Request<Streaming<StreamingFetchRequest>>,
-    ) -> Result<Response<Fetched>, Status>;
+    ) -> Result<Response<FetchStream>, Status>;
 
     /// Creates a connector whose program this node has.
     ///
@@ -76,21 +76,21 @@ pub trait CallsForOthers: Send + Sync + fmt::Debug + 'static {
 /// The service `hstream.internal.Node` of one node.
 #[derive(Debug, Clone)]
 pub struct InternalService {
-    pub(super) me: Arc<Myself>,
+    pub(super) me: Arc<LocalIdentity>,
     pub(super) inbox: Inbox,
     pub(super) members: watch::Receiver<Members>,
     pub(super) refusals: Arc<Refusals>,
-    pub(super) calls: Option<Arc<dyn CallsForOthers>>,
+    pub(super) calls: Option<Arc<dyn ForwardedCalls>>,
 }
 
 impl InternalService {
     /// The same for a node that serves clients, too.
     #[must_use]
-    pub fn with_calls(self, calls: Arc<dyn CallsForOthers>) -> Self {
+    pub fn with_calls(self, calls: Arc<dyn ForwardedCalls>) -> Self {
         InternalService { calls: Some(calls), ..self }
     }
 
-    fn calls(&self) -> Result<&Arc<dyn CallsForOthers>, Status> {
+    fn calls(&self) -> Result<&Arc<dyn ForwardedCalls>, Status> {
         self.calls.as_ref().ok_or_else(|| Status::unimplemented("this node serves no clients"))
     }
 
@@ -137,26 +137,30 @@ impl Node for InternalService {
     async fn push_pull(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         let from = origin(&request);
         let packet = request.into_inner().packet;
-        if packet.len() > MAX_EXCHANGE {
+        if packet.len() > MAX_PUSH_PULL_BYTES {
             self.refusals.note(Refusal::TooLarge, None, from);
-            return Err(Status::resource_exhausted(format!("a push has at most {MAX_EXCHANGE} bytes")));
+            return Err(Status::resource_exhausted(format!(
+                "a push has at most {MAX_PUSH_PULL_BYTES} bytes"
+            )));
         }
         match self.inbox.ask_now(|reply| Message::Exchange { packet, from, reply }).await {
             Ok(Ok(packet)) => Ok(Response::new(Sealed { packet })),
             Ok(Err(refusal)) => {
                 Err(Status::failed_precondition(format!("this push does not count: {refusal}")))
             }
-            Err(Turned::Away) => Err(Status::resource_exhausted("too many nodes push at once; try again")),
-            Err(Turned::Off) => Err(Status::unavailable("this node is leaving")),
+            Err(RejectReason::Full) => {
+                Err(Status::resource_exhausted("too many nodes push at once; try again"))
+            }
+            Err(RejectReason::Closed) => Err(Status::unavailable("this node is leaving")),
         }
     }
 
-    type StreamingFetchStream = Fetched;
+    type StreamingFetchStream = FetchStream;
 
     async fn streaming_fetch(
         &self,
         request: Request<Streaming<StreamingFetchRequest>>,
-    ) -> Result<Response<Fetched>, Status> {
+    ) -> Result<Response<FetchStream>, Status> {
         self.calls()?.streaming_fetch(request).await
     }
 

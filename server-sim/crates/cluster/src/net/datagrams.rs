@@ -1,6 +1,6 @@
 //! A socket for datagrams.
 
-use super::address::plain;
+use super::address::canonical;
 use super::switch::Switch;
 use std::future::pending;
 use std::io;
@@ -62,7 +62,7 @@ impl Datagrams {
     pub async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         loop {
             let (length, from) = self.socket()?.recv_from(buffer).await?;
-            let from = plain(from);
+            let from = canonical(from);
             if !self.switch.loses(from) {
                 return Ok((length, from));
             }

@@ -1,9 +1,9 @@
 //! A listening socket.
 
-use super::address::plain;
+use super::address::canonical;
 use super::descriptors;
 use super::socket::Socket;
-use super::switch::{Place, Switch};
+use super::switch::{Switch, WaitSlot};
 use hstream_store::Notice;
 use std::future::pending;
 use std::io;
@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 const BACKLOG: i32 = 1024;
 
 /// Pause after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A listening TCP socket of a node.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl Listener {
                             descriptors::advice(&error)
                         );
                     }
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -86,9 +86,9 @@ impl Listener {
                 pending::<()>().await;
             }
             let (stream, peer) = self.socket()?.accept().await?;
-            let peer = plain(peer);
+            let peer = canonical(peer);
             // Dropped at the end of this turn it is buried if the switch was thrown meanwhile.
-            let socket = Socket::new(stream, peer, Place::new(self.switch.clone()));
+            let socket = Socket::new(stream, peer, WaitSlot::new(self.switch.clone()));
             if self.switch.is_dead() {
                 continue;
             }

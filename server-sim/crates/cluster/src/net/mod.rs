@@ -26,7 +26,7 @@ use std::sync::Arc;
 use switch::Switch;
 
 /// How often a port is looked for that is free for TCP and for UDP.
-const PAIR_TRIES: usize = 64;
+const MAX_BIND_ATTEMPTS: usize = 64;
 
 /// The network as one node has it. Clones are the same network.
 #[derive(Debug, Clone, Default)]
@@ -61,7 +61,7 @@ impl Net {
     /// # Errors
     /// What the operating system reports.
     pub fn listen_both(&self, address: SocketAddr) -> io::Result<(Listener, Datagrams)> {
-        let mut tries = if address.port() == 0 { PAIR_TRIES } else { 1 };
+        let mut tries = if address.port() == 0 { MAX_BIND_ATTEMPTS } else { 1 };
         loop {
             tries -= 1;
             let listener = self.listen(address)?;

@@ -1,6 +1,6 @@
 //! A connection, whoever opened it.
 
-use super::switch::{Direction, Place, Switch};
+use super::switch::{Direction, Switch, WaitSlot};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -15,24 +15,24 @@ pub struct Socket {
     /// Taken only by `drop`.
     stream: Option<TcpStream>,
     peer: SocketAddr,
-    place: Place,
+    slot: WaitSlot,
 }
 
 impl Socket {
     /// Connects, and waits while the switch blocks the peer.
     pub(super) async fn connect(to: SocketAddr, switch: &Arc<Switch>) -> io::Result<Socket> {
-        let place = Place::new(switch.clone());
-        place.passable(to).await;
+        let slot = WaitSlot::new(switch.clone());
+        slot.passable(to).await;
         let connected = TcpStream::connect(to).await;
         // What came of it is not heard of if the switch was thrown meanwhile.
-        place.passable(to).await;
+        slot.passable(to).await;
         let stream = connected?;
         stream.set_nodelay(true)?;
-        Ok(Socket::new(stream, to, place))
+        Ok(Socket::new(stream, to, slot))
     }
 
-    pub(super) fn new(stream: TcpStream, peer: SocketAddr, place: Place) -> Socket {
-        Socket { stream: Some(stream), peer, place }
+    pub(super) fn new(stream: TcpStream, peer: SocketAddr, slot: WaitSlot) -> Socket {
+        Socket { stream: Some(stream), peer, slot }
     }
 
     /// The other end.
@@ -60,7 +60,7 @@ impl Socket {
         direction: Direction,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Pin<&mut TcpStream>>> {
-        ready!(self.place.poll_passable(self.peer, direction, context));
+        ready!(self.slot.poll_passable(self.peer, direction, context));
         Poll::Ready(match &mut self.stream {
             Some(stream) => Ok(Pin::new(stream)),
             None => Err(io::ErrorKind::NotConnected.into()),
@@ -107,7 +107,7 @@ impl AsyncWrite for Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         if let Some(stream) = self.stream.take() {
-            self.place.switch.end_connection(stream, self.peer);
+            self.slot.switch.end_connection(stream, self.peer);
         }
     }
 }

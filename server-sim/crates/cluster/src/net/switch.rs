@@ -12,23 +12,23 @@ use std::task::{Context, Poll, Waker};
 /// Everything passes.
 const OPEN: u8 = 0;
 /// Some peers are blocked.
-const PARTED: u8 = 1;
+const PARTITIONED: u8 = 1;
 /// Nothing passes, ever again.
 const DEAD: u8 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Switch {
     state: AtomicU8,
-    next_place: AtomicU64,
-    inside: Mutex<Inside>,
+    next_slot: AtomicU64,
+    inside: Mutex<SwitchState>,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct SwitchState {
     blocked: HashSet<SocketAddr>,
     /// Who wants to know when something is unblocked; by place, for reading and for writing.
     waiting: HashMap<u64, [Option<Waker>; 2]>,
-    buried: Vec<Buried>,
+    buried: Vec<RetainedSocket>,
 }
 
 /// What a socket waits for.
@@ -40,22 +40,22 @@ pub(super) enum Direction {
 
 /// A socket that is kept open although its owner dropped it.
 #[derive(Debug)]
-enum Buried {
+enum RetainedSocket {
     /// Towards this peer.
     Connection(std::net::TcpStream, SocketAddr),
     Listener(std::net::TcpListener),
     Datagrams(#[allow(dead_code, reason = "held open")] std::net::UdpSocket),
 }
 
-impl Drop for Buried {
+impl Drop for RetainedSocket {
     fn drop(&mut self) {
         match self {
             // The peer gets a reset, as from a machine that knows nothing of the connection any more.
-            Buried::Connection(stream, _) => {
+            RetainedSocket::Connection(stream, _) => {
                 let _ = SockRef::from(&*stream).set_linger(Some(std::time::Duration::ZERO));
             }
-            Buried::Listener(listener) => stop_listening(SockRef::from(&*listener)),
-            Buried::Datagrams(_) => {}
+            RetainedSocket::Listener(listener) => stop_listening(SockRef::from(&*listener)),
+            RetainedSocket::Datagrams(_) => {}
         }
     }
 }
@@ -90,7 +90,7 @@ impl Switch {
         let mut inside = self.inside.lock();
         inside.blocked.extend(peers);
         if !inside.blocked.is_empty() && !self.is_dead() {
-            self.state.store(PARTED, Ordering::Relaxed);
+            self.state.store(PARTITIONED, Ordering::Relaxed);
         }
     }
 
@@ -104,7 +104,8 @@ impl Switch {
             self.state.store(OPEN, Ordering::Relaxed);
         }
         // Their owners dropped them while the peer could not be told; now it is.
-        let told: Vec<Buried> = inside.buried.extract_if(.., |buried| buried.leads_to(peers)).collect();
+        let told: Vec<RetainedSocket> =
+            inside.buried.extract_if(.., |buried| buried.leads_to(peers)).collect();
         let waiting = std::mem::take(&mut inside.waiting);
         drop(inside);
         drop(told);
@@ -132,7 +133,7 @@ impl Switch {
         if self.loses(peer)
             && let Ok(stream) = stream.into_std()
         {
-            self.inside.lock().buried.push(Buried::Connection(stream, peer));
+            self.inside.lock().buried.push(RetainedSocket::Connection(stream, peer));
         }
     }
 
@@ -140,7 +141,7 @@ impl Switch {
         if !self.is_dead() {
             stop_listening(SockRef::from(&listener));
         } else if let Ok(listener) = listener.into_std() {
-            self.inside.lock().buried.push(Buried::Listener(listener));
+            self.inside.lock().buried.push(RetainedSocket::Listener(listener));
         }
     }
 
@@ -148,28 +149,28 @@ impl Switch {
         if self.is_dead()
             && let Ok(socket) = socket.into_std()
         {
-            self.inside.lock().buried.push(Buried::Datagrams(socket));
+            self.inside.lock().buried.push(RetainedSocket::Datagrams(socket));
         }
     }
 }
 
-impl Buried {
+impl RetainedSocket {
     fn leads_to(&self, peers: &HashSet<SocketAddr>) -> bool {
-        matches!(self, Buried::Connection(_, peer) if peers.contains(peer))
+        matches!(self, RetainedSocket::Connection(_, peer) if peers.contains(peer))
     }
 }
 
 /// Where a socket waits while it is blocked.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct WaitSlot {
     pub(super) switch: Arc<Switch>,
     number: u64,
 }
 
-impl Place {
-    pub(super) fn new(switch: Arc<Switch>) -> Place {
-        let number = switch.next_place.fetch_add(1, Ordering::Relaxed);
-        Place { switch, number }
+impl WaitSlot {
+    pub(super) fn new(switch: Arc<Switch>) -> WaitSlot {
+        let number = switch.next_slot.fetch_add(1, Ordering::Relaxed);
+        WaitSlot { switch, number }
     }
 
     /// Ready if something may pass between this node and `peer`; else the caller is woken when that may have changed.
@@ -203,7 +204,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for WaitSlot {
     fn drop(&mut self) {
         if !self.switch.is_open() {
             self.switch.inside.lock().waiting.remove(&self.number);

@@ -10,7 +10,7 @@ pub(super) trait View {
     /// Whether a resource of that node may be given to others: it is away, or others can do more for the resource.
     fn is_gone(&self, node: NodeId) -> bool;
     /// Where the resource goes if nobody has it.
-    fn favourite(&self) -> Option<NodeId>;
+    fn preferred_node(&self) -> Option<NodeId>;
     /// This node does not take the resource: it is about to stop, or others can do more for it.
     fn declines(&self) -> bool;
 }
@@ -36,13 +36,13 @@ pub(super) fn stays(record: Option<&OwnerRecord>, view: &impl View) -> Option<No
 }
 
 /// Where a resource is, without changing anything.
-pub(super) fn whereabouts(record: Option<&OwnerRecord>, view: &impl View) -> Option<NodeId> {
+pub(super) fn locate(record: Option<&OwnerRecord>, view: &impl View) -> Option<NodeId> {
     if let Some(node) = stays(record, view) {
         return Some(node);
     }
     match record {
-        Some(record) => view.favourite().or((record.node == view.me()).then_some(record.node)),
-        None => view.favourite(),
+        Some(record) => view.preferred_node().or((record.node == view.me()).then_some(record.node)),
+        None => view.preferred_node(),
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) fn decide(record: Option<&OwnerRecord>, view: &impl View, insist: boo
     let holder = record.and_then(OwnerRecord::holder);
     if let Some(record) = record {
         if record.node == me {
-            return match view.favourite().filter(|&other| view.declines() && other != me) {
+            return match view.preferred_node().filter(|&other| view.declines() && other != me) {
                 Some(other) => Decision::PassOn(other),
                 None => Decision::Take(holder),
             };
@@ -62,10 +62,10 @@ pub(super) fn decide(record: Option<&OwnerRecord>, view: &impl View, insist: boo
             return Decision::Elsewhere(record.node);
         }
     }
-    match view.favourite() {
+    match view.preferred_node() {
         _ if insist && !view.declines() => Decision::Take(holder),
-        Some(favourite) if favourite == me => Decision::Take(holder),
-        Some(favourite) => Decision::Elsewhere(favourite),
+        Some(preferred_node) if preferred_node == me => Decision::Take(holder),
+        Some(preferred_node) => Decision::Elsewhere(preferred_node),
         None => Decision::NoTaker,
     }
 }
@@ -75,21 +75,21 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Copy)]
-    struct Known {
+    struct ResourceView {
         gone: &'static [u32],
-        favourite: Option<u32>,
+        preferred_node: Option<u32>,
         declines: bool,
     }
 
-    impl View for Known {
+    impl View for ResourceView {
         fn me(&self) -> NodeId {
             NodeId(1)
         }
         fn is_gone(&self, node: NodeId) -> bool {
             self.gone.contains(&node.0)
         }
-        fn favourite(&self) -> Option<NodeId> {
-            self.favourite.map(NodeId)
+        fn preferred_node(&self) -> Option<NodeId> {
+            self.preferred_node.map(NodeId)
         }
         fn declines(&self) -> bool {
             self.declines
@@ -103,10 +103,10 @@ mod tests {
     #[test]
     fn a_stored_owner_stays_until_it_is_gone() {
         let holder = claimed(2).holder();
-        let known = Known { gone: &[], favourite: Some(1), declines: false };
-        let gone = Known { gone: &[2], ..known };
-        let other = Known { favourite: Some(3), ..gone };
-        let nobody = Known { favourite: None, ..gone };
+        let known = ResourceView { gone: &[], preferred_node: Some(1), declines: false };
+        let gone = ResourceView { gone: &[2], ..known };
+        let other = ResourceView { preferred_node: Some(3), ..gone };
+        let nobody = ResourceView { preferred_node: None, ..gone };
         let two = claimed(2);
         assert_eq!(decide(Some(&two), &known, false), Decision::Elsewhere(NodeId(2)));
         assert_eq!(decide(Some(&two), &known, true), Decision::Elsewhere(NodeId(2)));
@@ -114,38 +114,41 @@ mod tests {
         assert_eq!(decide(Some(&two), &other, false), Decision::Elsewhere(NodeId(3)));
         assert_eq!(decide(Some(&two), &other, true), Decision::Take(holder));
         assert_eq!(decide(Some(&two), &nobody, false), Decision::NoTaker);
-        assert_eq!(whereabouts(Some(&two), &known), Some(NodeId(2)));
-        assert_eq!(whereabouts(Some(&two), &gone), Some(NodeId(1)));
-        assert_eq!(whereabouts(Some(&two), &nobody), None);
+        assert_eq!(locate(Some(&two), &known), Some(NodeId(2)));
+        assert_eq!(locate(Some(&two), &gone), Some(NodeId(1)));
+        assert_eq!(locate(Some(&two), &nobody), None);
     }
 
     #[test]
     fn what_nobody_has_goes_to_its_favourite_or_to_whoever_is_sent_it() {
-        let known = Known { gone: &[], favourite: Some(3), declines: false };
+        let known = ResourceView { gone: &[], preferred_node: Some(3), declines: false };
         assert_eq!(decide(None, &known, false), Decision::Elsewhere(NodeId(3)));
         assert_eq!(decide(None, &known, true), Decision::Take(None));
-        assert_eq!(decide(None, &Known { favourite: Some(1), ..known }, false), Decision::Take(None));
-        assert_eq!(decide(None, &Known { favourite: None, ..known }, false), Decision::NoTaker);
-        assert_eq!(whereabouts(None, &known), Some(NodeId(3)));
+        assert_eq!(
+            decide(None, &ResourceView { preferred_node: Some(1), ..known }, false),
+            Decision::Take(None)
+        );
+        assert_eq!(decide(None, &ResourceView { preferred_node: None, ..known }, false), Decision::NoTaker);
+        assert_eq!(locate(None, &known), Some(NodeId(3)));
     }
 
     #[test]
     fn what_is_ours_is_taken_again_or_passed_on_before_a_stop() {
         let one = claimed(1);
-        let known = Known { gone: &[1], favourite: Some(3), declines: false };
+        let known = ResourceView { gone: &[1], preferred_node: Some(3), declines: false };
         assert_eq!(
             decide(Some(&one), &known, false),
             Decision::Take(one.holder()),
             "a rumour of our own death"
         );
-        assert_eq!(whereabouts(Some(&one), &known), Some(NodeId(1)));
-        let draining = Known { declines: true, ..known };
+        assert_eq!(locate(Some(&one), &known), Some(NodeId(1)));
+        let draining = ResourceView { declines: true, ..known };
         assert_eq!(decide(Some(&one), &draining, true), Decision::PassOn(NodeId(3)));
-        assert_eq!(whereabouts(Some(&one), &draining), Some(NodeId(3)));
+        assert_eq!(locate(Some(&one), &draining), Some(NodeId(3)));
         assert_eq!(decide(None, &draining, true), Decision::Elsewhere(NodeId(3)));
-        let last = Known { favourite: None, ..draining };
+        let last = ResourceView { preferred_node: None, ..draining };
         assert_eq!(decide(Some(&one), &last, false), Decision::Take(one.holder()), "nobody else is there");
-        assert_eq!(whereabouts(Some(&one), &last), Some(NodeId(1)));
+        assert_eq!(locate(Some(&one), &last), Some(NodeId(1)));
         assert_eq!(decide(None, &last, true), Decision::NoTaker);
     }
 }

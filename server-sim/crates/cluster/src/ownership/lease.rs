@@ -4,10 +4,10 @@
 //! owner renewed it, at the latest, just before it was seen first.
 
 use super::call_key::CallKey;
-use super::isolation::{Evidence, ISOLATED};
+use super::isolation::{ISOLATION_TIMEOUT, IsolationEvidence};
 use super::process::Process;
 use super::record::Holder;
-use super::timing::wait_for;
+use super::timing::with_drift;
 use crate::{Members, NodeId};
 use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError};
@@ -19,18 +19,18 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Prefix of all leases.
-pub(super) const LEASES: &str = "lease/";
+pub(super) const LEASE_PREFIX: &str = "lease/";
 /// Form of what is written.
-const FORM: u32 = 1;
+const FORMAT: u32 = 1;
 /// A node whose lease was not renewed for so many quarters of the time that others wait for it serves nothing and gets nothing:
 /// twice the time, or a quarter more than once if it says itself that it has no lease. A store that is away for all and comes back
 /// before that moves nothing.
-const SILENT: u32 = 8;
-const SILENT_AND_SAYS_SO: u32 = 5;
+const SILENT_QUARTERS: u32 = 8;
+const SILENT_QUARTERS_WITHOUT_LEASE: u32 = 5;
 
 /// Key of a node's lease.
 pub(super) fn key(node: NodeId) -> String {
-    format!("{LEASES}{node}")
+    format!("{LEASE_PREFIX}{node}")
 }
 
 /// The newest session of a node.
@@ -75,7 +75,7 @@ impl LeaseRecord {
     pub(super) fn new(generation: u64, address: String, lease: Duration, over: Option<&LeaseRecord>) -> Self {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         LeaseRecord {
-            form: FORM,
+            form: FORMAT,
             generation,
             address,
             beat: 0,
@@ -85,7 +85,7 @@ impl LeaseRecord {
             ended_from: over.map(|before| before.ended_from.or(before.ended).unwrap_or(before.generation)),
             process: Process::current(),
             call_key: Some(CallKey::own()),
-            isolated_ms: (lease > ISOLATED).then(|| millis(ISOLATED)),
+            isolated_ms: (lease > ISOLATION_TIMEOUT).then(|| millis(ISOLATION_TIMEOUT)),
             replaced: None,
         }
     }
@@ -133,11 +133,11 @@ impl LeaseRecord {
 /// # Errors
 /// What the store reports.
 pub async fn lease_holders(meta: &dyn MetaStore) -> Result<Vec<NodeId>, StoreError> {
-    let found = meta.list(LEASES).await?;
+    let found = meta.list(LEASE_PREFIX).await?;
     let held = found
         .iter()
         .filter(|(_, found)| LeaseRecord::decode(&found.value).is_none_or(|record| !record.is_over()));
-    Ok(held.filter_map(|(key, _)| key.strip_prefix(LEASES)?.parse().ok().map(NodeId)).collect())
+    Ok(held.filter_map(|(key, _)| key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId)).collect())
 }
 
 /// A node other than `me` that is seen to renew its lease, and where it is. Looks for half as long as nodes go on without
@@ -151,9 +151,9 @@ pub async fn renewed_by_others(
     lease: Duration,
 ) -> Result<Option<(NodeId, String)>, StoreError> {
     let found = async || {
-        let found = meta.list(LEASES).await?;
+        let found = meta.list(LEASE_PREFIX).await?;
         let held = found.into_iter().filter_map(|(key, found)| {
-            let node = key.strip_prefix(LEASES)?.parse().ok().map(NodeId).filter(|node| *node != me)?;
+            let node = key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId).filter(|node| *node != me)?;
             let record = LeaseRecord::decode(&found.value).filter(|record| !record.is_over())?;
             Some((node, (found.version, record)))
         });
@@ -175,7 +175,7 @@ pub async fn renewed_by_others(
 /// # Errors
 /// What the store reports.
 pub async fn end_sessions(meta: &dyn MetaStore) -> Result<(), StoreError> {
-    for (key, found) in meta.list(LEASES).await? {
+    for (key, found) in meta.list(LEASE_PREFIX).await? {
         match LeaseRecord::decode(&found.value) {
             Some(record) if record.released => {}
             Some(record) => {
@@ -190,7 +190,7 @@ pub async fn end_sessions(meta: &dyn MetaStore) -> Result<(), StoreError> {
 
 /// Whether a session may still serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum LeaseStatus {
     /// Certainly not.
     Over,
     /// It may until then, unless it is renewed.
@@ -203,14 +203,14 @@ pub(super) struct Leases {
     me: NodeId,
     /// Assumed of a lease that cannot be read.
     lease: Duration,
-    seen: Mutex<BTreeMap<NodeId, Seen>>,
-    evidence: Mutex<Evidence>,
+    seen: Mutex<BTreeMap<NodeId, ObservedLease>>,
+    evidence: Mutex<IsolationEvidence>,
     /// Counts what was seen, for those who wait.
     news: watch::Sender<u64>,
 }
 
 #[derive(Debug, Clone)]
-struct Seen {
+struct ObservedLease {
     version: u64,
     /// `None` if it cannot be read: then nothing is known but when it changed.
     record: Option<LeaseRecord>,
@@ -234,7 +234,9 @@ impl Leases {
 
     /// Notes what `key` holds, seen now.
     pub(super) fn note(&self, key: &str, value: Option<&[u8]>, version: u64) {
-        let Some(node) = key.strip_prefix(LEASES).and_then(|id| id.parse().ok()).map(NodeId) else { return };
+        let Some(node) = key.strip_prefix(LEASE_PREFIX).and_then(|id| id.parse().ok()).map(NodeId) else {
+            return;
+        };
         let now = Instant::now();
         let mut seen = self.seen.lock();
         let before = seen.get(&node);
@@ -255,7 +257,7 @@ impl Leases {
             Some(before) if generation(&before.record) == generation(&record) => before.session_at,
             _ => now,
         };
-        seen.insert(node, Seen { version, record, at: now, session_at });
+        seen.insert(node, ObservedLease { version, record, at: now, session_at });
         drop(seen);
         if node == self.me {
             self.evidence.lock().note_renewal(now);
@@ -265,7 +267,7 @@ impl Leases {
 
     /// Reads all leases.
     pub(super) async fn list(&self, meta: &dyn MetaStore) -> Result<(), StoreError> {
-        let found = meta.list(LEASES).await?;
+        let found = meta.list(LEASE_PREFIX).await?;
         let there: Vec<&str> = found.iter().map(|(key, _)| key.as_str()).collect();
         self.seen.lock().retain(|&node, _| there.contains(&key(node).as_str()));
         for (key, found) in &found {
@@ -288,9 +290,9 @@ impl Leases {
 
     /// Whether a process of an earlier release, which signs no calls, renews its lease.
     pub(super) fn have_earlier_release(&self) -> bool {
-        let renews = |seen: &Seen| {
+        let renews = |seen: &ObservedLease| {
             let record = seen.record.as_ref().filter(|record| record.call_key.is_none() && !record.is_over());
-            record.is_some_and(|record| seen.at.elapsed() < 2 * wait_for(record.lease()))
+            record.is_some_and(|record| seen.at.elapsed() < 2 * with_drift(record.lease()))
         };
         self.seen.lock().values().any(renews)
     }
@@ -298,49 +300,53 @@ impl Leases {
     /// Whether another node may have a lease.
     pub(super) fn has_others(&self) -> bool {
         let now = Instant::now();
-        let may_serve = |seen: &Seen| {
+        let may_serve = |seen: &ObservedLease| {
             let lease = seen.record.as_ref().map_or(self.lease, LeaseRecord::lease);
-            seen.record.as_ref().is_none_or(|record| !record.released) && seen.at + wait_for(lease) > now
+            seen.record.as_ref().is_none_or(|record| !record.released) && seen.at + with_drift(lease) > now
         };
         self.seen.lock().iter().any(|(node, seen)| *node != self.me && may_serve(seen))
     }
 
     /// Whether a session may still serve, by what has been seen. `None` if nothing was ever seen of its node.
-    fn standing(&self, holder: &Holder, now: Instant) -> Option<Standing> {
+    fn status(&self, holder: &Holder, now: Instant) -> Option<LeaseStatus> {
         let seen = self.seen.lock();
         let seen = seen.get(&holder.node)?;
-        let at = |end: Instant| if end <= now { Standing::Over } else { Standing::Until(end) };
-        let until = |since: Instant, lease: Duration| at(since + wait_for(lease));
+        let at = |end: Instant| if end <= now { LeaseStatus::Over } else { LeaseStatus::Until(end) };
+        let until = |since: Instant, lease: Duration| at(since + with_drift(lease));
         let Some(record) = &seen.record else {
             return Some(until(seen.at, holder.lease().max(self.lease)));
         };
         Some(match record.generation.cmp(&holder.session) {
-            std::cmp::Ordering::Equal if record.released => Standing::Over,
+            std::cmp::Ordering::Equal if record.released => LeaseStatus::Over,
             std::cmp::Ordering::Equal => {
-                let end = seen.at + wait_for(record.lease().max(holder.lease()));
+                let end = seen.at + with_drift(record.lease().max(holder.lease()));
                 let isolated = record.isolated_ms.map(Duration::from_millis);
                 let early = isolated
                     .and_then(|isolated| self.evidence.lock().over_at(holder.node, isolated, seen.at, now));
                 at(early.map_or(end, |early| early.min(end)))
             }
-            _ if record.has_ended(holder.session) => Standing::Over,
+            _ if record.has_ended(holder.session) => LeaseStatus::Over,
             // It was replaced, so it is not renewed any more.
             std::cmp::Ordering::Greater => until(seen.session_at, record.outlived_by(holder)),
             // Seen before it began: look again.
-            std::cmp::Ordering::Less => Standing::Until(now + wait_for(holder.lease())),
+            std::cmp::Ordering::Less => LeaseStatus::Until(now + with_drift(holder.lease())),
         })
     }
 
     /// Whether a session may still serve, after a fresh look at its lease.
-    pub(super) async fn look(&self, meta: &dyn MetaStore, holder: &Holder) -> Result<Standing, StoreError> {
+    pub(super) async fn look(
+        &self,
+        meta: &dyn MetaStore,
+        holder: &Holder,
+    ) -> Result<LeaseStatus, StoreError> {
         let key = key(holder.node);
         match meta.get(&key).await? {
             // A session that owns something was written before; only who has the store to itself removes leases.
-            None => return Ok(Standing::Over),
+            None => return Ok(LeaseStatus::Over),
             Some(found) => self.note(&key, Some(&found.value), found.version),
         }
         let now = Instant::now();
-        Ok(self.standing(holder, now).unwrap_or(Standing::Until(now + wait_for(holder.lease()))))
+        Ok(self.status(holder, now).unwrap_or(LeaseStatus::Until(now + with_drift(holder.lease()))))
     }
 
     /// Waits until a session is certainly over.
@@ -352,17 +358,17 @@ impl Leases {
         loop {
             news.mark_unchanged();
             let end = match self.look(meta, holder).await? {
-                Standing::Over => return Ok(()),
-                Standing::Until(end) => end,
+                LeaseStatus::Over => return Ok(()),
+                LeaseStatus::Until(end) => end,
             };
             let mut end = end;
             // News about other nodes change nothing.
             loop {
                 tokio::select! {
                     () = tokio::time::sleep_until(end) => break,
-                    _ = news.changed() => match self.standing(holder, Instant::now()) {
-                        Some(Standing::Until(later)) => end = later,
-                        Some(Standing::Over) | None => break,
+                    _ = news.changed() => match self.status(holder, Instant::now()) {
+                        Some(LeaseStatus::Until(later)) => end = later,
+                        Some(LeaseStatus::Over) | None => break,
                     },
                 }
             }
@@ -375,9 +381,9 @@ impl Leases {
         let seen = self.seen.lock();
         let Some(seen) = seen.get(&node) else { return false };
         let lease = seen.record.as_ref().map_or(self.lease, LeaseRecord::lease);
-        let quarters = if says_so { SILENT_AND_SAYS_SO } else { SILENT };
+        let quarters = if says_so { SILENT_QUARTERS_WITHOUT_LEASE } else { SILENT_QUARTERS };
         seen.record.as_ref().is_some_and(|record| record.released)
-            || seen.at.max(watching) + wait_for(lease) / 4 * quarters <= now
+            || seen.at.max(watching) + with_drift(lease) / 4 * quarters <= now
     }
 }
 
@@ -405,7 +411,7 @@ mod tests {
     }
 
     async fn is_over(leases: &Leases, session: u64) -> bool {
-        leases.standing(&holder(session), Instant::now()) == Some(Standing::Over)
+        leases.status(&holder(session), Instant::now()) == Some(LeaseStatus::Over)
     }
 
     #[tokio::test]
@@ -420,7 +426,7 @@ mod tests {
             SessionStart { meta: meta.clone(), node: NodeId(7), address: "here".into(), lease: LEASE };
         let _session = Session::begin(start).await.unwrap();
         let leases = Leases::new(NodeId(1), LEASE);
-        assert_eq!(leases.look(&*meta, &holder(later)).await.unwrap(), Standing::Over);
+        assert_eq!(leases.look(&*meta, &holder(later)).await.unwrap(), LeaseStatus::Over);
     }
 
     #[tokio::test(start_paused = true)]
@@ -433,7 +439,7 @@ mod tests {
         note(&leases, &earlier(1), 2);
         assert!(leases.have_earlier_release());
         assert_eq!(leases.process(NodeId(7)), Some(("here".to_owned(), None)));
-        tokio::time::advance(2 * wait_for(LEASE)).await;
+        tokio::time::advance(2 * with_drift(LEASE)).await;
         assert!(!leases.have_earlier_release());
         note(&leases, &earlier(2), 3);
         assert!(leases.have_earlier_release());
@@ -499,7 +505,7 @@ mod tests {
         assert!(is_over(&leases, 5).await);
         leases.note("lease/x", Some(b"?"), 3);
         leases.note("lease/7", None, 4);
-        assert_eq!(leases.standing(&holder(5), Instant::now()), None);
+        assert_eq!(leases.status(&holder(5), Instant::now()), None);
     }
 
     #[tokio::test(start_paused = true)]
@@ -543,7 +549,7 @@ mod tests {
 
     #[test]
     fn short_leases_have_a_drift_of_their_own() {
-        assert_eq!(wait_for(Duration::from_millis(300)), Duration::from_millis(400));
-        assert_eq!(wait_for(Duration::from_secs(30)), Duration::from_secs(33));
+        assert_eq!(with_drift(Duration::from_millis(300)), Duration::from_millis(400));
+        assert_eq!(with_drift(Duration::from_secs(30)), Duration::from_secs(33));
     }
 }

@@ -18,41 +18,45 @@
 //! | `placement` | where something goes that nobody owns |
 //! | `decision` | what a node may do about a resource, without waiting or I/O |
 //! | `claim` | the right to serve one resource, and how it ends |
-//! | `keeper` | what serves the resources of a kind: which nodes can, what a move does to them |
+//! | `resource_handler` | what serves the resources of a kind: which nodes can, what a move does to them |
 //! | `owners` | look-ups, and what everything here shares |
 //! | `writes` | what only the owner may write |
-//! | `taking`, `following` | how a claim comes about; how it is lost to another node |
-//! | `spread` | giving things to other nodes, before a stop and when some join |
+//! | `acquire`, `watch` | how a claim comes about; how it is lost to another node |
+//! | `rebalance` | giving things to other nodes, before a stop and when some join |
 //! | `table` | the owner records in memory, following the store |
 
+mod acquire;
 mod call_key;
 mod claim;
 mod decision;
-mod following;
 mod isolation;
-mod keeper;
 mod lease;
 mod owners;
 pub mod placement;
 mod process;
+mod rebalance;
 mod record;
 mod resource;
+mod resource_handler;
 mod session;
-mod spread;
 mod table;
-mod taking;
 mod term;
 mod timing;
+mod watch;
 mod writes;
 
 pub use call_key::{CallKey, SIGNATURE};
 pub use claim::{Claim, ClaimError};
-pub use keeper::{Candidate, Fitness, Keeper};
 pub use lease::{end_sessions, lease_holders, renewed_by_others};
 pub use owners::Ownership;
 pub use resource::{Kind, Resource};
+pub use resource_handler::{Candidate, Fitness, ResourceHandler};
 pub use session::{BeginError, Session, SessionStart};
 pub use term::Term;
 
 #[cfg(test)]
 mod tests;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ResourceHandler`")]
+pub use ResourceHandler as Keeper;

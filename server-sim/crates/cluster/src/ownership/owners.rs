@@ -2,12 +2,12 @@
 
 use super::call_key::CallKey;
 use super::claim::{Claim, ClaimError};
-use super::decision::{View, stays, whereabouts};
-use super::keeper::{Candidate, Fitness, Keeper};
-use super::lease::{LEASES, Leases};
+use super::decision::{View, locate, stays};
+use super::lease::{LEASE_PREFIX, Leases};
 use super::placement::{place, place_resource};
 use super::record::Holder;
-use super::resource::{Kind, OWNERS, Resource};
+use super::resource::{Kind, OWNER_PREFIX, Resource};
+use super::resource_handler::{Candidate, Fitness, ResourceHandler};
 use super::session::Session;
 use super::table::Table;
 use crate::{Members, NodeId, Phase};
@@ -27,18 +27,18 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub struct Ownership {
     session: Arc<Session>,
     /// `None` on a node that has its store to itself: it owns everything and writes nothing about that.
-    shared: Option<Shared>,
+    shared: Option<SharedOwnership>,
 }
 
 /// What it takes to share a store.
 #[derive(Debug)]
-struct Shared {
-    state: Arc<State>,
+struct SharedOwnership {
+    state: Arc<OwnershipState>,
     _driver: DropGuard,
 }
 
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct OwnershipState {
     pub(super) session: Arc<Session>,
     pub(super) meta: Arc<dyn MetaStore>,
     pub(super) members: watch::Receiver<Members>,
@@ -48,13 +48,13 @@ pub(super) struct State {
     /// What is being given to another node.
     leaving: Mutex<HashMap<Resource, NodeId>>,
     /// Writers of one owner record take turns.
-    turns: Mutex<HashMap<Resource, Arc<Turn>>>,
-    keepers: Mutex<BTreeMap<Kind, Weak<dyn Keeper>>>,
+    write_locks: Mutex<HashMap<Resource, Arc<WriteLock>>>,
+    handlers: Mutex<BTreeMap<Kind, Weak<dyn ResourceHandler>>>,
     pub(super) draining: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Turn {
+pub(super) struct WriteLock {
     lock: tokio::sync::Mutex<()>,
     /// Its owner record has changed.
     pub(super) news: Notify,
@@ -79,14 +79,14 @@ impl Ownership {
             return Ok(Ownership::alone(session));
         }
         let stop = CancellationToken::new();
-        let (leases, owners) = (meta.watch(LEASES), meta.watch(OWNERS));
-        let state = Arc::new(State {
+        let (leases, owners) = (meta.watch(LEASE_PREFIX), meta.watch(OWNER_PREFIX));
+        let state = Arc::new(OwnershipState {
             leases: Leases::new(session.node(), session.term().lease()),
-            table: Follower::open(meta.clone(), &[OWNERS], Table::default()).await?,
+            table: Follower::open(meta.clone(), &[OWNER_PREFIX], Table::default()).await?,
             claims: Mutex::default(),
             leaving: Mutex::default(),
-            turns: Mutex::default(),
-            keepers: Mutex::default(),
+            write_locks: Mutex::default(),
+            handlers: Mutex::default(),
             draining: AtomicBool::new(false),
             session: session.clone(),
             meta,
@@ -102,7 +102,10 @@ impl Ownership {
                 () = spreader.spread() => {}
             }
         });
-        Ok(Arc::new(Ownership { session, shared: Some(Shared { state, _driver: stop.drop_guard() }) }))
+        Ok(Arc::new(Ownership {
+            session,
+            shared: Some(SharedOwnership { state, _driver: stop.drop_guard() }),
+        }))
     }
 
     /// Ownership of a node that shares `meta` with others, none of which runs, for tests.
@@ -146,7 +149,7 @@ impl Ownership {
     /// # Errors
     /// [`ClaimError::NoTaker`]; what the store reports.
     pub async fn owner_of(&self, kind: Kind, id: &str) -> Result<NodeId, ClaimError> {
-        let Some(Shared { state, .. }) = &self.shared else { return Ok(self.me()) };
+        let Some(SharedOwnership { state, .. }) = &self.shared else { return Ok(self.me()) };
         let resource = Resource::new(kind, id);
         // It is not served here any more, and the store is about to say where it will be.
         let leaving = state.leaving().get(&resource).copied();
@@ -155,7 +158,7 @@ impl Ownership {
         }
         state.table.make_good().await?;
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
-        let owner = whereabouts(record.as_ref(), &state.view(&resource)).ok_or(ClaimError::NoTaker)?;
+        let owner = locate(record.as_ref(), &state.view(&resource)).ok_or(ClaimError::NoTaker)?;
         if owner == state.me() && !state.session.term().is_valid() {
             // Others may know by now who serves it instead, and whoever asks should ask them.
             return Err(ClaimError::NotYet(format!("node {owner} has no lease right now; ask another node")));
@@ -169,7 +172,7 @@ impl Ownership {
     /// # Errors
     /// What the store reports.
     pub async fn stored_owner_of(&self, kind: Kind, id: &str) -> Result<Option<NodeId>, StoreError> {
-        let Some(Shared { state, .. }) = &self.shared else { return Ok(None) };
+        let Some(SharedOwnership { state, .. }) = &self.shared else { return Ok(None) };
         let resource = Resource::new(kind, id);
         state.table.make_good().await?;
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
@@ -182,7 +185,7 @@ impl Ownership {
     pub fn stateless(&self, key: &str, may: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         match &self.shared {
             None => Some(self.me()),
-            Some(Shared { state, .. }) => {
+            Some(SharedOwnership { state, .. }) => {
                 let stays = !state.draining.load(Ordering::Acquire);
                 let takers = state.takers().into_iter().filter(|&node| may(node));
                 place(key, takers).or_else(|| stays.then(|| self.me()))
@@ -192,7 +195,7 @@ impl Ownership {
 
     /// Whether another node that is there has a resource, as far as is known without asking the store.
     pub fn is_elsewhere(&self, kind: Kind, id: &str) -> bool {
-        let Some(Shared { state, .. }) = &self.shared else { return false };
+        let Some(SharedOwnership { state, .. }) = &self.shared else { return false };
         let resource = Resource::new(kind, id);
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
         stays(record.as_ref(), &state.view(&resource)).is_some_and(|node| node != state.me())
@@ -200,18 +203,17 @@ impl Ownership {
 
     /// Whether this node serves a resource, or would if it were claimed now, as far as is known without asking the store.
     pub fn is_here(&self, kind: Kind, id: &str) -> bool {
-        let Some(Shared { state, .. }) = &self.shared else { return true };
+        let Some(SharedOwnership { state, .. }) = &self.shared else { return true };
         let resource = Resource::new(kind, id);
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
-        state.session.term().is_valid()
-            && whereabouts(record.as_ref(), &state.view(&resource)) == Some(state.me())
+        state.session.term().is_valid() && locate(record.as_ref(), &state.view(&resource)) == Some(state.me())
     }
 
     /// The nodes that take resources now.
     pub fn candidates(&self) -> Vec<Candidate> {
         match &self.shared {
             None => vec![Candidate { node: self.me(), session: Some(self.session.generation()) }],
-            Some(Shared { state, .. }) => {
+            Some(SharedOwnership { state, .. }) => {
                 state.takers().into_iter().map(|node| state.candidate(node)).collect()
             }
         }
@@ -219,7 +221,7 @@ impl Ownership {
 
     /// The nodes that are there, also those that take nothing now.
     pub fn present(&self) -> Vec<Candidate> {
-        let Some(Shared { state, .. }) = &self.shared else { return self.candidates() };
+        let Some(SharedOwnership { state, .. }) = &self.shared else { return self.candidates() };
         let (members, now) = (state.members.borrow().clone(), Instant::now());
         let there = members.nodes.keys().filter(|node| !state.is_away(&members, **node, now));
         there.map(|node| state.candidate(*node)).collect()
@@ -247,7 +249,7 @@ impl Ownership {
         let resource = Resource::new(kind, id);
         match &self.shared {
             None => Ok(Claim::new(resource, self.session.term(), None)),
-            Some(Shared { state, .. }) => match state.held(&resource) {
+            Some(SharedOwnership { state, .. }) => match state.held(&resource) {
                 Some(claim) => Ok(claim),
                 None => state.clone().claim(resource, insist).await,
             },
@@ -260,7 +262,7 @@ impl Ownership {
     /// # Errors
     /// What the store reports.
     pub async fn session_over(&self, node: NodeId, session: u64) -> Result<(), StoreError> {
-        let Some(Shared { state, .. }) = &self.shared else { return std::future::pending().await };
+        let Some(SharedOwnership { state, .. }) = &self.shared else { return std::future::pending().await };
         let mut terms = state.session.terms();
         // What it may last if its lease does not say: as long as that of this node.
         let lease = u64::try_from(state.session.term().lease().as_millis()).unwrap_or(u64::MAX);
@@ -278,23 +280,23 @@ impl Ownership {
     }
 
     /// Names what serves the resources of a kind here. It is asked to let go of those that move to another node.
-    pub fn keep(&self, kind: Kind, keeper: Weak<dyn Keeper>) {
-        if let Some(Shared { state, .. }) = &self.shared {
-            state.keepers.lock().insert(kind, keeper);
+    pub fn keep(&self, kind: Kind, handler: Weak<dyn ResourceHandler>) {
+        if let Some(SharedOwnership { state, .. }) = &self.shared {
+            state.handlers.lock().insert(kind, handler);
         }
     }
 
     /// Before a planned stop: takes nothing any more and gives everything to other nodes, in at most `patience`. Where no
     /// other node takes anything, what is served here goes on.
     pub async fn drain(&self, patience: Duration) {
-        if let Some(Shared { state, .. }) = &self.shared {
+        if let Some(SharedOwnership { state, .. }) = &self.shared {
             state.drain(patience).await;
         }
     }
 
     /// The claim this node has on a resource.
     pub fn held(&self, kind: Kind, id: &str) -> Option<Claim> {
-        let Shared { state, .. } = self.shared.as_ref()?;
+        let SharedOwnership { state, .. } = self.shared.as_ref()?;
         state.held(&Resource::new(kind, id))
     }
 
@@ -303,7 +305,7 @@ impl Ownership {
     pub fn claimed(&self) -> BTreeMap<Kind, usize> {
         let mut counts =
             BTreeMap::from([Kind::Subscription, Kind::ShardReader, Kind::Connector].map(|kind| (kind, 0)));
-        if let Some(Shared { state, .. }) = &self.shared {
+        if let Some(SharedOwnership { state, .. }) = &self.shared {
             for claim in state.claims().values().filter(|claim| claim.is_valid()) {
                 *counts.entry(claim.resource().kind).or_default() += 1;
             }
@@ -313,7 +315,7 @@ impl Ownership {
 
     /// Ends a claim whose guard was refused, even before the owner record is seen.
     pub(super) fn fenced(&self, claim: &Claim) {
-        if let Some(Shared { state, .. }) = &self.shared {
+        if let Some(SharedOwnership { state, .. }) = &self.shared {
             state.end(claim);
         }
     }
@@ -325,7 +327,7 @@ impl Ownership {
     pub(super) async fn renew_guard(&self, claim: &Claim) -> Result<(), StoreError> {
         match &self.shared {
             None => Ok(()),
-            Some(Shared { state, .. }) => state.renew_guard(claim).await,
+            Some(SharedOwnership { state, .. }) => state.renew_guard(claim).await,
         }
     }
 
@@ -336,41 +338,41 @@ impl Ownership {
     pub async fn forget(&self, claim: &Claim) -> Result<(), StoreError> {
         match &self.shared {
             None => Ok(()),
-            Some(Shared { state, .. }) => state.forget(claim).await,
+            Some(SharedOwnership { state, .. }) => state.forget(claim).await,
         }
     }
 }
 
 /// What this node knows, for one resource.
-pub(super) struct Known<'a> {
-    state: &'a State,
+pub(super) struct ResourceView<'a> {
+    state: &'a OwnershipState,
     members: Members,
     resource: &'a Resource,
     now: Instant,
 }
 
-impl View for Known<'_> {
+impl View for ResourceView<'_> {
     fn me(&self) -> NodeId {
         self.state.me()
     }
 
     fn is_gone(&self, node: NodeId) -> bool {
-        self.state.is_away(&self.members, node, self.now) || self.is_outdone(node)
+        self.state.is_away(&self.members, node, self.now) || self.has_fitter_node(node)
     }
 
-    fn favourite(&self) -> Option<NodeId> {
+    fn preferred_node(&self) -> Option<NodeId> {
         let takers = self.state.takers_among(&self.members, self.now);
         place_resource(self.resource, self.state.fittest(self.resource, takers))
     }
 
     fn declines(&self) -> bool {
-        self.state.draining.load(Ordering::Acquire) || self.is_outdone(self.state.me())
+        self.state.draining.load(Ordering::Acquire) || self.has_fitter_node(self.state.me())
     }
 }
 
-impl Known<'_> {
+impl ResourceView<'_> {
     /// Whether another node can do more for the resource than this one.
-    fn is_outdone(&self, node: NodeId) -> bool {
+    fn has_fitter_node(&self, node: NodeId) -> bool {
         let fitness = self.state.fitness(self.resource, node);
         fitness != Fitness::Serves
             && self
@@ -381,13 +383,13 @@ impl Known<'_> {
     }
 }
 
-impl State {
+impl OwnershipState {
     pub(super) fn me(&self) -> NodeId {
         self.session.node()
     }
 
-    pub(super) fn view<'a>(&'a self, resource: &'a Resource) -> Known<'a> {
-        Known { state: self, members: self.members.borrow().clone(), resource, now: Instant::now() }
+    pub(super) fn view<'a>(&'a self, resource: &'a Resource) -> ResourceView<'a> {
+        ResourceView { state: self, members: self.members.borrow().clone(), resource, now: Instant::now() }
     }
 
     /// Nodes that resources may be placed on.
@@ -403,8 +405,8 @@ impl State {
 
     /// What a node can do for a resource.
     pub(super) fn fitness(&self, resource: &Resource, node: NodeId) -> Fitness {
-        let keeper = self.keeper(resource.kind);
-        keeper.map_or(Fitness::Serves, |keeper| keeper.fitness(&resource.id, self.candidate(node)))
+        let handler = self.handler(resource.kind);
+        handler.map_or(Fitness::Serves, |handler| handler.fitness(&resource.id, self.candidate(node)))
     }
 
     /// Those of these nodes that can do the most for a resource.
@@ -454,23 +456,23 @@ impl State {
         self.claims.lock()
     }
 
-    pub(super) fn turns(&self) -> MutexGuard<'_, HashMap<Resource, Arc<Turn>>> {
-        self.turns.lock()
+    pub(super) fn write_locks(&self) -> MutexGuard<'_, HashMap<Resource, Arc<WriteLock>>> {
+        self.write_locks.lock()
     }
 
     pub(super) fn leaving(&self) -> MutexGuard<'_, HashMap<Resource, NodeId>> {
         self.leaving.lock()
     }
 
-    pub(super) fn keeper(&self, kind: Kind) -> Option<Arc<dyn Keeper>> {
-        let keepers = self.keepers.lock();
-        keepers.get(&kind).and_then(Weak::upgrade)
+    pub(super) fn handler(&self, kind: Kind) -> Option<Arc<dyn ResourceHandler>> {
+        let handlers = self.handlers.lock();
+        handlers.get(&kind).and_then(Weak::upgrade)
     }
 
     /// Tells all keepers that there may be something for them to serve.
     pub(super) fn look(&self) {
-        let keepers = self.keepers.lock().clone();
-        keepers.values().filter_map(Weak::upgrade).for_each(|keeper| keeper.look());
+        let handlers = self.handlers.lock().clone();
+        handlers.values().filter_map(Weak::upgrade).for_each(|handler| handler.look());
     }
 
     pub(super) fn held(&self, resource: &Resource) -> Option<Claim> {
@@ -478,16 +480,20 @@ impl State {
     }
 
     /// Waits for its turn with a resource, for as long as `work` takes.
-    pub(super) async fn in_turn<T>(&self, resource: &Resource, work: impl AsyncFnOnce(&Notify) -> T) -> T {
-        let turn = self.turns().entry(resource.clone()).or_default().clone();
+    pub(super) async fn with_write_lock<T>(
+        &self,
+        resource: &Resource,
+        work: impl AsyncFnOnce(&Notify) -> T,
+    ) -> T {
+        let turn = self.write_locks().entry(resource.clone()).or_default().clone();
         let done = {
             let _held = turn.lock.lock().await;
             work(&turn.news).await
         };
-        let mut turns = self.turns();
+        let mut write_locks = self.write_locks();
         // The map's and ours: nobody else waits.
         if Arc::strong_count(&turn) == 2 {
-            turns.remove(resource);
+            write_locks.remove(resource);
         }
         done
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Form of what is written. A later release may add fields, which this one does not keep.
-const FORM: u32 = 1;
+const FORMAT: u32 = 1;
 
 /// Who owns a resource, under its key in `owner/`.
 ///
@@ -51,12 +51,12 @@ impl OwnerRecord {
     /// Served by a session; nobody else may serve it still.
     pub(super) fn claimed(epoch: u64, holder: Holder) -> Self {
         let Holder { node, session, lease_ms } = holder;
-        OwnerRecord { form: FORM, epoch, node, session: Some(session), lease_ms, previous: None }
+        OwnerRecord { form: FORMAT, epoch, node, session: Some(session), lease_ms, previous: None }
     }
 
     /// Meant for a node that has not claimed it yet.
     pub(super) fn assigned(epoch: u64, node: NodeId, previous: Option<Holder>) -> Self {
-        OwnerRecord { form: FORM, epoch, node, session: None, lease_ms: 0, previous }
+        OwnerRecord { form: FORMAT, epoch, node, session: None, lease_ms: 0, previous }
     }
 
     /// The one session that may serve it right now. There is never more than one: whoever claims waits until the one

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Prefix of all owner records.
-pub(super) const OWNERS: &str = "owner/";
+pub(super) const OWNER_PREFIX: &str = "owner/";
 
 /// What kind of thing is served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -67,12 +67,12 @@ impl Resource {
 
     /// Key of its owner record.
     pub fn key(&self) -> String {
-        format!("{OWNERS}{}/{}", self.kind.name(), self.id)
+        format!("{OWNER_PREFIX}{}/{}", self.kind.name(), self.id)
     }
 
     /// The thing a key is about.
     pub(super) fn parse(key: &str) -> Option<Self> {
-        let (kind, id) = key.strip_prefix(OWNERS)?.split_once('/')?;
+        let (kind, id) = key.strip_prefix(OWNER_PREFIX)?.split_once('/')?;
         let kind = Kind::ALL.into_iter().find(|known| known.name() == kind)?;
         Some(Resource::new(kind, id))
     }

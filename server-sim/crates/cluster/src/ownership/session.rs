@@ -5,7 +5,7 @@
 
 use super::lease::{LeaseRecord, key};
 use super::term::Term;
-use super::timing::{RENEWED_EVERY, wait_for};
+use super::timing::{MAX_RENEWAL_INTERVAL, with_drift};
 use crate::NodeId;
 use hstream_store::{Expect, MetaStore, StoreError, Versioned, background, now_ms};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Attempts to renew a lease in its time, each of which may go without an answer.
-const ATTEMPTS: u32 = 3;
+const ATTEMPTS_PER_LEASE: u32 = 3;
 /// Pauses after a failure in the time of a lease.
-const RETRIES: u32 = 20;
+const RETRIES_PER_LEASE: u32 = 20;
 /// Writes of a lease without an answer that are remembered.
-const MAX_TRIED: usize = 1024;
+const MAX_UNANSWERED_WRITES: usize = 1024;
 
 /// What a session needs to begin.
 #[derive(Debug, Clone)]
@@ -86,13 +86,14 @@ impl Session {
         let (node, patience) = (start.node, start.lease);
         // Until this node has looked.
         let others = Arc::new(AtomicBool::new(true));
-        let keeper = Keeper { start, held, terms: sender, others: others.clone(), release: release.clone() };
+        let renewer =
+            LeaseRenewer { start, held, terms: sender, others: others.clone(), release: release.clone() };
         let given_up = abandon.clone();
         let task = background::spawn(async move {
-            let terms = keeper.terms.clone();
+            let terms = renewer.terms.clone();
             tokio::select! {
                 () = given_up.cancelled() => {}
-                () = keeper.run() => {}
+                () = renewer.run() => {}
             }
             terms.borrow().end();
         });
@@ -166,14 +167,14 @@ impl Session {
 
 /// This node's lease as it was written last.
 #[derive(Debug, Clone)]
-struct Held {
+struct HeldLease {
     record: LeaseRecord,
     /// `None` after a write whose outcome is not known.
     version: Option<u64>,
 }
 
 /// How a term ended.
-enum End {
+enum TermEnd {
     /// It was not renewed in time, or its lease was taken away.
     Lapsed,
     /// Another process runs as this node.
@@ -182,26 +183,26 @@ enum End {
     Released,
 }
 
-struct Keeper {
+struct LeaseRenewer {
     start: SessionStart,
-    held: Held,
+    held: HeldLease,
     terms: watch::Sender<Term>,
     others: Arc<AtomicBool>,
     release: CancellationToken,
 }
 
-impl Keeper {
+impl LeaseRenewer {
     async fn run(mut self) {
         loop {
             let term = self.terms.borrow().clone();
             let end = self.keep(&term).await;
             term.end();
             match end {
-                End::Released => return self.give_back().await,
-                End::Lapsed => {
+                TermEnd::Released => return self.give_back().await,
+                TermEnd::Lapsed => {
                     tracing::warn!(node = %self.start.node, "the lease ran out; nothing is served until there is a new one");
                 }
-                End::Replaced => {}
+                TermEnd::Replaced => {}
             }
             let release = self.release.clone();
             let next = tokio::select! {
@@ -214,35 +215,35 @@ impl Keeper {
     }
 
     /// Renews the lease until that fails.
-    async fn keep(&mut self, term: &Term) -> End {
-        let patience = self.start.lease / ATTEMPTS;
-        let every = patience.min(RENEWED_EVERY);
+    async fn keep(&mut self, term: &Term) -> TermEnd {
+        let patience = self.start.lease / ATTEMPTS_PER_LEASE;
+        let every = patience.min(MAX_RENEWAL_INTERVAL);
         let mut next = Instant::now() + every;
         loop {
             tokio::select! {
                 biased;
-                () = self.release.cancelled() => return End::Released,
-                () = term.lapsed() => return End::Lapsed,
+                () = self.release.cancelled() => return TermEnd::Released,
+                () = term.lapsed() => return TermEnd::Lapsed,
                 () = tokio::time::sleep_until(next) => {}
             }
             let sent = Instant::now();
             let attempt = tokio::select! {
                 biased;
-                () = term.lapsed() => return End::Lapsed,
+                () = term.lapsed() => return TermEnd::Lapsed,
                 attempt = tokio::time::timeout(patience, self.renew()) => attempt,
             };
             match attempt {
-                Ok(Ok(Renewed::Yes)) => {
+                Ok(Ok(RenewalOutcome::Yes)) => {
                     if !term.extend(sent, self.others.load(Ordering::Relaxed)) {
-                        return End::Lapsed;
+                        return TermEnd::Lapsed;
                     }
                     next = sent + every;
                 }
-                Ok(Ok(Renewed::Gone)) => return End::Lapsed,
-                Ok(Ok(Renewed::Replaced)) => return End::Replaced,
+                Ok(Ok(RenewalOutcome::Gone)) => return TermEnd::Lapsed,
+                Ok(Ok(RenewalOutcome::Replaced)) => return TermEnd::Replaced,
                 Ok(Err(error)) => {
                     tracing::warn!(node = %self.start.node, %error, "the lease was not renewed, trying again");
-                    next = Instant::now() + self.start.lease / RETRIES;
+                    next = Instant::now() + self.start.lease / RETRIES_PER_LEASE;
                 }
                 Err(_) => {
                     tracing::warn!(node = %self.start.node, "the store does not answer a renewal, trying again");
@@ -252,11 +253,11 @@ impl Keeper {
         }
     }
 
-    async fn renew(&mut self) -> Result<Renewed, StoreError> {
+    async fn renew(&mut self) -> Result<RenewalOutcome, StoreError> {
         loop {
             let version = match self.held.version.take() {
                 Some(version) => version,
-                None => match self.look().await? {
+                None => match self.read_lease().await? {
                     Ok(version) => version,
                     Err(renewed) => return Ok(renewed),
                 },
@@ -265,7 +266,7 @@ impl Keeper {
             match self.write(version).await {
                 Ok(version) => {
                     self.held.version = Some(version);
-                    return Ok(Renewed::Yes);
+                    return Ok(RenewalOutcome::Yes);
                 }
                 // By an earlier write of our own that was late, or by somebody else.
                 Err(StoreError::Conflict { .. }) => {}
@@ -275,16 +276,16 @@ impl Keeper {
     }
 
     /// The version of our own lease in the store, or why it is not ours any more.
-    async fn look(&mut self) -> Result<Result<u64, Renewed>, StoreError> {
+    async fn read_lease(&mut self) -> Result<Result<u64, RenewalOutcome>, StoreError> {
         let Some(found) = self.start.meta.get(&key(self.start.node)).await? else {
-            return Ok(Err(Renewed::Gone));
+            return Ok(Err(RenewalOutcome::Gone));
         };
         Ok(match LeaseRecord::decode(&found.value) {
             Some(record) if record.generation == self.held.record.generation && !record.released => {
                 self.held.record.beat = self.held.record.beat.max(record.beat);
                 Ok(found.version)
             }
-            _ => Err(Renewed::Replaced),
+            _ => Err(RenewalOutcome::Replaced),
         })
     }
 
@@ -307,7 +308,7 @@ impl Keeper {
                 Ok(None) => {}
                 Err(error) => tracing::debug!(node = %self.start.node, %error, "no new lease, trying again"),
             }
-            tokio::time::sleep(self.start.lease / RETRIES).await;
+            tokio::time::sleep(self.start.lease / RETRIES_PER_LEASE).await;
         }
     }
 
@@ -317,7 +318,7 @@ impl Keeper {
         ended: u64,
         tried: &mut Vec<u64>,
         other: &mut Option<(u64, Instant)>,
-    ) -> Result<Option<(Term, Held)>, StoreError> {
+    ) -> Result<Option<(Term, HeldLease)>, StoreError> {
         let found = self.start.meta.get(&key(self.start.node)).await?;
         let before = found.as_ref().and_then(|found| LeaseRecord::decode(&found.value));
         let foreign =
@@ -325,7 +326,7 @@ impl Keeper {
         if let (Some(record), Some(found)) = (foreign, &found) {
             match other {
                 Some((version, since)) if *version == found.version => {
-                    if since.elapsed() < wait_for(record.lease()) {
+                    if since.elapsed() < with_drift(record.lease()) {
                         return Ok(None);
                     }
                 }
@@ -343,7 +344,7 @@ impl Keeper {
             }
         }
         let offer = offer(&self.start, Some(ended), before.as_ref());
-        if tried.len() < MAX_TRIED {
+        if tried.len() < MAX_UNANSWERED_WRITES {
             tried.push(offer.generation);
         }
         match put(&self.start, offer, found.as_ref()).await {
@@ -361,14 +362,14 @@ impl Keeper {
                 Some(version) => version,
                 None => {
                     self.held.record.released = false;
-                    match self.look().await {
+                    match self.read_lease().await {
                         Ok(Ok(version)) => {
                             self.held.record.released = true;
                             version
                         }
                         Ok(Err(_)) => return,
                         Err(_) => {
-                            tokio::time::sleep(self.start.lease / RETRIES).await;
+                            tokio::time::sleep(self.start.lease / RETRIES_PER_LEASE).await;
                             continue;
                         }
                     }
@@ -377,14 +378,14 @@ impl Keeper {
             self.held.record.beat += 1;
             match self.write(version).await {
                 Ok(_) => return,
-                Err(_) => tokio::time::sleep(self.start.lease / RETRIES).await,
+                Err(_) => tokio::time::sleep(self.start.lease / RETRIES_PER_LEASE).await,
             }
         }
     }
 }
 
 /// What became of a renewal.
-enum Renewed {
+enum RenewalOutcome {
     Yes,
     /// The lease is not there any more, so others take it for over.
     Gone,
@@ -393,7 +394,7 @@ enum Renewed {
 }
 
 /// Takes the lease of a node that begins.
-async fn take(start: &SessionStart) -> Result<(Term, Held), StoreError> {
+async fn take(start: &SessionStart) -> Result<(Term, HeldLease), StoreError> {
     loop {
         let found = start.meta.get(&key(start.node)).await?;
         let before = found.as_ref().and_then(|found| LeaseRecord::decode(&found.value));
@@ -420,12 +421,12 @@ async fn put(
     start: &SessionStart,
     record: LeaseRecord,
     found: Option<&Versioned>,
-) -> Result<(Term, Held), StoreError> {
+) -> Result<(Term, HeldLease), StoreError> {
     let expect = found.map_or(Expect::Absent, |found| Expect::Version(found.version));
     let sent = Instant::now();
     let version = start.meta.put(&key(start.node), record.encode()?, expect).await?;
     let term = Term::leased(record.generation, start.lease, sent);
-    Ok((term, Held { record, version: Some(version) }))
+    Ok((term, HeldLease { record, version: Some(version) }))
 }
 
 /// Looks whether another process renews this node's lease. Only a courtesy towards it: a second process of the same

@@ -5,7 +5,7 @@
 //! An isolated node, which reaches neither the store nor another node, stops earlier: see `isolation`.
 //! A term that has lapsed is over for good: whatever comes later cannot bring it back.
 
-use super::isolation::{ISOLATED, unheard};
+use super::isolation::{ISOLATION_TIMEOUT, peer_timeout};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -112,7 +112,7 @@ impl Term {
             return false;
         }
         let sent = sent.saturating_duration_since(self.0.zero);
-        let isolated = if others { self.0.lease.min(ISOLATED) } else { self.0.lease };
+        let isolated = if others { self.0.lease.min(ISOLATION_TIMEOUT) } else { self.0.lease };
         self.0.without_store.store(nanos(sent + isolated), Ordering::Release);
         self.0.deadline.store(nanos(sent + self.0.lease), Ordering::Release);
         true
@@ -128,7 +128,7 @@ impl Term {
     /// Another node was heard of just now.
     pub(super) fn heard(&self) {
         if self.is_valid() {
-            let until = self.0.zero.elapsed() + unheard(ISOLATED);
+            let until = self.0.zero.elapsed() + peer_timeout(ISOLATION_TIMEOUT);
             self.0.without_others.store(nanos(until), Ordering::Release);
         }
     }
@@ -136,7 +136,9 @@ impl Term {
     /// Whether half of the time has passed without a renewal after which it ends if no other node is heard of.
     pub(super) fn is_overdue(&self) -> bool {
         let end = Duration::from_nanos(self.0.without_store.load(Ordering::Acquire));
-        self.0.lease > ISOLATED && self.is_valid() && end < self.0.zero.elapsed() + ISOLATED / 2
+        self.0.lease > ISOLATION_TIMEOUT
+            && self.is_valid()
+            && end < self.0.zero.elapsed() + ISOLATION_TIMEOUT / 2
     }
 
     /// Ends it now.
@@ -165,11 +167,11 @@ mod tests {
         let lease = Duration::from_secs(60);
         let [alone, among_others] = [1, 2].map(|session| Term::leased(session, lease, Instant::now()));
         alone.alone();
-        tokio::time::advance(ISOLATED).await;
+        tokio::time::advance(ISOLATION_TIMEOUT).await;
         assert!(alone.is_valid() && !among_others.is_valid());
         among_others.alone();
         assert!(!among_others.is_valid(), "what is over stays over");
-        tokio::time::advance(lease - ISOLATED).await;
+        tokio::time::advance(lease - ISOLATION_TIMEOUT).await;
         assert!(!alone.is_valid());
     }
 }

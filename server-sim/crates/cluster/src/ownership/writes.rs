@@ -1,7 +1,7 @@
 //! What only the owner of a resource may write.
 
 use super::claim::{Claim, ClaimError, Outcome};
-use super::owners::{Ownership, State};
+use super::owners::{Ownership, OwnershipState};
 use bytes::Bytes;
 use hstream_store::{MetaStore, StoreError, Written};
 
@@ -53,7 +53,7 @@ impl Ownership {
     }
 }
 
-impl State {
+impl OwnershipState {
     /// The same before a planned move: once a claim has ended it can shut out nothing, and nothing could be written any more.
     pub(super) async fn settle(&self, claim: &Claim) -> Result<(), StoreError> {
         claim.writing().lock().await.settle(self.renew_guard(claim)).await

@@ -1,7 +1,7 @@
 //! What foca wants to be done, collected while it handles one input.
 
 use super::identity::Identity;
-use super::signal::Packet;
+use super::io::Packet;
 use bytes::Bytes;
 use foca::{Incarnation, Message, Notification, Runtime, Timer};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! What tells one run of one node from all others.
 
-use super::signal::Peer;
+use super::io::Peer;
 use crate::NodeId;
 use crate::listener::Address;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ impl Identity {
         (self.generation, self.returns)
     }
 
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> MemberKey {
         (self.id, self.internal)
     }
 
@@ -67,12 +67,12 @@ impl Identity {
 
 /// The place of a node: runs of one node at one address follow each other, so only the latest is kept. The number is part
 /// of it because generations of different nodes cannot be compared, and an address may be given to another node.
-pub(super) type Place = (NodeId, SocketAddr);
+pub(super) type MemberKey = (NodeId, SocketAddr);
 
 impl foca::Identity for Identity {
-    type Addr = Place;
+    type Addr = MemberKey;
 
-    fn addr(&self) -> Place {
+    fn addr(&self) -> MemberKey {
         self.place()
     }
 

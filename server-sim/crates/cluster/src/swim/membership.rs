@@ -1,13 +1,13 @@
 //! The membership of one node.
 
 use super::collector::Collector;
-use super::description::{Description, DescriptionTooLong, Shared};
 use super::health::LocalHealth;
-use super::identity::{Identity, Place};
+use super::identity::{Identity, MemberKey};
+use super::io::{Event, Input, Output};
+use super::node_metadata::{NodeMetadata, NodeMetadataTooLong, SharedMetadata};
 use super::packet::{Refusal, accuse, inspect};
 use super::records::Records;
-use super::settings::{GossipSettings, REMEMBER_DOWN};
-use super::signal::{Event, Input, Output};
+use super::settings::{DOWN_RETENTION, GossipSettings};
 use super::stats::SwimStats;
 use super::table::{Row, Table};
 use super::timer::{TimerToken, Wake};
@@ -29,15 +29,15 @@ pub const MAX_MEMBERS: usize = 512;
 
 /// What changes about a node itself it tells so many others at once, which is all of them in a cluster of the usual size; the
 /// rest hear of it as of any news.
-const TOLD_AT_ONCE: usize = 8;
+const DIRECT_FANOUT: usize = 8;
 /// A node that leaves says so to so many others itself.
-const MAX_GOODBYES: usize = 64;
+const MAX_LEAVE_TARGETS: usize = 64;
 /// How often the dead are looked through for those to forget.
-const SWEEP: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 const PACKET_SIZE: NonZeroUsize = NonZeroUsize::new(MAX_PACKET).unwrap();
 
-type Swim = Foca<Identity, PostcardCodec, SmallRng, Shared>;
+type Swim = Foca<Identity, PostcardCodec, SmallRng, SharedMetadata>;
 
 /// The membership of one node: who is there, as far as it knows.
 ///
@@ -54,9 +54,9 @@ pub struct Membership {
     identity: Identity,
     /// How often this identity refuted, as it tells others.
     incarnation: foca::Incarnation,
-    me: Description,
+    me: NodeMetadata,
     table: Table,
-    descriptions: Shared,
+    metadata: SharedMetadata,
     health: LocalHealth,
     /// Whether a probe is under way.
     probing: bool,
@@ -87,22 +87,22 @@ impl Membership {
         settings: GossipSettings,
         seed: u64,
         now: Instant,
-    ) -> Result<(Self, Output), DescriptionTooLong> {
+    ) -> Result<(Self, Output), NodeMetadataTooLong> {
         let identity = Identity::new(me.id, me.internal, me.generation, &me.advertised.main);
-        let me = Description::of(me);
+        let me = NodeMetadata::of(me);
         me.encode()?;
-        let descriptions = Shared::default();
-        descriptions.lock().set_me(me.clone());
+        let metadata = SharedMetadata::default();
+        metadata.lock().set_me(me.clone());
         let mut rng = SmallRng::seed_from_u64(seed);
         let mut membership = Membership {
-            foca: swim(&identity, &settings, 1, &mut rng, &descriptions),
+            foca: swim(&identity, &settings, 1, &mut rng, &metadata),
             life: 0,
             nodes: 1,
             identity,
             incarnation: 0,
             me,
             table: Table::default(),
-            descriptions,
+            metadata,
             health: LocalHealth::new(settings.max_local_health),
             probing: false,
             asking: false,
@@ -112,11 +112,11 @@ impl Membership {
             settings,
         };
         let mut output = Output::default();
-        membership.spread_description();
+        membership.broadcast_metadata();
         let first = membership.settings.push_pull_interval.mul_f64(membership.rng.random_range(0.1..1.0));
         membership.wake_in(first, Wake::PushPull, now, &mut output);
         membership.wake_in(membership.settings.reconnect(), Wake::Reconnect, now, &mut output);
-        membership.wake_in(SWEEP, Wake::Sweep, now, &mut output);
+        membership.wake_in(SWEEP_INTERVAL, Wake::Sweep, now, &mut output);
         Ok((membership, output))
     }
 
@@ -132,7 +132,7 @@ impl Membership {
             Input::Records(bytes) => self.merge(bytes, now, &mut output),
             Input::Phase(phase) => {
                 self.me.phase = phase;
-                self.describe_again();
+                self.update_metadata();
                 self.gossip(now, &mut output);
             }
             Input::Generation(generation) if generation > self.identity.generation => {
@@ -146,14 +146,14 @@ impl Membership {
         }
         self.let_go(now, &mut output);
         self.follow(now, &mut output);
-        output.members_changed |= self.descriptions.lock().take_changed();
+        output.members_changed |= self.metadata.lock().take_changed();
         output
     }
 
     /// All nodes it knows, itself included, suspects and dead ones too. Of a node that was started again or moved only the
     /// newest run, or the one that is alive.
     pub fn members(&self) -> Members {
-        let descriptions = self.descriptions.lock();
+        let metadata = self.metadata.lock();
         let mut rows: BTreeMap<NodeId, &Row> = BTreeMap::new();
         for row in self.table.rows() {
             let best = rows.entry(row.identity.id).or_insert(row);
@@ -162,7 +162,7 @@ impl Membership {
             }
         }
         let mut nodes: BTreeMap<NodeId, Member> =
-            rows.into_iter().map(|(id, row)| (id, row.member(&descriptions))).collect();
+            rows.into_iter().map(|(id, row)| (id, row.member(&metadata))).collect();
         nodes.insert(self.identity.id, self.as_member());
         Members { me: self.identity.id, nodes: Arc::new(nodes) }
     }
@@ -173,7 +173,7 @@ impl Membership {
             return Some(self.own_state());
         }
         let row = self.table.of_node(id).max_by_key(|row| row.rank())?;
-        Some(row.member_state(&self.descriptions.lock()))
+        Some(row.member_state(&self.metadata.lock()))
     }
 
     fn own_state(&self) -> MemberState {
@@ -198,12 +198,12 @@ impl Membership {
         let my_place = self.place();
         let members =
             self.foca.iter_membership_state().filter(|member| member.id().place() != my_place).cloned();
-        let descriptions = self.descriptions.lock().iter().cloned().collect();
+        let metadata = self.metadata.lock().iter().cloned().collect();
         let records = Records {
             from: self.identity.clone(),
             incarnation: self.incarnation,
             members: members.collect(),
-            descriptions,
+            metadata,
         };
         records.encode()
     }
@@ -220,7 +220,7 @@ impl Membership {
         }
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> MemberKey {
         self.identity.place()
     }
 
@@ -339,23 +339,23 @@ impl Membership {
                 self.wake_in(self.settings.push_pull(self.nodes), what, now, output);
             }
             Wake::Reconnect => {
-                let descriptions = self.descriptions.lock();
+                let metadata = self.metadata.lock();
                 let dead = self.table.rows().filter(|row| {
                     row.is_down()
-                        && !row.has_left(&descriptions)
+                        && !row.has_left(&metadata)
                         && !self.table.lives_elsewhere(row, &self.identity)
                 });
                 output.push_pull.extend(dead.choose(&mut self.rng).map(Row::peer));
-                drop(descriptions);
+                drop(metadata);
                 self.wake_in(self.settings.reconnect(), what, now, output);
             }
             Wake::Missing => {
-                let descriptions = self.descriptions.lock();
+                let metadata = self.metadata.lock();
                 let missing =
-                    self.table.rows().filter(|row| !row.is_down() && descriptions.get(row.run()).is_none());
+                    self.table.rows().filter(|row| !row.is_down() && metadata.get(row.run()).is_none());
                 // Whoever is asked will know most of the others, too.
                 let asked = missing.choose(&mut self.rng).map(Row::peer);
-                drop(descriptions);
+                drop(metadata);
                 self.asking = false;
                 if let Some(peer) = asked {
                     output.push_pull.push(peer);
@@ -364,13 +364,13 @@ impl Membership {
             }
             Wake::Sweep => {
                 let old =
-                    |row: &&Row| row.is_down() && now.saturating_duration_since(row.since) >= REMEMBER_DOWN;
+                    |row: &&Row| row.is_down() && now.saturating_duration_since(row.since) >= DOWN_RETENTION;
                 let old: Vec<Identity> =
                     self.table.rows().filter(old).map(|row| row.identity.clone()).collect();
                 output.members_changed |= !old.is_empty();
                 old.into_iter().for_each(|identity| self.forget(identity));
-                self.descriptions.lock().retain(self.table.rows().map(Row::run));
-                self.wake_in(SWEEP, what, now, output);
+                self.metadata.lock().retain(self.table.rows().map(Row::run));
+                self.wake_in(SWEEP_INTERVAL, what, now, output);
             }
             Wake::Foca(_) => {}
         }
@@ -410,7 +410,7 @@ impl Membership {
         if place == self.place() || !fits || !self.make_room(strangers) {
             return self.stats.refused += 1;
         }
-        self.take_descriptions(&records);
+        self.merge_metadata(&records);
         let stale = self
             .table
             .get(&place)
@@ -446,7 +446,7 @@ impl Membership {
 
     /// Who said that it goes is gone, whatever else is heard of it.
     fn let_go(&mut self, now: Instant, output: &mut Output) {
-        let leaving = self.descriptions.lock().take_leaving();
+        let leaving = self.metadata.lock().take_leaving();
         if leaving.is_empty() {
             return;
         }
@@ -480,22 +480,22 @@ impl Membership {
     /// A dead node counts as one that has left: all others learn that from its description, which this node changes in its place. Who is
     /// there stays, and so does a later run.
     fn write_off(&mut self, node: NodeId, now: Instant, output: &mut Output) {
-        let mut descriptions = self.descriptions.lock();
-        let dead = self.table.of_node(node).filter(|row| row.is_down() && !row.has_left(&descriptions));
-        let gone: Vec<Description> = dead
-            .map(|row| match descriptions.get(row.run()) {
+        let mut metadata = self.metadata.lock();
+        let dead = self.table.of_node(node).filter(|row| row.is_down() && !row.has_left(&metadata));
+        let gone: Vec<NodeMetadata> = dead
+            .map(|row| match metadata.get(row.run()) {
                 Some(last) => {
-                    Description { left: true, counter: last.counter.saturating_add(1), ..last.clone() }
+                    NodeMetadata { left: true, counter: last.counter.saturating_add(1), ..last.clone() }
                 }
-                None => Description { left: true, ..Description::of(&row.member(&descriptions)) },
+                None => NodeMetadata { left: true, ..NodeMetadata::of(&row.member(&metadata)) },
             })
             .collect();
         // They were short enough before.
         let news: Vec<_> = gone.iter().filter_map(|description| description.encode().ok()).collect();
         for description in gone {
-            descriptions.take(description);
+            metadata.take(description);
         }
-        drop(descriptions);
+        drop(metadata);
         for bytes in news {
             let _ = self.foca.add_broadcast(&bytes);
         }
@@ -510,14 +510,14 @@ impl Membership {
     }
 
     /// What the teller says about itself goes on as a rumour; what it heard from others has been one already.
-    fn take_descriptions(&mut self, records: &Records) {
-        for description in &records.descriptions {
+    fn merge_metadata(&mut self, records: &Records) {
+        for description in &records.metadata {
             let Ok(bytes) = description.encode() else {
                 self.stats.refused += 1;
                 continue;
             };
             let own = description.run() == (records.from.id, records.from.generation);
-            let news = self.descriptions.lock().take(description.clone());
+            let news = self.metadata.lock().take(description.clone());
             if own && news {
                 let _ = self.foca.add_broadcast(&bytes);
             }
@@ -571,12 +571,12 @@ impl Membership {
 
     /// Compares with what foca thinks now, and sets it for the size of the cluster.
     fn follow(&mut self, now: Instant, output: &mut Output) {
-        let mut descriptions = self.descriptions.lock();
+        let mut metadata = self.metadata.lock();
         let members = self.foca.iter_membership_state();
-        let changes = self.table.follow(&self.identity, members, &mut descriptions, &mut self.stats, now);
-        let missing = changes.any
-            && self.table.rows().any(|row| !row.is_down() && descriptions.get(row.run()).is_none());
-        drop(descriptions);
+        let changes = self.table.follow(&self.identity, members, &mut metadata, &mut self.stats, now);
+        let missing =
+            changes.any && self.table.rows().any(|row| !row.is_down() && metadata.get(row.run()).is_none());
+        drop(metadata);
         output.members_changed |= changes.any;
         output.events.extend(changes.events);
         if missing {
@@ -596,7 +596,7 @@ impl Membership {
         let Some(next) = self.identity.again() else { return };
         self.follow(now, output);
         // Nobody heard this node, so it heard nobody: what it thought of others is worth nothing now.
-        self.table.doubt(&self.descriptions.lock());
+        self.table.doubt(&self.metadata.lock());
         self.stats.returns += 1;
         self.health.worse();
         output.events.push(Event::Returned);
@@ -615,30 +615,30 @@ impl Membership {
             })
             .cloned()
             .collect();
-        self.foca = swim(&next, &self.settings, self.nodes, &mut self.rng, &self.descriptions);
+        self.foca = swim(&next, &self.settings, self.nodes, &mut self.rng, &self.metadata);
         self.life += 1;
         (self.incarnation, self.probing) = (0, false);
         if self.identity.generation != next.generation {
             self.me.generation = next.generation;
             self.me.counter = 0;
-            self.descriptions.lock().set_me(self.me.clone());
+            self.metadata.lock().set_me(self.me.clone());
         }
         self.identity = next;
         let mut run = Collector::default();
         // Others know all that already. It fails only if a member cannot be written into a vector.
         let _ = self.foca.apply_many(known.into_iter(), false, &mut run);
         self.settle(run, now, output);
-        self.spread_description();
+        self.broadcast_metadata();
         self.gossip(now, output);
     }
 
-    fn describe_again(&mut self) {
+    fn update_metadata(&mut self) {
         self.me.counter += 1;
-        self.descriptions.lock().set_me(self.me.clone());
-        self.spread_description();
+        self.metadata.lock().set_me(self.me.clone());
+        self.broadcast_metadata();
     }
 
-    fn spread_description(&mut self) {
+    fn broadcast_metadata(&mut self) {
         // Its length was checked at the beginning, and only numbers have changed since.
         if let Ok(bytes) = self.me.encode() {
             let _ = self.foca.add_broadcast(&bytes);
@@ -650,7 +650,7 @@ impl Membership {
         let usual = self.settings.of_foca(self.nodes, PACKET_SIZE);
         let mut wide = usual.clone();
         // It is foca's name for how many are told.
-        wide.num_indirect_probes = NonZeroUsize::new(TOLD_AT_ONCE).unwrap_or(NonZeroUsize::MIN);
+        wide.num_indirect_probes = NonZeroUsize::new(DIRECT_FANOUT).unwrap_or(NonZeroUsize::MIN);
         let mut run = Collector::default();
         // Only what may be changed is.
         let _ = self.foca.set_config(wide);
@@ -662,14 +662,14 @@ impl Membership {
 
     /// Says goodbye to everybody, twice.
     fn leave(&mut self, now: Instant, output: &mut Output) {
-        let others = self.foca.num_members().clamp(1, MAX_GOODBYES);
+        let others = self.foca.num_members().clamp(1, MAX_LEAVE_TARGETS);
         let mut config = self.settings.of_foca(self.nodes, PACKET_SIZE);
         config.num_indirect_probes = NonZeroUsize::new(others).unwrap_or(NonZeroUsize::MIN);
         config.max_transmissions = std::num::NonZeroU8::MAX;
         let _ = self.foca.set_config(config);
         self.me.left = true;
         self.me.phase = Phase::Draining;
-        self.describe_again();
+        self.update_metadata();
         self.left = true;
         let mut run = Collector::default();
         let _ = self.foca.leave_cluster(&mut run);
@@ -685,13 +685,13 @@ fn swim(
     settings: &GossipSettings,
     nodes: usize,
     rng: &mut SmallRng,
-    descriptions: &Shared,
+    metadata: &SharedMetadata,
 ) -> Swim {
     Foca::with_custom_broadcast(
         identity.clone(),
         settings.of_foca(nodes, PACKET_SIZE),
         SmallRng::seed_from_u64(rng.random()),
         PostcardCodec,
-        descriptions.clone(),
+        metadata.clone(),
     )
 }

@@ -8,14 +8,14 @@
 //! The caller owns time: the same inputs at the same moments give the same outputs, so all of it is tested in virtual time.
 
 mod collector;
-mod description;
 mod health;
 mod identity;
+mod io;
 mod membership;
+mod node_metadata;
 mod packet;
 mod records;
 mod settings;
-mod signal;
 mod stats;
 mod table;
 mod timer;
@@ -25,10 +25,22 @@ mod sim;
 #[cfg(test)]
 mod tests;
 
-pub use description::{Description, DescriptionTooLong, MAX_DESCRIPTION};
+pub use io::{Event, Input, Output, Packet, Peer};
 pub use membership::{MAX_MEMBERS, MAX_PACKET, Membership};
+pub use node_metadata::{MAX_NODE_METADATA_BYTES, NodeMetadata, NodeMetadataTooLong};
 pub use records::MAX_RECORDS;
 pub use settings::GossipSettings;
-pub use signal::{Event, Input, Output, Packet, Peer};
 pub use stats::SwimStats;
 pub use timer::TimerToken;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeMetadata`")]
+pub type Description = NodeMetadata;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeMetadataTooLong`")]
+pub type DescriptionTooLong = NodeMetadataTooLong;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_NODE_METADATA_BYTES`")]
+pub const MAX_DESCRIPTION: usize = MAX_NODE_METADATA_BYTES;

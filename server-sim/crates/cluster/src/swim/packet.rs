@@ -1,18 +1,18 @@
 //! Looks into packets before foca does: what it would take in and must not.
 
-use super::identity::{Identity, Place};
-use super::signal::Packet;
+use super::identity::{Identity, MemberKey};
+use super::io::Packet;
 use super::table::Table;
 use foca::{Header, Incarnation, Member, Message, State};
 use std::borrow::Cow;
 
 /// What foca would take in.
 #[derive(Debug)]
-pub(super) struct Seen<'a> {
+pub(super) struct PacketContent<'a> {
     /// Who sent it.
     pub from: Identity,
     /// Places that are not known yet.
-    pub strangers: Vec<Place>,
+    pub strangers: Vec<MemberKey>,
     /// The packet, with verdicts that come out of the blue turned into suspicions.
     pub packet: Cow<'a, [u8]>,
     /// How many of these there were.
@@ -34,7 +34,11 @@ pub(super) enum Refusal {
 ///
 /// # Errors
 /// Why it must not be given to foca.
-pub(super) fn inspect<'a>(bytes: &'a [u8], me: &Identity, table: &Table) -> Result<Seen<'a>, Refusal> {
+pub(super) fn inspect<'a>(
+    bytes: &'a [u8],
+    me: &Identity,
+    table: &Table,
+) -> Result<PacketContent<'a>, Refusal> {
     let (header, rest): (Header<Identity>, _) =
         postcard::take_from_bytes(bytes).map_err(|_| Refusal::Malformed)?;
     if !header.src.is_plausible() {
@@ -53,8 +57,12 @@ pub(super) fn inspect<'a>(bytes: &'a [u8], me: &Identity, table: &Table) -> Resu
     {
         return Err(Refusal::Implausible);
     }
-    let mut seen =
-        Seen { from: header.src.clone(), strangers: Vec::new(), packet: Cow::Borrowed(bytes), softened: 0 };
+    let mut seen = PacketContent {
+        from: header.src.clone(),
+        strangers: Vec::new(),
+        packet: Cow::Borrowed(bytes),
+        softened: 0,
+    };
     seen.meet(&header.src, table);
     if matches!(header.message, Message::Broadcast | Message::Announce | Message::TurnUndead) {
         return Ok(seen);
@@ -103,7 +111,7 @@ pub(super) fn accuse(
 /// [`State::Suspect`] as it is written.
 const SUSPECT: u8 = State::Suspect as u8;
 
-impl Seen<'_> {
+impl PacketContent<'_> {
     fn meet(&mut self, identity: &Identity, table: &Table) {
         let place = identity.place();
         if table.get(&place).is_none() && !self.strangers.contains(&place) {

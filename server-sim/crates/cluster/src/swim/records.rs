@@ -4,8 +4,8 @@
 //! follows as a list of its own, which is left out while it is empty: the first release refuses records with anything at their
 //! end. What comes behind that list is of a later release and passed over.
 
-use super::description::Description;
 use super::identity::Identity;
+use super::node_metadata::NodeMetadata;
 use serde::{Deserialize, Serialize};
 
 /// Longest records in bytes that are read: room for as many members as there may be, all with the longest description.
@@ -18,18 +18,19 @@ pub(super) struct Records {
     pub incarnation: foca::Incarnation,
     /// All others it knows, dead ones included.
     pub members: Vec<foca::Member<Identity>>,
-    pub descriptions: Vec<Description>,
+    pub metadata: Vec<NodeMetadata>,
 }
 
 /// The end of one description: its place among the descriptions, and the bytes.
-type More<B> = (u32, B);
+type MetadataExtension<B> = (u32, B);
 
 impl Records {
     pub fn encode(&self) -> Vec<u8> {
         // A vector grows; nothing else can fail.
         let mut bytes = postcard::to_stdvec(self).unwrap_or_default();
-        let more = (0..).zip(&self.descriptions).filter(|(_, description)| !description.more.is_empty());
-        let more: Vec<More<&[u8]>> = more.map(|(place, description)| (place, &*description.more)).collect();
+        let more = (0..).zip(&self.metadata).filter(|(_, description)| !description.more.is_empty());
+        let more: Vec<MetadataExtension<&[u8]>> =
+            more.map(|(place, description)| (place, &*description.more)).collect();
         if !more.is_empty() {
             bytes.extend(postcard::to_stdvec(&more).unwrap_or_default());
         }
@@ -43,9 +44,9 @@ impl Records {
         }
         let (mut records, rest): (Records, _) = postcard::take_from_bytes(bytes).ok()?;
         if !rest.is_empty() {
-            let (more, _): (Vec<More<Vec<u8>>>, _) = postcard::take_from_bytes(rest).ok()?;
+            let (more, _): (Vec<MetadataExtension<Vec<u8>>>, _) = postcard::take_from_bytes(rest).ok()?;
             for (place, more) in more {
-                records.descriptions.get_mut(usize::try_from(place).ok()?)?.more = more;
+                records.metadata.get_mut(usize::try_from(place).ok()?)?.more = more;
             }
         }
         Some(records)

@@ -48,9 +48,9 @@ impl Default for GossipSettings {
 /// Below this number of sends news get lost at a few per cent of loss, however small the cluster is.
 const MIN_TRANSMISSIONS: u32 = 6;
 /// Dead nodes are remembered so long: whoever is older than that cannot come back unnoticed.
-pub(super) const REMEMBER_DOWN: Duration = Duration::from_hours(24);
+pub(super) const DOWN_RETENTION: Duration = Duration::from_hours(24);
 /// How often two dead nodes are called by UDP; the push/pull that dead nodes are tried with comes more often.
-const ANNOUNCE: Duration = Duration::from_secs(30);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
 
 impl GossipSettings {
     /// Looks for settings that contradict each other.
@@ -125,12 +125,12 @@ impl GossipSettings {
             num_indirect_probes: some(self.indirect_probes),
             max_transmissions: NonZeroU8::new(self.transmissions(nodes)).unwrap_or(NonZeroU8::MAX),
             suspect_to_down_after: self.suspicion(nodes),
-            remove_down_after: Some(REMEMBER_DOWN),
+            remove_down_after: Some(DOWN_RETENTION),
             max_packet_size: max_packet,
             notify_down_members: true,
             // Push/pull compares more, and through TCP.
             periodic_announce: None,
-            periodic_announce_to_down_members: Some(every(ANNOUNCE, 2)),
+            periodic_announce_to_down_members: Some(every(ANNOUNCE_INTERVAL, 2)),
             periodic_gossip: Some(every(self.gossip_interval, self.gossip_fanout)),
         }
     }

@@ -1,8 +1,8 @@
 //! The members as they were after the last input, to tell what an input changed.
 
-use super::description::{Descriptions, Run};
-use super::identity::{Identity, Place};
-use super::signal::{Event, Peer};
+use super::identity::{Identity, MemberKey};
+use super::io::{Event, Peer};
+use super::node_metadata::{MetadataTable, Run};
 use super::stats::SwimStats;
 use crate::listener::Advertised;
 use crate::{Member, MemberState, NodeId, Phase};
@@ -38,15 +38,15 @@ impl Row {
         self.state == State::Down
     }
 
-    pub fn has_left(&self, descriptions: &Descriptions) -> bool {
-        self.is_down() && descriptions.get(self.run()).is_some_and(|description| description.left)
+    pub fn has_left(&self, metadata: &MetadataTable) -> bool {
+        self.is_down() && metadata.get(self.run()).is_some_and(|description| description.left)
     }
 
-    pub fn member_state(&self, descriptions: &Descriptions) -> MemberState {
+    pub fn member_state(&self, metadata: &MetadataTable) -> MemberState {
         match self.state {
             State::Alive => MemberState::Alive,
             State::Suspect => MemberState::Suspect,
-            State::Down if self.has_left(descriptions) => MemberState::Left,
+            State::Down if self.has_left(metadata) => MemberState::Left,
             State::Down => MemberState::Down,
         }
     }
@@ -56,14 +56,14 @@ impl Row {
         (!self.is_down(), self.identity.age())
     }
 
-    pub fn member(&self, descriptions: &Descriptions) -> Member {
+    pub fn member(&self, metadata: &MetadataTable) -> Member {
         let identity = &self.identity;
-        let description = descriptions.get(self.run());
+        let description = metadata.get(self.run());
         Member {
             id: identity.id,
             generation: identity.generation,
             internal: identity.internal,
-            state: self.member_state(descriptions),
+            state: self.member_state(metadata),
             phase: description.map_or(Phase::Starting, |description| description.phase),
             advertised: description.map_or_else(
                 || Advertised { main: identity.client(), extra: Vec::new() },
@@ -86,7 +86,7 @@ pub(super) struct Changes {
 /// All other nodes that are known, dead ones included.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    rows: BTreeMap<Place, Row>,
+    rows: BTreeMap<MemberKey, Row>,
 }
 
 impl Table {
@@ -94,7 +94,7 @@ impl Table {
         self.rows.len()
     }
 
-    pub fn get(&self, place: &Place) -> Option<&Row> {
+    pub fn get(&self, place: &MemberKey) -> Option<&Row> {
         self.rows.get(place)
     }
 
@@ -113,7 +113,7 @@ impl Table {
         self.rows.range((id, first)..).take_while(move |((other, _), _)| *other == id).map(|(_, row)| row)
     }
 
-    pub fn remove(&mut self, place: &Place) -> Option<Row> {
+    pub fn remove(&mut self, place: &MemberKey) -> Option<Row> {
         self.rows.remove(place)
     }
 
@@ -141,9 +141,9 @@ impl Table {
     }
 
     /// Doubts all that are dead but those that said they go.
-    pub fn doubt(&mut self, descriptions: &Descriptions) {
+    pub fn doubt(&mut self, metadata: &MetadataTable) {
         for row in self.rows.values_mut() {
-            row.doubtful = row.is_down() && !row.has_left(descriptions);
+            row.doubtful = row.is_down() && !row.has_left(metadata);
         }
     }
 
@@ -152,7 +152,7 @@ impl Table {
         &mut self,
         me: &Identity,
         members: impl Iterator<Item = &'a foca::Member<Identity>>,
-        descriptions: &mut Descriptions,
+        metadata: &mut MetadataTable,
         stats: &mut SwimStats,
         now: Instant,
     ) -> Changes {
@@ -168,7 +168,7 @@ impl Table {
             let Some(row) = self.rows.get_mut(&place) else {
                 let row =
                     Row { identity: identity.clone(), state, since: now, doubtful: false, accused: None };
-                descriptions.expect(row.run());
+                metadata.expect(row.run());
                 if state != State::Down {
                     events.push(Event::Up(row.peer()));
                 }
@@ -195,7 +195,7 @@ impl Table {
             let same_run = row.identity.generation == identity.generation;
             if row.identity != *identity {
                 row.identity = identity.clone();
-                descriptions.expect(row.run());
+                metadata.expect(row.run());
             }
             let peer = row.peer();
             if before == State::Down && state != State::Down && same_run {
@@ -217,7 +217,7 @@ impl Table {
                     events.push(Event::Suspect(peer));
                 }
                 State::Down if before == State::Down => {}
-                State::Down if row.has_left(descriptions) => {
+                State::Down if row.has_left(metadata) => {
                     stats.lefts += 1;
                     events.push(Event::Left(peer));
                 }

@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 
 const FIRST_LINE: &[u8; 17] = b"hstream backup 1\n";
 /// Records are often compressed already.
-const LEVEL: i32 = 1;
+const COMPRESSION_LEVEL: i32 = 1;
 /// Sequence, time and lengths.
-const HEAD: usize = 28;
+const HEADER_BYTES: usize = 28;
 /// Longer subjects, headers and data than any that there are.
-const LONGEST: [u32; 3] = [64 << 10, 1 << 20, 64 << 20];
+const MAX_FIELD_BYTES: [u32; 3] = [64 << 10, 1 << 20, 64 << 20];
 
 /// A message as its stream has it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(super) fn now_ns() -> i64 {
 
 /// What a finished file is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Sum {
+pub(super) struct FileDigest {
     pub bytes: u64,
     /// In hexadecimal.
     pub sha256: String,
@@ -50,15 +50,15 @@ pub(super) struct Sum {
 
 /// Counts and hashes what goes through.
 #[derive(Debug)]
-struct Summed<F> {
+struct Digesting<F> {
     file: F,
     bytes: u64,
     hash: Sha256,
 }
 
-impl<F> Summed<F> {
+impl<F> Digesting<F> {
     fn new(file: F) -> Self {
-        Summed { file, bytes: 0, hash: Sha256::new() }
+        Digesting { file, bytes: 0, hash: Sha256::new() }
     }
 
     fn note(&mut self, bytes: &[u8]) {
@@ -66,16 +66,16 @@ impl<F> Summed<F> {
         self.hash.update(bytes);
     }
 
-    fn sum(self) -> Sum {
+    fn sum(self) -> FileDigest {
         let mut sha256 = String::with_capacity(64);
         for byte in self.hash.finalize() {
             let _ = write!(sha256, "{byte:02x}");
         }
-        Sum { bytes: self.bytes, sha256 }
+        FileDigest { bytes: self.bytes, sha256 }
     }
 }
 
-impl<F: Write> Write for Summed<F> {
+impl<F: Write> Write for Digesting<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.note(bytes.get(..written).unwrap_or_default());
@@ -87,7 +87,7 @@ impl<F: Write> Write for Summed<F> {
     }
 }
 
-impl<F: Read> Read for Summed<F> {
+impl<F: Read> Read for Digesting<F> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(bytes)?;
         self.note(bytes.get(..read).unwrap_or_default());
@@ -98,7 +98,7 @@ impl<F: Read> Read for Summed<F> {
 /// A file that is being written. Calls block for as long as the disk does.
 pub(super) struct ArchiveWriter {
     path: PathBuf,
-    file: zstd::Encoder<'static, Summed<BufWriter<File>>>,
+    file: zstd::Encoder<'static, Digesting<BufWriter<File>>>,
 }
 
 impl ArchiveWriter {
@@ -106,14 +106,15 @@ impl ArchiveWriter {
     pub fn create(path: &Path) -> Result<ArchiveWriter, BackupError> {
         let failed = BackupError::file(path);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(&failed)?;
-        let mut file = zstd::Encoder::new(Summed::new(BufWriter::new(file)), LEVEL).map_err(&failed)?;
+        let mut file =
+            zstd::Encoder::new(Digesting::new(BufWriter::new(file)), COMPRESSION_LEVEL).map_err(&failed)?;
         file.write_all(FIRST_LINE).map_err(&failed)?;
         Ok(ArchiveWriter { path: path.to_owned(), file })
     }
 
     pub fn write(&mut self, message: &Stored) -> Result<(), BackupError> {
         let Stored { seq, time_ns, subject, headers, payload } = message;
-        let mut head = Vec::with_capacity(HEAD + subject.len());
+        let mut head = Vec::with_capacity(HEADER_BYTES + subject.len());
         head.extend(seq.to_le_bytes());
         head.extend(time_ns.to_le_bytes());
         for len in [subject.len(), headers.len(), payload.len()] {
@@ -126,7 +127,7 @@ impl ArchiveWriter {
     }
 
     /// Ends the file; it is on the disk on return.
-    pub fn finish(mut self) -> Result<Sum, BackupError> {
+    pub fn finish(mut self) -> Result<FileDigest, BackupError> {
         self.write(&Stored::default())?;
         let failed = BackupError::file(&self.path);
         let mut summed = self.file.finish().map_err(&failed)?;
@@ -139,13 +140,13 @@ impl ArchiveWriter {
 /// A file that is being read. Calls block for as long as the disk does.
 pub(super) struct ArchiveReader {
     path: PathBuf,
-    file: zstd::Decoder<'static, BufReader<Summed<File>>>,
+    file: zstd::Decoder<'static, BufReader<Digesting<File>>>,
 }
 
 impl ArchiveReader {
     pub fn open(path: &Path) -> Result<ArchiveReader, BackupError> {
         let file = File::open(path).map_err(BackupError::file(path))?;
-        let file = zstd::Decoder::new(Summed::new(file)).map_err(BackupError::file(path))?;
+        let file = zstd::Decoder::new(Digesting::new(file)).map_err(BackupError::file(path))?;
         let mut reader = ArchiveReader { path: path.to_owned(), file };
         if reader.take::<17>()? != *FIRST_LINE {
             return Err(reader.damaged("it does not begin as a file of a backup"));
@@ -157,7 +158,7 @@ impl ArchiveReader {
     pub fn next(&mut self) -> Result<Option<Stored>, BackupError> {
         let (seq, time_ns) = (u64::from_le_bytes(self.take()?), i64::from_le_bytes(self.take()?));
         let mut lens = [0; 3];
-        for (len, longest) in lens.iter_mut().zip(LONGEST) {
+        for (len, longest) in lens.iter_mut().zip(MAX_FIELD_BYTES) {
             *len = u32::from_le_bytes(self.take()?);
             if *len > longest {
                 return Err(self.damaged("a message has an impossible length"));
@@ -173,7 +174,7 @@ impl ArchiveReader {
     }
 
     /// What the file is, once its last message was read.
-    pub fn finish(mut self) -> Result<Sum, BackupError> {
+    pub fn finish(mut self) -> Result<FileDigest, BackupError> {
         let read = io::copy(&mut self.file, &mut io::sink());
         if read.map_err(|error| self.damaged(error))? > 0 {
             return Err(self.damaged("it goes on behind its end"));

@@ -1,26 +1,26 @@
 //! Whether a backup is whole, and what of it counts.
 
-use super::archive::{ArchiveReader, Stored, Sum};
+use super::archive::{ArchiveReader, FileDigest, Stored};
 use super::error::BackupError;
-use super::manifest::{Listed, Manifest};
+use super::manifest::{Manifest, ManifestEntry};
 use super::part::{Part, shard_of};
 use crate::log::directory;
-use crate::log::front::{Front, HEADER};
-use crate::log::place;
+use crate::log::frame_header::{FrameHeader, HEADER};
+use crate::log::lsn;
 use hstream_store::ShardId;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
 /// The files of a backup that were read as a whole.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct VerifiedBackup {
     pub manifest: Manifest,
-    pub parts: BTreeMap<Part, Counting>,
+    pub parts: BTreeMap<Part, LiveMessages>,
 }
 
 /// What counts of a part. While it was copied, messages were removed that are in the file.
 #[derive(Debug, Default)]
-pub(super) struct Counting {
+pub(super) struct LiveMessages {
     /// Last sequence of the stream.
     pub last: u64,
     /// Messages that are restored, at most.
@@ -33,12 +33,12 @@ pub(super) struct Counting {
     floors: HashMap<String, u64>,
 }
 
-impl Checked {
+impl VerifiedBackup {
     /// Reads all of a backup.
     ///
     /// # Errors
     /// [`BackupError::Unusable`] and [`BackupError::Damaged`].
-    pub fn read(folder: &Path) -> Result<Checked, BackupError> {
+    pub fn read(folder: &Path) -> Result<VerifiedBackup, BackupError> {
         let manifest = Manifest::read(folder)?;
         let unusable = |reason: String| BackupError::Unusable { folder: folder.to_owned(), reason };
         let mut files = BTreeMap::new();
@@ -50,7 +50,7 @@ impl Checked {
         let metadata = files.remove(&Part::Metadata);
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
         let (mut shards, mut values) =
-            (HashSet::new(), Counting { last: metadata.last, ..Counting::default() });
+            (HashSet::new(), LiveMessages { last: metadata.last, ..LiveMessages::default() });
         read(folder, metadata, |message| {
             values.count(message);
             let found = directory::shards_in(&message.subject, &message.payload);
@@ -59,7 +59,8 @@ impl Checked {
         })?;
         let mut parts = BTreeMap::new();
         for (part, listed) in files {
-            let mut counting = Counting { last: listed.last, shards: shards.clone(), ..Counting::default() };
+            let mut counting =
+                LiveMessages { last: listed.last, shards: shards.clone(), ..LiveMessages::default() };
             read(folder, listed, |message| {
                 counting.floors.extend(removed(part, message));
                 if counting.has(part, message) {
@@ -70,11 +71,11 @@ impl Checked {
             parts.insert(part, counting);
         }
         parts.insert(Part::Metadata, values);
-        Ok(Checked { manifest, parts })
+        Ok(VerifiedBackup { manifest, parts })
     }
 }
 
-impl Counting {
+impl LiveMessages {
     fn count(&mut self, message: &Stored) {
         self.messages += 1;
         self.bytes += (message.subject.len() + message.headers.len() + message.payload.len()) as u64;
@@ -82,19 +83,19 @@ impl Counting {
 
     /// Whether a message of the part was there at the moment of the backup.
     pub fn has(&self, part: Part, message: &Stored) -> bool {
-        let is_there = || shard_of(&message.subject).is_some_and(|shard| self.shards.contains(&shard));
+        let exists = || shard_of(&message.subject).is_some_and(|shard| self.shards.contains(&shard));
         part == Part::Metadata
-            || (is_there() && self.floors.get(&message.subject).is_none_or(|floor| message.seq >= *floor))
+            || (exists() && self.floors.get(&message.subject).is_none_or(|floor| message.seq >= *floor))
     }
 }
 
 /// The subject whose messages below a sequence are gone since this message was stored.
 fn removed(part: Part, message: &Stored) -> Option<(String, u64)> {
     let shard = shard_of(&message.subject).filter(|_| matches!(part, Part::Lane(_)))?;
-    if let Some(Front::Trim(up_to)) =
-        header(&message.headers, HEADER).and_then(|front| Front::decode(front, shard))
+    if let Some(FrameHeader::Trim(up_to)) =
+        header(&message.headers, HEADER).and_then(|frame_header| FrameHeader::decode(frame_header, shard))
     {
-        return Some((shard.to_string(), place::seq(up_to)));
+        return Some((shard.to_string(), lsn::seq(up_to)));
     }
     header(&message.headers, "Nats-Rollup").map(|_| (message.subject.clone(), message.seq))
 }
@@ -108,7 +109,7 @@ pub(super) fn header<'a>(headers: &'a [u8], name: &str) -> Option<&'a str> {
 /// Reads a file as a whole and compares it with what the manifest says.
 fn read(
     folder: &Path,
-    listed: &Listed,
+    listed: &ManifestEntry,
     mut each: impl FnMut(&Stored) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
     let path = folder.join(&listed.name);
@@ -122,7 +123,7 @@ fn read(
         (messages, last) = (messages + 1, message.seq);
         each(&message)?;
     }
-    let Sum { bytes, sha256 } = file.finish()?;
+    let FileDigest { bytes, sha256 } = file.finish()?;
     if (bytes, &sha256) != (listed.bytes, &listed.sha256) {
         return damaged("its checksum is another one than in the manifest");
     }

@@ -11,19 +11,19 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 /// Size at which a block ends.
-const BLOCK: usize = 4 << 20;
+const BLOCK_BYTES: usize = 4 << 20;
 /// A block also ends before so many sequences that are not there: servers remember each of them.
-const HOLE: u64 = 1 << 14;
+const MAX_SEQUENCE_GAP: u64 = 1 << 14;
 /// Marks a length whose message has headers.
 const HAS_HEADERS: u32 = 1 << 31;
 /// Bytes of a message besides subject, headers and data.
-const AROUND: usize = 30;
+const MESSAGE_OVERHEAD: usize = 30;
 /// A frame of Snappy without compression.
-const PLAIN: u8 = 1;
-const LONGEST_FRAME: usize = 64 << 10;
+const UNCOMPRESSED_FRAME: u8 = 1;
+const MAX_FRAME_BYTES: usize = 64 << 10;
 const FIRST_FRAME: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 /// Tar writes in pieces of this size.
-const TAR: usize = 512;
+const TAR_BLOCK_BYTES: usize = 512;
 
 /// See the module.
 pub(super) struct Image {
@@ -51,8 +51,10 @@ impl Image {
     /// Adds a message. Its subject is the whole one, and its sequence higher than those before.
     pub fn add(&mut self, message: &Stored) {
         let Stored { seq, time_ns, subject, headers, payload } = message;
-        let room = subject.len() + headers.len() + payload.len() + AROUND + 4;
-        if !self.block.is_empty() && (self.block.len() + room > BLOCK || *seq > self.last + HOLE) {
+        let room = subject.len() + headers.len() + payload.len() + MESSAGE_OVERHEAD + 4;
+        if !self.block.is_empty()
+            && (self.block.len() + room > BLOCK_BYTES || *seq > self.last + MAX_SEQUENCE_GAP)
+        {
             self.end_block();
         }
         self.last = *seq;
@@ -82,7 +84,7 @@ impl Image {
     /// Ends the snapshot; the rest of it.
     pub fn end(mut self) -> Bytes {
         self.end_block();
-        self.frame(&[0; 2 * TAR]);
+        self.frame(&[0; 2 * TAR_BLOCK_BYTES]);
         self.ready.freeze()
     }
 
@@ -95,7 +97,7 @@ impl Image {
     }
 
     fn add_file(&mut self, name: &str, content: &[u8]) {
-        let mut head = [0; TAR];
+        let mut head = [0; TAR_BLOCK_BYTES];
         let mut put = |at: usize, text: &str| {
             head.iter_mut().skip(at).zip(text.bytes()).for_each(|(place, byte)| *place = byte);
         };
@@ -114,14 +116,14 @@ impl Image {
         head.iter_mut().skip(148).zip(sum.bytes()).for_each(|(place, byte)| *place = byte);
         self.frame(&head);
         self.frame(content);
-        self.frame(&vec![0; content.len().next_multiple_of(TAR) - content.len()]);
+        self.frame(&vec![0; content.len().next_multiple_of(TAR_BLOCK_BYTES) - content.len()]);
     }
 
     fn frame(&mut self, bytes: &[u8]) {
-        for part in bytes.chunks(LONGEST_FRAME) {
+        for part in bytes.chunks(MAX_FRAME_BYTES) {
             let len = u32::try_from(part.len() + 4).unwrap_or_default().to_le_bytes();
             let sum = crc32c::crc32c(part).rotate_right(15).wrapping_add(0xa282_ead8);
-            self.ready.extend_from_slice(&[PLAIN, len[0], len[1], len[2]]);
+            self.ready.extend_from_slice(&[UNCOMPRESSED_FRAME, len[0], len[1], len[2]]);
             self.ready.extend_from_slice(&sum.to_le_bytes());
             self.ready.extend_from_slice(part);
         }

@@ -1,6 +1,6 @@
 //! What a backup consists of. The manifest is written last: a folder without one is not a whole backup.
 
-use super::archive::Sum;
+use super::archive::FileDigest;
 use super::error::BackupError;
 use super::part::Part;
 use serde::{Deserialize, Serialize};
@@ -22,12 +22,12 @@ pub(super) struct Manifest {
     pub taken: String,
     /// The name of the store.
     pub store: String,
-    pub files: Vec<Listed>,
+    pub files: Vec<ManifestEntry>,
 }
 
 /// One file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Listed {
+pub(super) struct ManifestEntry {
     pub name: String,
     pub bytes: u64,
     /// As `sha256sum` tells it.
@@ -49,9 +49,9 @@ struct Written<T> {
 #[derive(Deserialize)]
 struct Any {}
 
-impl Listed {
-    pub fn new(part: Part, sum: Sum, messages: u64, last: u64) -> Listed {
-        Listed { name: part.file(), bytes: sum.bytes, sha256: sum.sha256, messages, last }
+impl ManifestEntry {
+    pub fn new(part: Part, sum: FileDigest, messages: u64, last: u64) -> ManifestEntry {
+        ManifestEntry { name: part.file(), bytes: sum.bytes, sha256: sum.sha256, messages, last }
     }
 }
 

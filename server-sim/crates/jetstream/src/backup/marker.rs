@@ -6,8 +6,8 @@
 use super::error::BackupError;
 use super::target::{POLL_INTERVAL, Target};
 use crate::inventory::{Inventory, marker_stream};
-use crate::log::answers::ApiFailure;
-use crate::log::wire::PublishError;
+use crate::log::api::PublishError;
+use crate::log::responses::ApiFailure;
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use hstream_store::StoreError;
@@ -59,7 +59,7 @@ impl Marker {
             "max_msgs": 1,
             "metadata": { OWNER: self.owner },
         });
-        match target.wire.api(&format!("STREAM.CREATE.{}", self.stream), &config).await {
+        match target.jetstream.api(&format!("STREAM.CREATE.{}", self.stream), &config).await {
             Ok(_) => {}
             Err(ApiFailure::Said(error)) if error.err_code == STREAM_EXISTS => {
                 return Err(BackupError::Busy { url: target.url() });
@@ -72,12 +72,13 @@ impl Marker {
                 });
             }
         }
-        let (wire, subject, end) = (target.wire.clone(), self.subject.clone(), CancellationToken::new());
+        let (jetstream, subject, end) =
+            (target.jetstream.clone(), self.subject.clone(), CancellationToken::new());
         self.heartbeat = Some(end.clone().drop_guard());
         tokio::spawn(end.run_until_cancelled_owned(async move {
             loop {
                 // `Marker::check` reports servers that take no messages.
-                let _ = wire.tell(&subject, HeaderMap::new()).await;
+                let _ = jetstream.publish_unacked(&subject, HeaderMap::new()).await;
                 sleep(HEARTBEAT_INTERVAL).await;
             }
         }));
@@ -86,7 +87,7 @@ impl Marker {
 
     /// Whether the stream exists and belongs to this restore.
     pub async fn is_own(&self, target: &Target) -> Result<bool, BackupError> {
-        match target.wire.api(&format!("STREAM.INFO.{}", self.stream), &json!({})).await {
+        match target.jetstream.api(&format!("STREAM.INFO.{}", self.stream), &json!({})).await {
             Ok(info) => {
                 let owner =
                     info.get("config").and_then(|config| config.get("metadata")?.get(OWNER)?.as_str());
@@ -102,9 +103,9 @@ impl Marker {
         if !self.is_own(target).await? {
             return Err(BackupError::Busy { url: target.url() });
         }
-        let deadline = Instant::now() + target.wire.timeout();
+        let deadline = Instant::now() + target.jetstream.timeout();
         loop {
-            match target.wire.publish(&self.subject, HeaderMap::new(), Bytes::new()).await {
+            match target.jetstream.publish(&self.subject, HeaderMap::new(), Bytes::new()).await {
                 Ok(_) => return Ok(()),
                 Err(PublishError::Full(reason) | PublishError::Unsaved(reason)) => {
                     let reason = format!("the servers have reached a storage limit: {reason}");

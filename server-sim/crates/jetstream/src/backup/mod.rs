@@ -44,4 +44,8 @@ pub use crate::account::format_bytes;
 pub use error::BackupError;
 pub use progress::Progress;
 pub use restore::{Report, Restore, Restored};
-pub use source::{Backup, Moment, Written};
+pub use source::{Backup, SnapshotPoint, Written};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SnapshotPoint`")]
+pub type Moment = SnapshotPoint;

@@ -2,10 +2,10 @@
 
 use crate::connection::Connection;
 use crate::log::LogSettings;
+use crate::log::api::JetStreamApi;
 use crate::log::lane::{Lane, LaneId};
 use crate::log::snapshots::Snapshots;
-use crate::log::wire::Wire;
-use crate::opening::{Step, persist};
+use crate::opening::{OpenStep, retry_open};
 use crate::{JetStreamOptions, OpenError, meta};
 use hstream_store::{ShardId, StoreError};
 use serde_json::{Value, json};
@@ -56,9 +56,11 @@ impl Part {
     }
 
     /// Its stream in a store where the metadata have so many copies.
-    pub fn stream(self, connection: &Connection, wire: &Wire, copies: u32) -> Stream {
+    pub fn stream(self, connection: &Connection, jetstream: &JetStreamApi, copies: u32) -> Stream {
         let mut config = match self {
-            Part::Lane(id) => Lane::new(connection.name(), id, wire.clone()).config(id.replicas.min(copies)),
+            Part::Lane(id) => {
+                Lane::new(connection.name(), id, jetstream.clone()).config(id.replicas.min(copies))
+            }
             Part::Producers => Snapshots::new(connection.name(), copies).config(),
             Part::Metadata => meta::stream_config(connection, copies),
         };
@@ -79,18 +81,20 @@ pub(super) fn shard_of(subject: &str) -> Option<ShardId> {
 }
 
 /// Connects to the servers of a store, whether that is there or not.
-pub(super) async fn connect(options: &JetStreamOptions) -> Result<(Arc<Connection>, Wire), OpenError> {
-    let step = Step::new("connecting to the NATS servers");
-    let connection = persist(options, &step, || crate::opening::connect(options, &step)).await?;
+pub(super) async fn connect(
+    options: &JetStreamOptions,
+) -> Result<(Arc<Connection>, JetStreamApi), OpenError> {
+    let step = OpenStep::new("connecting to the NATS servers");
+    let connection = retry_open(options, &step, || crate::opening::connect(options, &step)).await?;
     let settings = LogSettings { timeout: options.timeout, ..LogSettings::new(connection.name()) };
-    let wire = Wire::new(connection.log(), &settings);
-    Ok((connection, wire))
+    let jetstream = JetStreamApi::new(connection.log(), &settings);
+    Ok((connection, jetstream))
 }
 
 /// Whether the store is there.
-pub(super) async fn is_there(connection: &Connection, wire: &Wire) -> Result<bool, StoreError> {
-    let stream = Part::Metadata.stream(connection, wire, 1).name;
-    match wire.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
+pub(super) async fn exists(connection: &Connection, jetstream: &JetStreamApi) -> Result<bool, StoreError> {
+    let stream = Part::Metadata.stream(connection, jetstream, 1).name;
+    match jetstream.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
         Ok(_) => Ok(true),
         Err(failure) if failure.is_no_stream() => Ok(false),
         Err(failure) => Err(failure.into_error("asking for the metadata")),

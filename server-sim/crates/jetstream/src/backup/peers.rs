@@ -5,7 +5,7 @@
 
 use super::error::BackupError;
 use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
-use crate::account::Allowance;
+use crate::account::AccountLimits;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS};
 use crate::inventory::probe_stream;
 use hstream_store::StoreError;
@@ -92,7 +92,7 @@ impl Peers {
         unknown: bool,
     ) -> Result<bool, BackupError> {
         let probe = probe_stream(target.connection.name());
-        let Some(allowance) = Allowance::of(&target.account().await?, count) else { return Ok(unknown) };
+        let Some(allowance) = AccountLimits::of(&target.account().await?, count) else { return Ok(unknown) };
         let mut bytes = bytes;
         if self.count() > 1 {
             create_probe(target, self.count(), Some(1)).await?;
@@ -145,7 +145,7 @@ async fn create_probe(
             Err(ApiFailure::Refused(error)) if error.is_full() && !target.connection.is_clustered() => {
                 return Ok(Some(Refusal::NoSpace));
             }
-            Err(ApiFailure::Refused(error)) if !error.is_passing() => return Ok(Some(Refusal::Other)),
+            Err(ApiFailure::Refused(error)) if !error.is_transient() => return Ok(Some(Refusal::Other)),
             Err(failure) => failure,
         };
         // NATS answers only when the stream has a leader, which takes seconds if it chose a dead peer.

@@ -1,6 +1,6 @@
 //! Spreads restored lanes with one replica over the peers.
 //!
-//! NATS puts all of them on the peer with the most free storage. A lane is moved as in `log::spreading`: it gets more replicas, the chosen
+//! NATS puts all of them on the peer with the most free storage. A lane is moved as in `log::placement`: it gets more replicas, the chosen
 //! peer becomes its leader, and the other replicas are dropped. Here the lane has data, so the replicas are verified first.
 
 use super::error::BackupError;
@@ -9,7 +9,7 @@ use super::replicas;
 use super::space::{Demand, PeerSpace, check_account};
 use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
 use crate::log::lane::{Lane, LaneId};
-use crate::log::replica_status::Place;
+use crate::log::replica_status::ReplicaStatus;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ impl<'a> Placement<'a> {
         if id.replicas != 1 || self.peers.count() < 2 {
             return Ok(());
         }
-        let lane = Lane::new(self.target.connection.name(), id, self.target.wire.clone());
+        let lane = Lane::new(self.target.connection.name(), id, self.target.jetstream.clone());
         let mut peer = self.settled(&lane, 1).await?.leader.unwrap_or_default();
         self.holders.remove(&lane.stream);
         let is_crowded = self.peers.running.iter().any(|other| self.lanes_on(other) < self.lanes_on(&peer));
@@ -105,7 +105,7 @@ impl<'a> Placement<'a> {
             let reason = format!("it was not copied to {}", lacking.join(", "));
             return Err(BackupError::NotTaken { stream: lane.stream.clone(), reason });
         }
-        let Place { leader, servers, .. } = self.settled(lane, self.replicas).await?;
+        let ReplicaStatus { leader, servers, .. } = self.settled(lane, self.replicas).await?;
         let best = servers.iter().min_by_key(|peer| (self.lanes_on(peer), leader.as_ref() != Some(*peer)));
         if let Some(best) = best.filter(|best| leader.as_ref() != Some(*best)) {
             // If another peer leads, the lane ends up there, and the warning reports it.
@@ -122,7 +122,7 @@ impl<'a> Placement<'a> {
     }
 
     /// Waits until the lane has a leader and this number of replicas.
-    async fn settled(&self, lane: &Lane, replicas: u32) -> Result<Place, BackupError> {
+    async fn settled(&self, lane: &Lane, replicas: u32) -> Result<ReplicaStatus, BackupError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             match lane.place().await {

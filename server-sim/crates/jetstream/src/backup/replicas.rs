@@ -6,7 +6,7 @@
 use super::error::BackupError;
 use super::peers::Peers;
 use super::target::{POLL_INTERVAL, Target};
-use crate::log::replica_status::Place;
+use crate::log::replica_status::ReplicaStatus;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// The wait ends when no replica has advanced for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same once a majority is complete and the other replicas are on peers that do not answer.
-const AWAY_TIMEOUT: Duration = Duration::from_secs(10);
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(10);
 /// NATS removes a consumer that was not deleted after this many nanoseconds.
 const CONSUMER_LIFETIME_NS: u64 = 5_000_000_000;
 
@@ -47,8 +47,8 @@ pub(super) async fn verify(
         if complete >= replicas as usize {
             return Ok(Vec::new());
         }
-        if let Ok(info) = target.wire.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await {
-            place = Some(Place::of(&info));
+        if let Ok(info) = target.jetstream.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await {
+            place = Some(ReplicaStatus::of(&info));
         }
         let (servers, missing) =
             place.as_ref().map_or((&[][..], &[][..]), |place| (&place.servers, &place.missing));
@@ -61,7 +61,7 @@ pub(super) async fn verify(
             |names: &[String]| !lacking.is_empty() && lacking.iter().all(|peer| names.contains(peer));
         let timeout = match has_majority {
             true if all_in(&peers.away) => Duration::ZERO,
-            true if all_in(missing) => AWAY_TIMEOUT,
+            true if all_in(missing) => OFFLINE_TIMEOUT,
             _ => STALL_TIMEOUT,
         };
         if advanced.elapsed() >= timeout {
@@ -90,9 +90,9 @@ async fn sample(target: &Target, stream: &str) -> Option<(String, u64)> {
         "inactive_threshold": CONSUMER_LIFETIME_NS,
     });
     let request = json!({ "stream_name": stream, "config": config });
-    let created = target.wire.api_once(&format!("CONSUMER.CREATE.{stream}.{name}"), &request).await;
+    let created = target.jetstream.api_once(&format!("CONSUMER.CREATE.{stream}.{name}"), &request).await;
     let consumer = Value::Object(created.ok()?);
-    target.wire.delete_consumer(stream, &name).await;
+    target.jetstream.delete_consumer(stream, &name).await;
     let peer = consumer.pointer("/cluster/leader")?.as_str()?;
     Some((peer.to_owned(), consumer.pointer("/delivered/stream_seq")?.as_u64()?))
 }

@@ -1,6 +1,6 @@
 //! A backup that is put back into servers without data.
 
-use super::check::Checked;
+use super::check::VerifiedBackup;
 use super::error::BackupError;
 use super::marker::{self, Marker};
 use super::part::Part;
@@ -21,12 +21,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Copies of the metadata in a cluster of servers, unless another number is asked for.
-const USUAL_COPIES: usize = 3;
+const DEFAULT_REPLICAS: usize = 3;
 /// Attempts to upload one stream. NATS gives up after 5 s without data.
 const MAX_UPLOADS: usize = 3;
 /// Attempts to begin an upload. With one of three peers killed, NATS chooses that peer for a third of them.
 const MAX_BEGINS: usize = 12;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time in which the peers of a cluster tell each other that an account uses less storage.
 const USAGE_DELAY: Duration = Duration::from_secs(2);
 
@@ -34,7 +34,7 @@ const USAGE_DELAY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Restore {
     folder: PathBuf,
-    checked: Checked,
+    checked: VerifiedBackup,
 }
 
 /// What was put back.
@@ -55,7 +55,7 @@ impl Restore {
     /// # Errors
     /// [`BackupError`].
     pub fn check(folder: &Path) -> Result<Restore, BackupError> {
-        Ok(Restore { folder: folder.to_owned(), checked: Checked::read(folder)? })
+        Ok(Restore { folder: folder.to_owned(), checked: VerifiedBackup::read(folder)? })
     }
 
     /// The moment whose state it has, as RFC 3339 says it.
@@ -93,7 +93,7 @@ impl Restore {
         report: Report<'_>,
     ) -> Result<Restored, BackupError> {
         let target = Target::connect(options, stop).await?;
-        let usual = if target.connection.is_clustered() { USUAL_COPIES } else { 1 };
+        let usual = if target.connection.is_clustered() { DEFAULT_REPLICAS } else { 1 };
         let replicas = u32::try_from(options.replicas.unwrap_or(usual)).unwrap_or(1);
         let transfers = self.transfers(&target, replicas);
         let restoration = Restoration { target: &target, transfers, replicas, report };
@@ -107,7 +107,7 @@ impl Restore {
     fn transfers(&self, target: &Target, replicas: u32) -> Vec<Transfer<'_>> {
         let transfers = self.checked.parts.iter().map(|(part, counting)| Transfer {
             part: *part,
-            stream: part.stream(&target.connection, &target.wire, replicas),
+            stream: part.stream(&target.connection, &target.jetstream, replicas),
             path: self.folder.join(part.file()),
             counting,
         });
@@ -242,7 +242,7 @@ impl Restoration<'_> {
                 (self.report)(&format!("{error}; trying again"));
                 marker.check(target).await?;
                 target.delete(name).await?;
-                target.pause(RETRY_PAUSE).await?;
+                target.pause(RETRY_DELAY).await?;
             }
         }
         Ok((content, lacking, placement.warning()))

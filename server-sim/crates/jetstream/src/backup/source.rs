@@ -2,16 +2,16 @@
 
 use super::archive::{ArchiveWriter, Stored, now_ns};
 use super::error::BackupError;
-use super::manifest::{Listed, Manifest};
-use super::part::{Part, connect, is_there, shard_of};
+use super::manifest::{Manifest, ManifestEntry};
+use super::part::{Part, connect, exists, shard_of};
 use super::progress::Progress;
 use super::stream_copy::StreamCopy;
 use crate::JetStreamOptions;
 use crate::connection::Connection;
+use crate::log::api::JetStreamApi;
 use crate::log::directory;
-use crate::log::wire::Wire;
 use crate::meta::JetStreamMeta;
-use crate::opening::{Step, persist};
+use crate::opening::{OpenStep, retry_open};
 use bytes::Bytes;
 use chrono::{SecondsFormat, Utc};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -23,13 +23,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Streams that are copied at the same time.
-const AT_A_TIME: usize = 4;
+const MAX_CONCURRENT_COPIES: usize = 4;
 
 /// A backup that is being made.
 pub struct Backup {
     connection: Arc<Connection>,
     meta: Arc<JetStreamMeta>,
-    wire: Wire,
+    jetstream: JetStreamApi,
     folder: PathBuf,
     progress: Arc<Progress>,
     parts: BTreeMap<Part, StreamCopy>,
@@ -37,7 +37,7 @@ pub struct Backup {
 
 /// The state that a backup gets: a copy of the metadata, and where each stream ended right behind it.
 #[derive(Debug)]
-pub struct Moment {
+pub struct SnapshotPoint {
     taken: String,
     metadata: Vec<(String, Versioned)>,
     /// Ends of the streams before that, at the moment itself, and later.
@@ -65,20 +65,20 @@ impl Backup {
     /// # Errors
     /// [`BackupError`].
     pub async fn begin(options: &JetStreamOptions, folder: &Path) -> Result<Backup, BackupError> {
-        let (connection, wire) = connect(options).await?;
+        let (connection, jetstream) = connect(options).await?;
         let no_cluster = || BackupError::NoCluster { url: connection.url().to_string() };
         // To open metadata that are not there would found a store.
-        if !is_there(&connection, &wire).await? {
+        if !exists(&connection, &jetstream).await? {
             return Err(no_cluster());
         }
-        let step = Step::new("reading the metadata");
-        let meta = persist(options, &step, || JetStreamMeta::open(connection.clone(), Some(1))).await?;
+        let step = OpenStep::new("reading the metadata");
+        let meta = retry_open(options, &step, || JetStreamMeta::open(connection.clone(), Some(1))).await?;
         if meta.get(directory::LANES).await?.is_none() {
             return Err(no_cluster());
         }
         make(folder)?;
         let (folder, progress) = (folder.to_owned(), Arc::default());
-        let mut backup = Backup { connection, meta, wire, folder, progress, parts: BTreeMap::new() };
+        let mut backup = Backup { connection, meta, jetstream, folder, progress, parts: BTreeMap::new() };
         backup.find_parts().await?;
         for copy in backup.parts.values() {
             backup.progress.total.fetch_add(copy.bytes().await?, Ordering::Relaxed);
@@ -110,7 +110,7 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupError`].
-    pub async fn moment(&mut self, newer: impl Fn(&str) -> bool) -> Result<Moment, BackupError> {
+    pub async fn moment(&mut self, newer: impl Fn(&str) -> bool) -> Result<SnapshotPoint, BackupError> {
         let before = self.mark_ends().await?;
         let taken = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
         let mut metadata = self.meta.list("").await?;
@@ -129,7 +129,7 @@ impl Backup {
                 value.value.clone_from(&later.value);
             }
         }
-        Ok(Moment { taken, metadata, ends: [before, now, after] })
+        Ok(SnapshotPoint { taken, metadata, ends: [before, now, after] })
     }
 
     /// Copies everything up to a moment. False if something was written into one of the shards that were to stand `still` around it: then
@@ -137,7 +137,7 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupError`].
-    pub async fn complete(&mut self, moment: &Moment, still: &[ShardId]) -> Result<bool, BackupError> {
+    pub async fn complete(&mut self, moment: &SnapshotPoint, still: &[ShardId]) -> Result<bool, BackupError> {
         let still: HashSet<ShardId> = still.iter().copied().collect();
         let [before, now, after] = &moment.ends;
         let moved = AtomicU64::new(0);
@@ -158,9 +158,9 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupError`].
-    pub async fn finish(self, moment: Moment) -> Result<Written, BackupError> {
+    pub async fn finish(self, moment: SnapshotPoint) -> Result<Written, BackupError> {
         let Backup { connection, meta, folder, parts, .. } = self;
-        let Moment { taken, metadata, ends: [_, ends, _] } = moment;
+        let SnapshotPoint { taken, metadata, ends: [_, ends, _] } = moment;
         let mut files = Vec::with_capacity(parts.len() + 1);
         for (part, copy) in parts {
             files.push(copy.finish(ends.get(&part).copied().unwrap_or_default())?);
@@ -179,9 +179,9 @@ impl Backup {
         let lanes = directory::lanes(&*self.meta).await?;
         for part in lanes.into_iter().map(Part::Lane).chain([Part::Producers]) {
             if !self.parts.contains_key(&part) {
-                let stream = part.stream(&self.connection, &self.wire, 1);
-                let (wire, progress) = (self.wire.clone(), self.progress.clone());
-                let copy = StreamCopy::new(part, stream, wire, &self.folder, progress)?;
+                let stream = part.stream(&self.connection, &self.jetstream, 1);
+                let (jetstream, progress) = (self.jetstream.clone(), self.progress.clone());
+                let copy = StreamCopy::new(part, stream, jetstream, &self.folder, progress)?;
                 self.parts.insert(part, copy);
             }
         }
@@ -205,7 +205,7 @@ impl Backup {
             let of = |ends: &BTreeMap<Part, u64>| ends.get(&part).copied().unwrap_or_default();
             copy.copy(of(last), of(end), |subject, seq| passed(part, subject, seq)).await
         });
-        copied.buffer_unordered(AT_A_TIME).try_collect().await
+        copied.buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
     }
 }
 
@@ -219,7 +219,10 @@ fn make(folder: &Path) -> Result<(), BackupError> {
     }
 }
 
-fn write_metadata(folder: &Path, mut metadata: Vec<(String, Versioned)>) -> Result<Listed, BackupError> {
+fn write_metadata(
+    folder: &Path,
+    mut metadata: Vec<(String, Versioned)>,
+) -> Result<ManifestEntry, BackupError> {
     metadata.sort_unstable_by_key(|(_, value)| value.version);
     let mut file = ArchiveWriter::create(&folder.join(Part::Metadata.file()))?;
     let (time_ns, last) = (now_ns(), metadata.last().map_or(0, |(_, value)| value.version));
@@ -227,5 +230,5 @@ fn write_metadata(folder: &Path, mut metadata: Vec<(String, Versioned)>) -> Resu
     for (subject, Versioned { version: seq, value: payload }) in metadata {
         file.write(&Stored { seq, time_ns, subject, headers: Bytes::new(), payload })?;
     }
-    Ok(Listed::new(Part::Metadata, file.finish()?, messages, last))
+    Ok(ManifestEntry::new(Part::Metadata, file.finish()?, messages, last))
 }

@@ -6,7 +6,7 @@
 use super::error::BackupError;
 use super::peers::Peers;
 use super::target::Target;
-use crate::account::{Allowance, format_bytes, reserve};
+use crate::account::{AccountLimits, format_bytes, reserve};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
@@ -29,16 +29,16 @@ impl Demand {
 
 /// Checks that the account can take these streams, and explains why not.
 pub(super) fn check_account(account: &Map<String, Value>, demands: &[Demand]) -> Result<(), String> {
-    let mut tiers: BTreeMap<Option<String>, (Allowance, u64, u64)> = BTreeMap::new();
+    let mut tiers: BTreeMap<Option<String>, (AccountLimits, u64, u64)> = BTreeMap::new();
     for demand in demands {
         let replicas = demand.replicas;
-        let allowance = Allowance::of(account, replicas).ok_or_else(|| {
+        let allowance = AccountLimits::of(account, replicas).ok_or_else(|| {
             format!("it has streams with {replicas} replicas, and the account has no tier R{replicas}")
         })?;
         let (_, bytes, streams) = tiers.entry(allowance.tier.clone()).or_insert((allowance, 0, 0));
         (*bytes, *streams) = (bytes.saturating_add(demand.total()), *streams + 1);
     }
-    for (Allowance { tier, limit, used, free_streams, .. }, bytes, streams) in tiers.into_values() {
+    for (AccountLimits { tier, limit, used, free_streams, .. }, bytes, streams) in tiers.into_values() {
         let owner = tier.map_or("the account".to_owned(), |tier| format!("tier {tier} of the account"));
         if let Some(free) = free_streams.filter(|free| *free < streams) {
             return Err(format!(

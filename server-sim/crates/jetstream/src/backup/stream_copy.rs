@@ -2,12 +2,12 @@
 
 use super::archive::{ArchiveWriter, Stored};
 use super::error::BackupError;
-use super::manifest::Listed;
+use super::manifest::ManifestEntry;
 use super::part::{Part, Stream};
 use super::progress::Progress;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
-use crate::log::answers::unreachable;
-use crate::log::wire::{PublishError, Wire};
+use crate::log::api::{JetStreamApi, PublishError};
+use crate::log::responses::unreachable;
 use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
 use chrono::DateTime;
@@ -20,15 +20,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Messages that are asked for at a time.
-const AT_ONCE: usize = 1000;
+const FETCH_BATCH_SIZE: usize = 1000;
 /// Last part of the subject of a message that marks an end. Nodes pass over it.
-pub(super) const END: &str = "barrier";
+pub(super) const END_MARK: &str = "barrier";
 /// How long such a message stays in a lane, in seconds.
-pub(super) const END_STAYS: &str = "3600s";
+pub(super) const END_MARK_TTL_SECS: &str = "3600s";
 /// How long a stream may bring nothing, or not take a mark.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// What servers add to a message that is read.
-const ADDED: [&str; 6] = [
+const SERVER_HEADERS: [&str; 6] = [
     "Nats-Stream",
     "Nats-Subject",
     "Nats-Sequence",
@@ -41,7 +41,7 @@ const ADDED: [&str; 6] = [
 pub(super) struct StreamCopy {
     part: Part,
     stream: Stream,
-    wire: Wire,
+    jetstream: JetStreamApi,
     file: ArchiveWriter,
     progress: Arc<Progress>,
     /// Everything before this sequence is in the file.
@@ -53,12 +53,12 @@ impl StreamCopy {
     pub fn new(
         part: Part,
         stream: Stream,
-        wire: Wire,
+        jetstream: JetStreamApi,
         folder: &Path,
         progress: Arc<Progress>,
     ) -> Result<StreamCopy, BackupError> {
         let file = ArchiveWriter::create(&folder.join(part.file()))?;
-        Ok(StreamCopy { part, stream, wire, file, progress, next: 1, messages: 0 })
+        Ok(StreamCopy { part, stream, jetstream, file, progress, next: 1, messages: 0 })
     }
 
     pub fn part(&self) -> Part {
@@ -67,7 +67,7 @@ impl StreamCopy {
 
     /// Bytes that the stream has.
     pub async fn bytes(&self) -> Result<u64, BackupError> {
-        let info = self.wire.api(&format!("STREAM.INFO.{}", self.stream.name), &json!({})).await;
+        let info = self.jetstream.api(&format!("STREAM.INFO.{}", self.stream.name), &json!({})).await;
         let info = info.map_err(|failure| failure.into_error(&format!("the stream {}", self.stream.name)))?;
         let bytes = info.get("state").and_then(|state| state.get("bytes")).and_then(Value::as_u64);
         Ok(bytes.unwrap_or_default())
@@ -77,12 +77,14 @@ impl StreamCopy {
     pub async fn mark_end(&self) -> Result<u64, BackupError> {
         let mut headers = HeaderMap::new();
         if matches!(self.part, Part::Lane(_)) {
-            headers.insert("Nats-TTL", END_STAYS);
+            headers.insert("Nats-TTL", END_MARK_TTL_SECS);
         }
-        let (subject, deadline) = (format!("{}{END}", self.stream.prefix), Instant::now() + PATIENCE);
+        let (subject, deadline) =
+            (format!("{}{END_MARK}", self.stream.prefix), Instant::now() + STALL_TIMEOUT);
         let mut backoff = REQUEST_BACKOFF;
         loop {
-            let marked = self.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await;
+            let marked =
+                self.jetstream.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await;
             let reason = match marked.map_err(PublishError::passing) {
                 Ok(seq) => return Ok(seq),
                 Err(reason) => reason?,
@@ -100,9 +102,10 @@ impl StreamCopy {
         mut end: u64,
         mut passed: impl FnMut(&str, u64),
     ) -> Result<(), BackupError> {
-        let (mut at, mut deadline, mut backoff) = (self.next, Instant::now() + PATIENCE, REQUEST_BACKOFF);
+        let (mut at, mut deadline, mut backoff) =
+            (self.next, Instant::now() + STALL_TIMEOUT, REQUEST_BACKOFF);
         while at <= end {
-            let found = self.wire.reads.whole(&self.stream.name, at, AT_ONCE).await?;
+            let found = self.jetstream.reads.whole(&self.stream.name, at, FETCH_BATCH_SIZE).await?;
             if found.is_empty() {
                 // A server that lags has been asked, or the mark has gone by age. Behind a new one there is nothing left to miss.
                 let late = |()| unreachable(&format!("the stream {}", self.stream.name), "it brings nothing");
@@ -110,7 +113,7 @@ impl StreamCopy {
                 end = self.mark_end().await?;
                 continue;
             }
-            (deadline, backoff) = (Instant::now() + PATIENCE, REQUEST_BACKOFF);
+            (deadline, backoff) = (Instant::now() + STALL_TIMEOUT, REQUEST_BACKOFF);
             let before = at;
             for message in found.iter().filter_map(|message| stored(message, &self.stream.prefix)) {
                 at = message.seq + 1;
@@ -121,7 +124,7 @@ impl StreamCopy {
                 self.next = at;
                 let len = message.headers.len() + message.payload.len();
                 self.progress.copied.fetch_add(len as u64, Ordering::Relaxed);
-                if message.subject != END {
+                if message.subject != END_MARK {
                     self.file.write(&message)?;
                     self.messages += 1;
                 }
@@ -137,8 +140,8 @@ impl StreamCopy {
     }
 
     /// Ends the file. `last` is the last sequence of the stream at the moment of the backup.
-    pub fn finish(self, last: u64) -> Result<Listed, BackupError> {
-        Ok(Listed::new(self.part, self.file.finish()?, self.messages, last))
+    pub fn finish(self, last: u64) -> Result<ManifestEntry, BackupError> {
+        Ok(ManifestEntry::new(self.part, self.file.finish()?, self.messages, last))
     }
 }
 
@@ -151,15 +154,15 @@ fn stored(message: &Message, prefix: &str) -> Option<Stored> {
         seq: header("Nats-Sequence")?.parse().ok()?,
         time_ns: time.timestamp_nanos_opt()?,
         subject: header("Nats-Subject")?.strip_prefix(prefix)?.to_owned(),
-        headers: on_the_wire(headers),
+        headers: wire_size(headers),
         payload: message.payload.clone(),
     })
 }
 
 /// Headers as they are stored, without those that servers add; empty if there are no others.
-pub(super) fn on_the_wire(headers: &HeaderMap) -> Bytes {
+pub(super) fn wire_size(headers: &HeaderMap) -> Bytes {
     let mut text = String::new();
-    for (name, values) in headers.iter().filter(|(name, _)| !ADDED.contains(&name.as_ref())) {
+    for (name, values) in headers.iter().filter(|(name, _)| !SERVER_HEADERS.contains(&name.as_ref())) {
         for value in values {
             text.extend([name.as_ref(), ": ", value.as_str(), "\r\n"]);
         }

@@ -5,7 +5,7 @@ use super::part::connect;
 use crate::JetStreamOptions;
 use crate::connection::Connection;
 use crate::inventory::Inventory;
-use crate::log::wire::Wire;
+use crate::log::api::JetStreamApi;
 use hstream_store::StoreError;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The servers of a restore.
 pub(super) struct Target {
     pub connection: Arc<Connection>,
-    pub wire: Wire,
+    pub jetstream: JetStreamApi,
     /// Cancelled when the restore is to end early.
     pub stop: CancellationToken,
 }
@@ -32,9 +32,9 @@ impl Target {
         stop: &CancellationToken,
     ) -> Result<Target, BackupError> {
         let connected = stop.run_until_cancelled(connect(options)).await;
-        let (connection, mut wire) = connected.ok_or(BackupError::Interrupted)??;
-        wire.timeout = REQUEST_TIMEOUT;
-        Ok(Target { connection, wire, stop: stop.clone() })
+        let (connection, mut jetstream) = connected.ok_or(BackupError::Interrupted)??;
+        jetstream.timeout = REQUEST_TIMEOUT;
+        Ok(Target { connection, jetstream, stop: stop.clone() })
     }
 
     /// The address, without a password.
@@ -59,7 +59,7 @@ impl Target {
         verb: &str,
         body: &Value,
     ) -> Result<Map<String, Value>, BackupError> {
-        self.wire.api(verb, body).await.map_err(|failure| failure.into_error(what).into())
+        self.jetstream.api(verb, body).await.map_err(|failure| failure.into_error(what).into())
     }
 
     /// Configuration and state of a stream.
@@ -90,7 +90,8 @@ impl Target {
     pub async fn delete(&self, stream: &str) -> Result<(), BackupError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
-            let failure = match self.wire.api_once(&format!("STREAM.DELETE.{stream}"), &json!({})).await {
+            let failure = match self.jetstream.api_once(&format!("STREAM.DELETE.{stream}"), &json!({})).await
+            {
                 Ok(_) => return Ok(()),
                 Err(failure) if failure.is_no_stream() => return Ok(()),
                 Err(failure) => failure,

@@ -1,14 +1,14 @@
 //! Turns one file of a backup into a NATS stream.
 
 use super::archive::{ArchiveReader, Stored, now_ns};
-use super::check::{Counting, header};
+use super::check::{LiveMessages, header};
 use super::error::BackupError;
 use super::image::Image;
 use super::part::{Part, Stream};
 use super::space::Demand;
-use super::stream_copy::{END, END_STAYS, on_the_wire};
+use super::stream_copy::{END_MARK, END_MARK_TTL_SECS, wire_size};
 use super::target::Target;
-use super::upload::{PIECE, Upload};
+use super::upload::{CHUNK_BYTES, Upload};
 use crate::meta;
 use async_nats::HeaderMap;
 use serde_json::Value;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// Sequences that a lane leaves out behind what it had. The old cluster may have given out ids after the backup, which programs remember:
 /// none of them comes again for another record, unless the lane took more messages than this since. The servers look at each
 /// of them once, which takes a fifth of a second.
-const LEFT_OUT: u64 = 1 << 22;
+const SEQUENCE_GAP: u64 = 1 << 22;
 /// Bytes that NATS stores with each message besides subject, headers and payload.
 const MESSAGE_OVERHEAD: u64 = 34;
 /// Upper bound of the headers that a restore adds to a value of the metadata.
@@ -28,7 +28,7 @@ pub(super) struct Transfer<'a> {
     pub part: Part,
     pub stream: Stream,
     pub path: PathBuf,
-    pub counting: &'a Counting,
+    pub counting: &'a LiveMessages,
 }
 
 /// What an uploaded stream must hold.
@@ -67,7 +67,7 @@ impl Transfer<'_> {
         // Not interrupted: the server creates the stream after the last piece, which could be after the clean-up.
         let state = upload.end().await.map_err(|reason| self.not_taken(reason))?;
         let last_seq = match self.part {
-            Part::Lane(_) => self.counting.last + LEFT_OUT,
+            Part::Lane(_) => self.counting.last + SEQUENCE_GAP,
             _ => number(&state, "last_seq"),
         };
         let content = Content { lasting, last_seq };
@@ -93,17 +93,17 @@ impl Transfer<'_> {
             }
             lasting += u64::from(header(&message.headers, "Nats-TTL").is_none());
             image.add(&in_stream(*part, stream, message));
-            while let Some(piece) = image.take(PIECE) {
+            while let Some(piece) = image.take(CHUNK_BYTES) {
                 upload.send(piece).await.map_err(|reason| self.not_taken(reason))?;
             }
         }
         if let Part::Lane(_) = part {
-            image.add(&end(stream, counting.last + LEFT_OUT));
+            image.add(&end(stream, counting.last + SEQUENCE_GAP));
         }
         let mut rest = image.end();
         while !rest.is_empty() {
             upload
-                .send(rest.split_to(rest.len().min(PIECE)))
+                .send(rest.split_to(rest.len().min(CHUNK_BYTES)))
                 .await
                 .map_err(|reason| self.not_taken(reason))?;
         }
@@ -124,7 +124,7 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
     let Stored { subject, payload, .. } = &message;
     if part == Part::Metadata {
         let (subject, headers) = meta::as_stored(subject, payload);
-        let (subject, headers) = (format!("{}{subject}", stream.prefix), on_the_wire(&headers));
+        let (subject, headers) = (format!("{}{subject}", stream.prefix), wire_size(&headers));
         return Stored { subject, headers, ..message };
     }
     Stored { subject: format!("{}{subject}", stream.prefix), ..message }
@@ -133,7 +133,7 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
 /// A message that means nothing, as the last one of a lane: all later ones have higher sequences.
 fn end(stream: &Stream, seq: u64) -> Stored {
     let mut headers = HeaderMap::new();
-    headers.insert("Nats-TTL", END_STAYS);
-    let (subject, headers) = (format!("{}{END}", stream.prefix), on_the_wire(&headers));
+    headers.insert("Nats-TTL", END_MARK_TTL_SECS);
+    let (subject, headers) = (format!("{}{END_MARK}", stream.prefix), wire_size(&headers));
     Stored { seq, time_ns: now_ns(), subject, headers, ..Stored::default() }
 }

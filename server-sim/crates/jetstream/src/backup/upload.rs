@@ -10,17 +10,17 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Bytes of one message.
-pub(super) const PIECE: usize = 256 << 10;
+pub(super) const CHUNK_BYTES: usize = 256 << 10;
 /// Messages without an answer.
-const MAX_OPEN: usize = 32;
+const MAX_UNACKED_CHUNKS: usize = 32;
 /// Time for the servers to agree which of them gets the stream. There is no answer at all if they choose a dead one.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the servers may take to answer a message.
-const ANSWERED: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// What it means that no server takes a piece.
 const NO_SERVER: &str = "the server has ended the transfer: it stopped, or got no data for 5 s";
 /// Before a piece is sent again.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Bytes per second at which a server reads the complete stream before its last answer, at least.
 const MIN_READ_RATE: u64 = 4 << 20;
 
@@ -67,18 +67,18 @@ impl Upload {
     /// # Errors
     /// Why the servers do not take it.
     pub async fn send(&mut self, piece: Bytes) -> Result<(), String> {
-        while self.open >= MAX_OPEN {
-            self.piece_answered().await?;
+        while self.open >= MAX_UNACKED_CHUNKS {
+            self.chunk_acked().await?;
         }
         self.sent += piece.len() as u64;
         self.publish(piece.clone()).await?;
         let deadline = Instant::now() + BEGIN_TIMEOUT;
         while !self.is_known {
-            match self.piece_answered().await {
+            match self.chunk_acked().await {
                 Ok(()) => self.is_known = true,
                 // Servers of a cluster hear of each other's subscriptions a moment later.
                 Err(reason) if reason == NO_SERVER && Instant::now() < deadline => {
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                     self.publish(piece.clone()).await?;
                 }
                 Err(reason) => return Err(reason),
@@ -93,28 +93,28 @@ impl Upload {
     /// Why the servers do not take it.
     pub async fn end(mut self) -> Result<Value, String> {
         while self.open > 0 {
-            self.piece_answered().await?;
+            self.chunk_acked().await?;
         }
         self.publish(Bytes::new()).await?;
-        let answer = self.answer(ANSWERED + Duration::from_secs(self.sent / MIN_READ_RATE)).await?;
+        let answer = self.answer(RESPONSE_TIMEOUT + Duration::from_secs(self.sent / MIN_READ_RATE)).await?;
         Ok(read(&answer)?.get("state").cloned().unwrap_or_default())
     }
 
     /// Makes the server discard the pieces at once: it takes a piece without a reply subject for an error.
     pub async fn abort(self) {
         // Otherwise the server gives up by itself after 5 s.
-        let _ = timeout(PAUSE, self.client.publish(self.subject, Bytes::new())).await;
+        let _ = timeout(RETRY_DELAY, self.client.publish(self.subject, Bytes::new())).await;
     }
 
     async fn publish(&mut self, piece: Bytes) -> Result<(), String> {
         self.open += 1;
         let sent = self.client.publish_with_reply(self.subject.clone(), self.inbox.clone(), piece);
-        timeout(ANSWERED, sent).await.map_err(|_| stuck())?.map_err(|error| error.to_string())
+        timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| stuck())?.map_err(|error| error.to_string())
     }
 
     /// Pieces are answered by nothing, unless something is wrong.
-    async fn piece_answered(&mut self) -> Result<(), String> {
-        let answer = self.answer(ANSWERED).await?;
+    async fn chunk_acked(&mut self) -> Result<(), String> {
+        let answer = self.answer(RESPONSE_TIMEOUT).await?;
         if answer.is_empty() { Ok(()) } else { Err(String::from_utf8_lossy(&answer).into_owned()) }
     }
 

@@ -4,9 +4,9 @@
 //! next message of the shard is decides: if it is ours, they are answered; if it is somebody else's, ours cannot land any more
 //! (it expected another message before it), so they stand in line again, after their stamps were judged anew.
 
-use super::expected::Row;
-use super::front::{self, Frame, Front};
-use super::place::{self, PLACES};
+use super::frame_header::{self, Frame, FrameHeader};
+use super::lsn::{self, MAX_FRAME_BATCHES};
+use super::precondition::AppendStreak;
 use hstream_store::producer_table::{ProducerLimits, ProducerTable, Verdict};
 use hstream_store::{Appended, Lsn, NewBatch, ProducerStamp, Result, StampError, StoreError};
 use std::collections::VecDeque;
@@ -14,9 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 /// Stands for the LSN of a batch that has none yet, plus its number in line.
-const IN_LINE: Lsn = 1 << 63;
+const QUEUED_LSN_BASE: Lsn = 1 << 63;
 /// Bytes a batch takes in the header of a frame, at most.
-const FRONT_BYTES: usize = 64;
+const MAX_BATCH_HEADER_BYTES: usize = 64;
 
 /// Appends from this node to one shard.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub struct Writer {
     table: Option<ProducerTable>,
     /// The same with those that stand in line; `None` while it says no more.
     accepted: Option<ProducerTable>,
-    line: VecDeque<InLine>,
+    line: VecDeque<Queued>,
     /// Number of the first one in line.
     first: u64,
     /// How many of the first ones fly, and in which frame.
@@ -38,20 +38,20 @@ pub struct Writer {
     /// The last frame of ours that landed, and its sequence.
     landed: (u128, u64),
     /// Stamps that come by while older ones are read back; `None` when nobody does, or some were missed.
-    gathered: Option<Vec<Gathered>>,
+    gathered: Option<Vec<ObservedStamp>>,
     /// The last frames of ours.
-    pub row: Row,
+    pub row: AppendStreak,
     /// LSNs up to which there are snapshots of the stamps.
     pub snapshots: Vec<Lsn>,
     /// A task is at it.
     pub running: bool,
     /// Stamped frames that no snapshot covers, and the bytes of all frames since.
-    pub uncovered: Uncovered,
+    pub uncovered: SinceSnapshot,
 }
 
 /// A stamp that came by.
 #[derive(Debug, Clone, Copy)]
-struct Gathered {
+struct ObservedStamp {
     stamp: ProducerStamp,
     lsn: Lsn,
     records: u32,
@@ -60,7 +60,7 @@ struct Gathered {
 
 /// What has been appended since stamps were last written down.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Uncovered {
+pub struct SinceSnapshot {
     /// Frames.
     pub frames: u64,
     /// Their bytes.
@@ -72,7 +72,7 @@ pub struct Uncovered {
 }
 
 #[derive(Debug)]
-struct InLine {
+struct Queued {
     batch: NewBatch,
     crc: u32,
     since: Instant,
@@ -88,17 +88,17 @@ struct Waiter {
 
 /// What becomes of a batch.
 #[derive(Debug)]
-pub enum Accepted {
+pub enum Admission {
     /// It is in line.
-    InLine(oneshot::Receiver<Result<Appended>>),
+    Queued(oneshot::Receiver<Result<Appended>>),
     /// It was stored before.
     Known(Appended),
 }
 
 /// Batches to send together.
 #[derive(Debug)]
-pub struct Load {
-    pub batches: Vec<front::Batch>,
+pub struct FrameBatches {
+    pub batches: Vec<frame_header::Batch>,
     pub bodies: Vec<bytes::Bytes>,
     /// When the first of them came.
     pub since: Instant,
@@ -116,7 +116,7 @@ impl Writer {
     }
 
     /// They are not needed any more.
-    pub fn gather_no_more(&mut self) {
+    pub fn stop_gathering(&mut self) {
         self.gathered = None;
     }
 
@@ -129,7 +129,7 @@ impl Writer {
     /// Stamps were read back up to the call of [`Writer::gather`]; false if some have been missed since.
     pub fn load(&mut self, mut table: ProducerTable) -> bool {
         let Some(gathered) = self.gathered.take() else { return false };
-        for Gathered { stamp, lsn, records, time_ms } in gathered {
+        for ObservedStamp { stamp, lsn, records, time_ms } in gathered {
             table.record(&stamp, lsn, records, time_ms);
         }
         self.table = Some(table);
@@ -147,7 +147,7 @@ impl Writer {
         self.table.clone()
     }
 
-    pub fn flies(&self) -> bool {
+    pub fn is_in_flight(&self) -> bool {
         self.flying > 0
     }
 
@@ -181,29 +181,34 @@ impl Writer {
         room: OwnedSemaphorePermit,
         limits: &ProducerLimits,
         time_ms: u64,
-    ) -> Result<Accepted> {
+    ) -> Result<Admission> {
         if let Some(stamp) = &batch.producer {
-            match self.judge(stamp, limits, time_ms)? {
-                Judged::Store => self.note(stamp, batch.records, time_ms),
-                Judged::Known(appended) => return Ok(Accepted::Known(appended)),
-                Judged::InLine(at) => {
+            match self.deduplicate(stamp, limits, time_ms)? {
+                DedupOutcome::Store => self.note(stamp, batch.records, time_ms),
+                DedupOutcome::Known(appended) => return Ok(Admission::Known(appended)),
+                DedupOutcome::Queued(at) => {
                     let Some(waiting) = self.line.get_mut(at) else {
                         return Err(StoreError::Io("a batch in line is missing".into()));
                     };
                     waiting.waiters.retain(|waiter| !waiter.reply.is_closed());
                     let (reply, answer) = oneshot::channel();
                     waiting.waiters.push(Waiter { repeat: true, reply });
-                    return Ok(Accepted::InLine(answer));
+                    return Ok(Admission::Queued(answer));
                 }
             }
         }
         let (reply, answer) = oneshot::channel();
         let waiters = vec![Waiter { repeat: false, reply }];
-        self.line.push_back(InLine { batch, crc, since: Instant::now(), waiters, _room: room });
-        Ok(Accepted::InLine(answer))
+        self.line.push_back(Queued { batch, crc, since: Instant::now(), waiters, _room: room });
+        Ok(Admission::Queued(answer))
     }
 
-    fn judge(&mut self, stamp: &ProducerStamp, limits: &ProducerLimits, time_ms: u64) -> Result<Judged> {
+    fn deduplicate(
+        &mut self,
+        stamp: &ProducerStamp,
+        limits: &ProducerLimits,
+        time_ms: u64,
+    ) -> Result<DedupOutcome> {
         let Some(table) = &mut self.table else {
             return Err(StoreError::Io("the stamps of this shard were not read back yet".into()));
         };
@@ -213,23 +218,23 @@ impl Writer {
                 if let Some(stamp) = &waiting.batch.producer
                     && accepted.check(stamp, limits, time_ms) == Ok(Verdict::Store)
                 {
-                    accepted.record(stamp, IN_LINE + number, waiting.batch.records, time_ms);
+                    accepted.record(stamp, QUEUED_LSN_BASE + number, waiting.batch.records, time_ms);
                 }
             }
             accepted
         });
         let mut verdict = accepted.check(stamp, limits, time_ms);
-        if matches!(&verdict, Ok(Verdict::Repeat(known)) if known.lsn >= IN_LINE && known.lsn - IN_LINE < self.first)
+        if matches!(&verdict, Ok(Verdict::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
         {
             // It has landed meanwhile.
             verdict = table.check(stamp, limits, time_ms);
         }
         Ok(match verdict? {
-            Verdict::Store => Judged::Store,
-            Verdict::Repeat(known) if known.lsn >= IN_LINE => {
-                Judged::InLine(usize::try_from(known.lsn - IN_LINE - self.first).unwrap_or(usize::MAX))
-            }
-            Verdict::Repeat(known) => Judged::Known(Appended {
+            Verdict::Store => DedupOutcome::Store,
+            Verdict::Repeat(known) if known.lsn >= QUEUED_LSN_BASE => DedupOutcome::Queued(
+                usize::try_from(known.lsn - QUEUED_LSN_BASE - self.first).unwrap_or(usize::MAX),
+            ),
+            Verdict::Repeat(known) => DedupOutcome::Known(Appended {
                 lsn: known.lsn,
                 records: known.records,
                 time_ms: known.time_ms,
@@ -242,13 +247,13 @@ impl Writer {
     fn note(&mut self, stamp: &ProducerStamp, records: u32, time_ms: u64) {
         let number = self.first + self.line.len() as u64;
         if let Some(accepted) = &mut self.accepted {
-            accepted.record(stamp, IN_LINE + number, records, time_ms);
+            accepted.record(stamp, QUEUED_LSN_BASE + number, records, time_ms);
         }
     }
 
     /// Answers those in line that `check` does not let through. Nothing may fly.
-    pub fn shut_out(&mut self, check: impl Fn(&ProducerStamp) -> Result<(), StampError>) {
-        let check = |waiting: &InLine| waiting.batch.producer.as_ref().map_or(Ok(()), &check);
+    pub fn reject_fenced(&mut self, check: impl Fn(&ProducerStamp) -> Result<(), StampError>) {
+        let check = |waiting: &Queued| waiting.batch.producer.as_ref().map_or(Ok(()), &check);
         if self.line.iter().all(|waiting| check(waiting).is_ok()) {
             return;
         }
@@ -263,25 +268,25 @@ impl Writer {
 
     /// The first ones in line, as many as a frame takes; they fly from now on. What others have stored meanwhile is
     /// taken into account.
-    pub fn take_off(
+    pub fn start_frame(
         &mut self,
         id: u128,
         most_bytes: usize,
         limits: &ProducerLimits,
         time_ms: u64,
-    ) -> Option<Load> {
+    ) -> Option<FrameBatches> {
         if self.stale {
-            self.come_back(limits, time_ms);
+            self.requeue(limits, time_ms);
         }
         let since = self.line.front()?.since;
-        let mut load = Load { batches: Vec::new(), bodies: Vec::new(), since };
+        let mut load = FrameBatches { batches: Vec::new(), bodies: Vec::new(), since };
         let mut bytes = 0;
-        for waiting in self.line.iter().take(PLACES) {
-            bytes += waiting.batch.bytes.len() + FRONT_BYTES;
+        for waiting in self.line.iter().take(MAX_FRAME_BATCHES) {
+            bytes += waiting.batch.bytes.len() + MAX_BATCH_HEADER_BYTES;
             if !load.batches.is_empty() && bytes > most_bytes {
                 break;
             }
-            load.batches.push(front::Batch {
+            load.batches.push(frame_header::Batch {
                 len: u32::try_from(waiting.batch.bytes.len()).unwrap_or(u32::MAX),
                 crc: waiting.crc,
                 records: waiting.batch.records,
@@ -296,25 +301,25 @@ impl Writer {
 
     /// A message has become the shard's last one. Between it and the one before some stamps may have been `skipped`, or at
     /// least something `missed`.
-    pub fn came(&mut self, seq: u64, front: Option<&Front>, skipped: bool, missed: bool) {
+    pub fn observe(&mut self, seq: u64, frame_header: Option<&FrameHeader>, skipped: bool, missed: bool) {
         if skipped {
             self.table = None;
             self.gathered = None;
         }
-        let ours = matches!(front, Some(Front::Frame(frame)) if self.flying > 0 && frame.id == self.flight);
+        let ours = matches!(frame_header, Some(FrameHeader::Frame(frame)) if self.flying > 0 && frame.id == self.flight);
         if !ours {
             self.accepted = None;
             self.stale = !self.line.is_empty();
             self.doubt |= missed && self.flying > 0;
         }
-        let Some(Front::Frame(frame)) = front else { return };
+        let Some(FrameHeader::Frame(frame)) = frame_header else { return };
         for (at, batch) in frame.batches.iter().enumerate() {
             let Some(stamp) = batch.stamp else { continue };
-            let (lsn, records, time_ms) = (place::lsn(seq, at), batch.records, frame.time_ms);
+            let (lsn, records, time_ms) = (lsn::lsn(seq, at), batch.records, frame.time_ms);
             if let Some(table) = &mut self.table {
                 table.record(&stamp, lsn, records, time_ms);
             } else if let Some(gathered) = &mut self.gathered {
-                gathered.push(Gathered { stamp, lsn, records, time_ms });
+                gathered.push(ObservedStamp { stamp, lsn, records, time_ms });
             }
         }
         if frame.is_stamped() {
@@ -328,7 +333,7 @@ impl Writer {
     }
 
     /// What flies has landed at `seq`, and more is known already that came behind it.
-    pub fn landed_earlier(&mut self, seq: u64, frame: &Frame) {
+    pub fn stored_earlier(&mut self, seq: u64, frame: &Frame) {
         if self.flying == 0 || frame.id != self.flight {
             return;
         }
@@ -349,7 +354,7 @@ impl Writer {
             let Some(landed) = self.line.pop_front() else { break };
             self.first += 1;
             let appended = Appended {
-                lsn: place::lsn(seq, at),
+                lsn: lsn::lsn(seq, at),
                 records: batch.records,
                 time_ms: frame.time_ms,
                 repeat: false,
@@ -366,7 +371,7 @@ impl Writer {
 
     /// Nothing of what flew has landed or can land any more: everybody stands in line again. With stamps known, those of
     /// all in line are judged anew.
-    pub fn come_back(&mut self, limits: &ProducerLimits, time_ms: u64) {
+    pub fn requeue(&mut self, limits: &ProducerLimits, time_ms: u64) {
         let flew = std::mem::take(&mut self.flying);
         self.accepted = None;
         // Without the stamps nobody can be judged: that is done once they are read back.
@@ -383,13 +388,13 @@ impl Writer {
                 self.line.push_back(waiting);
                 continue;
             };
-            match self.judge(&stamp, limits, time_ms) {
-                Ok(Judged::Store) => {
+            match self.deduplicate(&stamp, limits, time_ms) {
+                Ok(DedupOutcome::Store) => {
                     self.note(&stamp, waiting.batch.records, time_ms);
                     self.line.push_back(waiting);
                 }
-                Ok(Judged::Known(appended)) => waiting.answer(&Ok(appended)),
-                Ok(Judged::InLine(at)) => {
+                Ok(DedupOutcome::Known(appended)) => waiting.answer(&Ok(appended)),
+                Ok(DedupOutcome::Queued(at)) => {
                     if let Some(first) = self.line.get_mut(at) {
                         let waiters = waiting.waiters.into_iter();
                         first.waiters.extend(waiters.map(|waiter| Waiter { repeat: true, ..waiter }));
@@ -436,14 +441,14 @@ impl Writer {
 }
 
 #[derive(Debug)]
-enum Judged {
+enum DedupOutcome {
     Store,
     Known(Appended),
     /// The first copy stands in line, at this place.
-    InLine(usize),
+    Queued(usize),
 }
 
-impl InLine {
+impl Queued {
     fn answer(self, outcome: &Result<Appended>) {
         for waiter in self.waiters {
             let _ = waiter.reply.send(outcome.clone());
@@ -453,7 +458,7 @@ impl InLine {
 
 #[cfg(test)]
 mod tests {
-    use super::super::place::{NOTHING, lsn};
+    use super::super::lsn::{EMPTY_TAIL, lsn};
     use super::*;
     use bytes::Bytes;
     use futures::FutureExt as _;
@@ -467,7 +472,7 @@ mod tests {
         writer
     }
 
-    fn offer(writer: &mut Writer, producer: u128, sequence: u64) -> Result<Accepted> {
+    fn offer(writer: &mut Writer, producer: u128, sequence: u64) -> Result<Admission> {
         let room = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         let stamp = (producer > 0).then_some(ProducerStamp { id: producer, epoch: 0, sequence });
         let batch = NewBatch { bytes: Bytes::from_static(b"x"), records: 1, producer: stamp };
@@ -476,18 +481,18 @@ mod tests {
 
     fn wait(writer: &mut Writer, producer: u128, sequence: u64) -> oneshot::Receiver<Result<Appended>> {
         match offer(writer, producer, sequence).unwrap() {
-            Accepted::InLine(answer) => answer,
-            Accepted::Known(known) => panic!("stored already: {known:?}"),
+            Admission::Queued(answer) => answer,
+            Admission::Known(known) => panic!("stored already: {known:?}"),
         }
     }
 
-    fn take_off(writer: &mut Writer, id: u128) -> Option<Load> {
-        writer.take_off(id, 1 << 20, &ProducerLimits::default(), 5)
+    fn start_frame(writer: &mut Writer, id: u128) -> Option<FrameBatches> {
+        writer.start_frame(id, 1 << 20, &ProducerLimits::default(), 5)
     }
 
-    fn frame(id: u128, load: Load) -> Front {
-        let (prev, batches) = (NOTHING, load.batches);
-        Front::Frame(Frame { id, first: false, prev, prev_ms: 0, time_ms: 5, stamped: 0, batches })
+    fn frame(id: u128, load: FrameBatches) -> FrameHeader {
+        let (prev, batches) = (EMPTY_TAIL, load.batches);
+        FrameHeader::Frame(Frame { id, first: false, prev, prev_ms: 0, time_ms: 5, stamped: 0, batches })
     }
 
     fn answer(waiting: oneshot::Receiver<Result<Appended>>) -> Option<Result<(Lsn, bool)>> {
@@ -499,19 +504,19 @@ mod tests {
     fn what_lands_is_answered_and_what_comes_later_flies_next() {
         let mut writer = writer();
         let (first, second) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
-        let load = take_off(&mut writer, 7).unwrap();
+        let load = start_frame(&mut writer, 7).unwrap();
         assert_eq!(load.batches.len(), 2);
         let (repeat, third) = (wait(&mut writer, 1, 0), wait(&mut writer, 1, 1));
-        writer.came(3, Some(&frame(7, load)), false, false);
+        writer.observe(3, Some(&frame(7, load)), false, false);
         assert_eq!(answer(first), Some(Ok((lsn(3, 0), false))));
         assert_eq!(answer(repeat), Some(Ok((lsn(3, 0), true))));
         assert_eq!(answer(second), Some(Ok((lsn(3, 1), false))));
-        assert!(!writer.flies() && !writer.is_idle());
-        assert!(matches!(offer(&mut writer, 1, 0), Ok(Accepted::Known(known)) if known.lsn == lsn(3, 0)));
-        let load = take_off(&mut writer, 8).unwrap();
-        writer.came(9, Some(&frame(8, load)), false, false);
+        assert!(!writer.is_in_flight() && !writer.is_idle());
+        assert!(matches!(offer(&mut writer, 1, 0), Ok(Admission::Known(known)) if known.lsn == lsn(3, 0)));
+        let load = start_frame(&mut writer, 8).unwrap();
+        writer.observe(9, Some(&frame(8, load)), false, false);
         assert_eq!(answer(third), Some(Ok((lsn(9, 0), false))));
-        assert!(writer.is_idle() && take_off(&mut writer, 9).is_none());
+        assert!(writer.is_idle() && start_frame(&mut writer, 9).is_none());
     }
 
     #[test]
@@ -519,20 +524,20 @@ mod tests {
         for flying in [false, true] {
             let mut writer = writer();
             let (waiting, plain) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
-            let load = take_off(&mut writer, 7).unwrap();
+            let load = start_frame(&mut writer, 7).unwrap();
             if !flying {
-                writer.come_back(&ProducerLimits::default(), 5);
+                writer.requeue(&ProducerLimits::default(), 5);
             }
             // The same batch, through another node.
-            let theirs = Load { batches: load.batches[..1].to_vec(), ..load };
-            writer.came(4, Some(&frame(99, theirs)), false, false);
+            let theirs = FrameBatches { batches: load.batches[..1].to_vec(), ..load };
+            writer.observe(4, Some(&frame(99, theirs)), false, false);
             if flying {
-                writer.come_back(&ProducerLimits::default(), 5);
+                writer.requeue(&ProducerLimits::default(), 5);
             }
-            let load = take_off(&mut writer, 8).unwrap();
+            let load = start_frame(&mut writer, 8).unwrap();
             assert_eq!((load.batches.len(), load.batches[0].stamp), (1, None));
             assert_eq!(answer(waiting), Some(Ok((lsn(4, 0), true))));
-            writer.came(5, Some(&frame(8, load)), false, false);
+            writer.observe(5, Some(&frame(8, load)), false, false);
             assert_eq!(answer(plain), Some(Ok((lsn(5, 0), false))));
         }
     }
@@ -543,18 +548,18 @@ mod tests {
         let _waiting = wait(&mut writer, 0, 0);
         assert!(offer(&mut writer, 1, 1).is_err());
         let stamp = Some(ProducerStamp { id: 1, epoch: 0, sequence: 0 });
-        let batch = front::Batch { len: 1, crc: 0, records: 1, stamp };
-        let theirs = Load { batches: vec![batch], bodies: vec![], since: Instant::now() };
-        writer.came(4, Some(&frame(99, theirs)), false, false);
+        let batch = frame_header::Batch { len: 1, crc: 0, records: 1, stamp };
+        let theirs = FrameBatches { batches: vec![batch], bodies: vec![], since: Instant::now() };
+        writer.observe(4, Some(&frame(99, theirs)), false, false);
         let _next = wait(&mut writer, 1, 1);
-        assert!(matches!(offer(&mut writer, 1, 0), Ok(Accepted::Known(known)) if known.lsn == lsn(4, 0)));
+        assert!(matches!(offer(&mut writer, 1, 0), Ok(Admission::Known(known)) if known.lsn == lsn(4, 0)));
     }
 
     #[test]
     fn a_failure_answers_everybody_and_leaves_no_stamp_behind() {
         let mut writer = writer();
         let (first, repeat) = (wait(&mut writer, 1, 0), wait(&mut writer, 1, 0));
-        take_off(&mut writer, 7).unwrap();
+        start_frame(&mut writer, 7).unwrap();
         let behind = wait(&mut writer, 1, 1);
         writer.fail(&StoreError::Closed);
         for waiting in [first, repeat, behind] {
@@ -568,32 +573,32 @@ mod tests {
     fn what_may_have_landed_and_gone_unseen_is_not_sent_again_without_a_stamp() {
         let mut writer = writer();
         let (plain, exact) = (wait(&mut writer, 0, 0), wait(&mut writer, 1, 0));
-        take_off(&mut writer, 7).unwrap();
+        start_frame(&mut writer, 7).unwrap();
         let behind = wait(&mut writer, 0, 0);
-        let batch = front::Batch { len: 1, crc: 0, records: 1, stamp: None };
-        let theirs = Load { batches: vec![batch], bodies: vec![], since: Instant::now() };
-        writer.came(9, Some(&frame(99, theirs)), false, true);
-        writer.come_back(&ProducerLimits::default(), 5);
+        let batch = frame_header::Batch { len: 1, crc: 0, records: 1, stamp: None };
+        let theirs = FrameBatches { batches: vec![batch], bodies: vec![], since: Instant::now() };
+        writer.observe(9, Some(&frame(99, theirs)), false, true);
+        writer.requeue(&ProducerLimits::default(), 5);
         assert!(matches!(answer(plain), Some(Err(StoreError::Unreachable(_)))));
         assert_eq!((answer(exact), answer(behind)), (None, None));
-        assert_eq!(take_off(&mut writer, 8).unwrap().batches.len(), 2);
+        assert_eq!(start_frame(&mut writer, 8).unwrap().batches.len(), 2);
     }
 
     #[test]
     fn stamps_that_were_read_back_decide_about_what_waits() {
         let mut writer = writer();
         let waiting = wait(&mut writer, 1, 0);
-        let load = take_off(&mut writer, 7).unwrap();
+        let load = start_frame(&mut writer, 7).unwrap();
         let stamp = load.batches[0].stamp.unwrap();
         // It has landed, was trimmed, and somebody else's message is there.
-        writer.came(9, None, true, true);
-        writer.come_back(&ProducerLimits::default(), 5);
+        writer.observe(9, None, true, true);
+        writer.requeue(&ProducerLimits::default(), 5);
         assert!(writer.waits_for_stamps());
         writer.gather();
         let mut table = ProducerTable::default();
         table.record(&stamp, lsn(7, 0), 1, 5);
         assert!(writer.load(table));
-        assert!(take_off(&mut writer, 8).is_none());
+        assert!(start_frame(&mut writer, 8).is_none());
         assert_eq!(answer(waiting), Some(Ok((lsn(7, 0), true))));
     }
 
@@ -601,40 +606,44 @@ mod tests {
     fn an_answer_counts_although_more_has_come_by() {
         let mut writer = writer();
         let (plain, exact) = (wait(&mut writer, 0, 0), wait(&mut writer, 1, 0));
-        let load = take_off(&mut writer, 7).unwrap();
+        let load = start_frame(&mut writer, 7).unwrap();
         let behind = wait(&mut writer, 0, 0);
-        writer.came(9, None, false, true);
-        let Front::Frame(frame) = frame(7, load) else { unreachable!() };
-        writer.landed_earlier(8, &frame);
+        writer.observe(9, None, false, true);
+        let FrameHeader::Frame(frame) = frame(7, load) else { unreachable!() };
+        writer.stored_earlier(8, &frame);
         assert_eq!(answer(plain), Some(Ok((lsn(8, 0), false))));
         assert_eq!(answer(exact), Some(Ok((lsn(8, 1), false))));
-        assert_eq!((writer.flies(), writer.landed(7), answer(behind)), (false, Some(8), None));
+        assert_eq!((writer.is_in_flight(), writer.landed(7), answer(behind)), (false, Some(8), None));
         assert!(!writer.is_loaded());
-        writer.landed_earlier(8, &frame);
-        assert_eq!(take_off(&mut writer, 8).unwrap().batches.len(), 1);
+        writer.stored_earlier(8, &frame);
+        assert_eq!(start_frame(&mut writer, 8).unwrap().batches.len(), 1);
     }
 
     #[test]
     fn stamps_that_were_missed_must_be_read_back() {
         let mut writer = writer();
         let _waiting = wait(&mut writer, 1, 0);
-        writer.came(4, None, true, false);
+        writer.observe(4, None, true, false);
         assert!(!writer.is_loaded() && writer.waits_for_stamps());
         writer.gather();
-        writer.came(5, None, true, false);
+        writer.observe(5, None, true, false);
         assert!(!writer.load(ProducerTable::default()), "missed while they were read back");
     }
 
     #[test]
     fn a_frame_takes_no_more_than_it_may() {
         let mut writer = writer();
-        let waiting: Vec<_> = (0..PLACES + 10).map(|_| wait(&mut writer, 0, 0)).collect();
-        assert_eq!(take_off(&mut writer, 7).unwrap().batches.len(), PLACES);
+        let waiting: Vec<_> = (0..MAX_FRAME_BATCHES + 10).map(|_| wait(&mut writer, 0, 0)).collect();
+        assert_eq!(start_frame(&mut writer, 7).unwrap().batches.len(), MAX_FRAME_BATCHES);
         assert_eq!(
-            writer.take_off(7, 10 * (1 + FRONT_BYTES), &ProducerLimits::default(), 5).unwrap().batches.len(),
+            writer
+                .start_frame(7, 10 * (1 + MAX_BATCH_HEADER_BYTES), &ProducerLimits::default(), 5)
+                .unwrap()
+                .batches
+                .len(),
             10
         );
-        assert_eq!(writer.take_off(7, 0, &ProducerLimits::default(), 5).unwrap().batches.len(), 1);
+        assert_eq!(writer.start_frame(7, 0, &ProducerLimits::default(), 5).unwrap().batches.len(), 1);
         drop(waiting);
     }
 
@@ -652,11 +661,11 @@ mod tests {
         };
         add(&mut writer, 1);
         for id in 2..1_000 {
-            let load = take_off(&mut writer, u128::from(id)).unwrap();
+            let load = start_frame(&mut writer, u128::from(id)).unwrap();
             add(&mut writer, id);
-            let Front::Frame(frame) = frame(u128::from(id), load) else { unreachable!() };
-            let front = Front::Frame(Frame { time_ms: id * 20, ..frame });
-            writer.came(id, Some(&front), false, false);
+            let FrameHeader::Frame(frame) = frame(u128::from(id), load) else { unreachable!() };
+            let frame_header = FrameHeader::Frame(Frame { time_ms: id * 20, ..frame });
+            writer.observe(id, Some(&frame_header), false, false);
             writer.shrink(&limits, id * 20);
         }
         let accepted = writer.accepted.as_ref().map_or(0, ProducerTable::len);

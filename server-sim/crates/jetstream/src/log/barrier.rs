@@ -3,10 +3,10 @@
 //! A message that means nothing is stored in a lane; what was stored before it has come by when it does. One message serves
 //! all who asked before it was sent. Nothing less will do: an answer of a server that still takes itself for the leader is old.
 
-use super::answers::unreachable;
-use super::wire::PublishError;
+use super::api::PublishError;
+use super::responses::unreachable;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
-use crate::failure::WENT_BACK;
+use crate::failure::ROLLBACK_MESSAGE;
 use hstream_store::{Result, StoreError};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 /// How long a message may take to come by before another one is sent: it may have gone by age before it was seen.
-const COMES_BY: Duration = Duration::from_secs(2);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The barriers of one lane.
 #[derive(Debug, Default)]
@@ -72,18 +72,20 @@ impl Barrier {
                 // If all that is missing are messages like this one, the next ones are further.
                 Ok(seq) if seq <= before => {
                     if !self.told.swap(true, Ordering::Relaxed) {
-                        tracing::error!(seq, before, "the log went back: {WENT_BACK}");
+                        tracing::error!(seq, before, "the log went back: {ROLLBACK_MESSAGE}");
                     }
-                    WENT_BACK.to_owned()
+                    ROLLBACK_MESSAGE.to_owned()
                 }
-                Ok(seq) => match timeout(COMES_BY, position.wait_for(|position| *position >= seq)).await {
-                    Ok(Ok(_)) => return Ok(()),
-                    Ok(Err(_)) => return Err(StoreError::Closed),
-                    Err(_) => {
-                        self.stalled.notify_waiters();
-                        "what was stored does not come by".to_owned()
+                Ok(seq) => {
+                    match timeout(DELIVERY_TIMEOUT, position.wait_for(|position| *position >= seq)).await {
+                        Ok(Ok(_)) => return Ok(()),
+                        Ok(Err(_)) => return Err(StoreError::Closed),
+                        Err(_) => {
+                            self.stalled.notify_waiters();
+                            "what was stored does not come by".to_owned()
+                        }
                     }
-                },
+                }
                 Err(
                     PublishError::Unclear(reason)
                     | PublishError::NotSent(reason)

@@ -1,60 +1,60 @@
 //! Frames that were appended or read a moment ago, so that who reads along does not ask for them.
 
-use super::chunk::Part;
+use super::chunk::LoadedFrame;
 use hstream_store::ShardId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 
 /// What a frame costs besides its bytes.
-const ENTRY: usize = 256;
+const ENTRY_OVERHEAD: usize = 256;
 
 /// The newest frames, as many as fit.
 #[derive(Debug)]
 pub struct Cache {
-    most: usize,
-    held: Mutex<Held>,
+    max_bytes: usize,
+    entries: Mutex<Entries>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct Entries {
     bytes: usize,
-    parts: BTreeMap<(ShardId, u64), Part>,
+    parts: BTreeMap<(ShardId, u64), LoadedFrame>,
     /// In the order in which they came.
     order: VecDeque<(ShardId, u64)>,
 }
 
 impl Cache {
     /// One that holds about so many bytes.
-    pub fn new(most: usize) -> Self {
-        Cache { most, held: Mutex::default() }
+    pub fn new(max_bytes: usize) -> Self {
+        Cache { max_bytes, entries: Mutex::default() }
     }
 
     /// Keeps a frame until newer ones need its room.
-    pub fn put(&self, shard: ShardId, part: Part) {
-        let cost = part.body_len() + ENTRY;
-        if cost > self.most {
+    pub fn put(&self, shard: ShardId, part: LoadedFrame) {
+        let cost = part.body_len() + ENTRY_OVERHEAD;
+        if cost > self.max_bytes {
             return;
         }
-        let mut held = self.held.lock();
-        let held = &mut *held;
+        let mut entries = self.entries.lock();
+        let entries = &mut *entries;
         let key = (shard, part.seq);
-        if held.parts.insert(key, part).is_some() {
+        if entries.parts.insert(key, part).is_some() {
             return;
         }
-        held.order.push_back(key);
-        held.bytes += cost;
-        while held.bytes > self.most {
-            let Some(oldest) = held.order.pop_front() else { break };
-            if let Some(part) = held.parts.remove(&oldest) {
-                held.bytes -= part.body_len() + ENTRY;
+        entries.order.push_back(key);
+        entries.bytes += cost;
+        while entries.bytes > self.max_bytes {
+            let Some(oldest) = entries.order.pop_front() else { break };
+            if let Some(part) = entries.parts.remove(&oldest) {
+                entries.bytes -= part.body_len() + ENTRY_OVERHEAD;
             }
         }
     }
 
     /// The first frame of a shard at or after this sequence, of those that are here.
-    pub fn next(&self, shard: ShardId, seq: u64) -> Option<Part> {
-        let held = self.held.lock();
-        held.parts.range((shard, seq)..=(shard, u64::MAX)).next().map(|(_, part)| part.clone())
+    pub fn next(&self, shard: ShardId, seq: u64) -> Option<LoadedFrame> {
+        let entries = self.entries.lock();
+        entries.parts.range((shard, seq)..=(shard, u64::MAX)).next().map(|(_, part)| part.clone())
     }
 }
 
@@ -65,13 +65,13 @@ mod tests {
 
     #[test]
     fn the_newest_stay_and_the_room_is_kept_to() {
-        let cache = Cache::new(10 * (ENTRY + 100));
+        let cache = Cache::new(10 * (ENTRY_OVERHEAD + 100));
         for seq in 1..=50 {
             cache.put(seq % 2, part(seq, 0, 1, 100));
             cache.put(seq % 2, part(seq, 0, 1, 100));
         }
-        assert!(cache.held.lock().bytes <= cache.most);
-        assert_eq!(cache.held.lock().parts.len(), 10);
+        assert!(cache.entries.lock().bytes <= cache.max_bytes);
+        assert_eq!(cache.entries.lock().parts.len(), 10);
         assert_eq!(cache.next(0, 0).map(|part| part.seq), Some(42));
         assert_eq!(cache.next(1, 44).map(|part| part.seq), Some(45));
         assert_eq!(cache.next(1, 50).map(|part| part.seq), None);

@@ -3,15 +3,15 @@
 //! Every frame names the batch before it. So nothing can be missing in the middle without being noticed, and if nothing is,
 //! the unused LSNs between two frames are no gap.
 
-use super::front::Frame;
-use super::place;
+use super::frame_header::Frame;
+use super::lsn;
 use bytes::Bytes;
 use hstream_store::{FIRST_LSN, Gap, GapKind, Lsn, ReadChunk, ReadLimits, StoredBatch};
 use std::sync::Arc;
 
 /// A frame with its bytes, compared with its checksums.
 #[derive(Debug, Clone)]
-pub struct Part {
+pub struct LoadedFrame {
     /// Its sequence.
     pub seq: u64,
     pub frame: Arc<Frame>,
@@ -19,14 +19,14 @@ pub struct Part {
     pub bodies: Arc<[Option<Bytes>]>,
 }
 
-impl Part {
+impl LoadedFrame {
     /// What is known of it without its bytes, which can go.
-    pub fn without_bodies(&self) -> Part {
-        Part { seq: self.seq, frame: Arc::clone(&self.frame), bodies: Arc::new([]) }
+    pub fn without_bodies(&self) -> LoadedFrame {
+        LoadedFrame { seq: self.seq, frame: Arc::clone(&self.frame), bodies: Arc::new([]) }
     }
 
     /// Cuts a frame into its batches; `None` if it has not the length it should have.
-    pub fn cut(seq: u64, frame: Frame, payload: &Bytes) -> Option<Part> {
+    pub fn cut(seq: u64, frame: Frame, payload: &Bytes) -> Option<LoadedFrame> {
         if frame.body_len() != payload.len() {
             return None;
         }
@@ -38,12 +38,12 @@ impl Part {
             at = end;
             bodies.push(Some(body).filter(|body| crc32c::crc32c(body) == batch.crc));
         }
-        Some(Part { seq, frame: Arc::new(frame), bodies: bodies.into() })
+        Some(LoadedFrame { seq, frame: Arc::new(frame), bodies: bodies.into() })
     }
 
     /// One of batches that were just stored.
-    pub fn of(seq: u64, frame: Frame, bodies: Vec<Bytes>) -> Part {
-        Part { seq, frame: Arc::new(frame), bodies: bodies.into_iter().map(Some).collect() }
+    pub fn of(seq: u64, frame: Frame, bodies: Vec<Bytes>) -> LoadedFrame {
+        LoadedFrame { seq, frame: Arc::new(frame), bodies: bodies.into_iter().map(Some).collect() }
     }
 
     pub fn body_len(&self) -> usize {
@@ -57,7 +57,7 @@ impl Part {
 
     /// Whether it is the frame in which a read from `at` begins: the one that holds `at`, or the next one with nothing between.
     pub fn follows(&self, at: Lsn) -> bool {
-        self.seq == place::seq(at) || (self.seq > place::seq(at) && self.frame.prev < at)
+        self.seq == lsn::seq(at) || (self.seq > lsn::seq(at) && self.frame.prev < at)
     }
 }
 
@@ -72,7 +72,7 @@ pub struct Chunk {
 
 /// What a frame did to a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Added {
+pub enum AddOutcome {
     /// There may be room for more.
     More,
     /// Nothing more goes in.
@@ -125,24 +125,24 @@ impl Chunk {
     }
 
     /// Adds the batches of the next frame, those beyond `tail` aside.
-    pub fn add(&mut self, part: &Part, tail: Lsn) -> Added {
+    pub fn add(&mut self, part: &LoadedFrame, tail: Lsn) -> AddOutcome {
         if self.full {
-            return Added::Full;
+            return AddOutcome::Full;
         }
         let at = self.next();
-        if part.seq < place::seq(at) {
-            return Added::More;
+        if part.seq < lsn::seq(at) {
+            return AddOutcome::More;
         }
         if !part.follows(at) {
-            return Added::Missing(part.frame.prev);
+            return AddOutcome::Missing(part.frame.prev);
         }
-        let skip = if part.seq == place::seq(at) { place::index(at) } else { 0 };
+        let skip = if part.seq == lsn::seq(at) { lsn::index(at) } else { 0 };
         let batches = part.frame.batches.iter().zip(part.bodies.iter()).enumerate();
         for (index, (batch, body)) in batches.skip(skip) {
-            let lsn = place::lsn(part.seq, index);
+            let lsn = lsn::lsn(part.seq, index);
             if lsn > tail {
                 self.full = true;
-                return Added::Full;
+                return AddOutcome::Full;
             }
             let Some(body) = body else {
                 // Unused LSNs before it are no part of what is lost.
@@ -152,14 +152,14 @@ impl Chunk {
                 if self.miss(GapKind::DataLoss, lsn) {
                     continue;
                 }
-                return Added::Full;
+                return AddOutcome::Full;
             };
             let bytes = self.bytes + body.len();
             let enough = self.chunk.batches.len() >= self.limits.max_batches
                 || (!self.chunk.batches.is_empty() && bytes > self.limits.max_bytes);
             if enough {
                 self.full = true;
-                return Added::Full;
+                return AddOutcome::Full;
             }
             self.bytes = bytes;
             let (time_ms, records) = (part.frame.time_ms, batch.records);
@@ -167,8 +167,8 @@ impl Chunk {
             self.chunk.next = lsn + 1;
         }
         // Behind all places of the frame, so that the next read does not ask for it again.
-        self.chunk.next = self.chunk.next.max(place::lsn(part.seq + 1, 0));
-        Added::More
+        self.chunk.next = self.chunk.next.max(lsn::lsn(part.seq + 1, 0));
+        AddOutcome::More
     }
 
     /// The chunk as it is.
@@ -179,15 +179,15 @@ impl Chunk {
 
 #[cfg(test)]
 pub mod tests {
-    use super::super::front::Batch;
-    use super::super::place::NOTHING;
+    use super::super::frame_header::Batch;
+    use super::super::lsn::EMPTY_TAIL;
     use super::*;
 
     const ALL: ReadLimits = ReadLimits { max_batches: 100, max_bytes: 1 << 20 };
 
     /// A frame of `count` batches of `len` bytes behind the last batch of a frame that had one, or behind nothing.
-    pub fn part(seq: u64, prev_seq: u64, count: usize, len: usize) -> Part {
-        let prev = if prev_seq == 0 { NOTHING } else { place::lsn(prev_seq, 0) };
+    pub fn part(seq: u64, prev_seq: u64, count: usize, len: usize) -> LoadedFrame {
+        let prev = if prev_seq == 0 { EMPTY_TAIL } else { lsn::lsn(prev_seq, 0) };
         let body = Bytes::from(vec![7; len]);
         let batch = Batch { len: len as u32, crc: crc32c::crc32c(&body), records: 1, stamp: None };
         let frame = Frame {
@@ -199,56 +199,56 @@ pub mod tests {
             stamped: 0,
             batches: vec![batch; count],
         };
-        Part::of(seq, frame, vec![body; count])
+        LoadedFrame::of(seq, frame, vec![body; count])
     }
 
     fn lsns(chunk: &ReadChunk) -> Vec<(u64, usize)> {
-        chunk.batches.iter().map(|batch| (place::seq(batch.lsn), place::index(batch.lsn))).collect()
+        chunk.batches.iter().map(|batch| (lsn::seq(batch.lsn), lsn::index(batch.lsn))).collect()
     }
 
     #[test]
     fn unused_numbers_between_frames_are_no_gap() {
         let mut chunk = Chunk::new(FIRST_LSN, ALL);
-        assert_eq!(chunk.add(&part(3, 0, 2, 10), u64::MAX), Added::More);
+        assert_eq!(chunk.add(&part(3, 0, 2, 10), u64::MAX), AddOutcome::More);
         assert_eq!(
             chunk.add(
-                &Part {
-                    frame: Arc::new(Frame { prev: place::lsn(3, 1), ..(*part(9, 3, 1, 10).frame).clone() }),
+                &LoadedFrame {
+                    frame: Arc::new(Frame { prev: lsn::lsn(3, 1), ..(*part(9, 3, 1, 10).frame).clone() }),
                     ..part(9, 3, 1, 10)
                 },
                 u64::MAX
             ),
-            Added::More
+            AddOutcome::More
         );
         let chunk = chunk.finish();
         assert_eq!(lsns(&chunk), [(3, 0), (3, 1), (9, 0)]);
-        assert_eq!((chunk.gap, chunk.next), (None, place::lsn(10, 0)));
+        assert_eq!((chunk.gap, chunk.next), (None, lsn::lsn(10, 0)));
     }
 
     #[test]
     fn a_read_begins_inside_a_frame_and_ends_there() {
-        let mut chunk = Chunk::new(place::lsn(3, 1), ReadLimits { max_batches: 2, ..ALL });
-        assert_eq!(chunk.add(&part(3, 0, 5, 10), u64::MAX), Added::Full);
+        let mut chunk = Chunk::new(lsn::lsn(3, 1), ReadLimits { max_batches: 2, ..ALL });
+        assert_eq!(chunk.add(&part(3, 0, 5, 10), u64::MAX), AddOutcome::Full);
         let chunk = chunk.finish();
-        assert_eq!((lsns(&chunk), chunk.next), (vec![(3, 1), (3, 2)], place::lsn(3, 3)));
+        assert_eq!((lsns(&chunk), chunk.next), (vec![(3, 1), (3, 2)], lsn::lsn(3, 3)));
     }
 
     #[test]
     fn the_first_batch_comes_whatever_its_size() {
         let limits = ReadLimits { max_batches: 9, max_bytes: 0 };
         let mut chunk = Chunk::new(FIRST_LSN, limits);
-        assert_eq!(chunk.add(&part(3, 0, 2, 10), u64::MAX), Added::Full);
+        assert_eq!(chunk.add(&part(3, 0, 2, 10), u64::MAX), AddOutcome::Full);
         assert_eq!(lsns(&chunk.finish()), [(3, 0)]);
     }
 
     #[test]
     fn a_frame_that_names_one_we_have_not_is_not_taken() {
-        let mut chunk = Chunk::new(place::lsn(3, 1), ALL);
-        assert_eq!(chunk.add(&part(9, 5, 1, 10), u64::MAX), Added::Missing(place::lsn(5, 0)));
-        assert!(chunk.miss(GapKind::DataLoss, place::lsn(5, 0)));
-        assert_eq!(chunk.add(&part(9, 5, 1, 10), u64::MAX), Added::More);
+        let mut chunk = Chunk::new(lsn::lsn(3, 1), ALL);
+        assert_eq!(chunk.add(&part(9, 5, 1, 10), u64::MAX), AddOutcome::Missing(lsn::lsn(5, 0)));
+        assert!(chunk.miss(GapKind::DataLoss, lsn::lsn(5, 0)));
+        assert_eq!(chunk.add(&part(9, 5, 1, 10), u64::MAX), AddOutcome::More);
         let chunk = chunk.finish();
-        let gap = Gap { kind: GapKind::DataLoss, from: place::lsn(3, 1), to: place::lsn(5, 0) };
+        let gap = Gap { kind: GapKind::DataLoss, from: lsn::lsn(3, 1), to: lsn::lsn(5, 0) };
         assert_eq!((chunk.gap, lsns(&chunk)), (Some(gap), vec![(9, 0)]));
     }
 
@@ -258,34 +258,34 @@ pub mod tests {
         let body = |index: usize| damaged.bodies[index].clone();
         damaged.bodies = vec![None, None, body(2), None].into();
         let mut chunk = Chunk::new(FIRST_LSN, ALL);
-        assert_eq!(chunk.add(&damaged, u64::MAX), Added::Full);
+        assert_eq!(chunk.add(&damaged, u64::MAX), AddOutcome::Full);
         let first = chunk.finish();
-        let gap = Gap { kind: GapKind::DataLoss, from: place::lsn(3, 0), to: place::lsn(3, 1) };
-        assert_eq!((first.gap, lsns(&first), first.next), (Some(gap), vec![(3, 2)], place::lsn(3, 3)));
+        let gap = Gap { kind: GapKind::DataLoss, from: lsn::lsn(3, 0), to: lsn::lsn(3, 1) };
+        assert_eq!((first.gap, lsns(&first), first.next), (Some(gap), vec![(3, 2)], lsn::lsn(3, 3)));
         let mut chunk = Chunk::new(first.next, ALL);
-        assert_eq!(chunk.add(&damaged, u64::MAX), Added::More);
+        assert_eq!(chunk.add(&damaged, u64::MAX), AddOutcome::More);
         let second = chunk.finish();
-        let gap = Gap { kind: GapKind::DataLoss, from: place::lsn(3, 3), to: place::lsn(3, 3) };
+        let gap = Gap { kind: GapKind::DataLoss, from: lsn::lsn(3, 3), to: lsn::lsn(3, 3) };
         assert_eq!((second.gap, second.batches.len()), (Some(gap), 0));
     }
 
     #[test]
     fn what_lies_beyond_the_tail_is_not_shown() {
         let mut chunk = Chunk::new(FIRST_LSN, ALL);
-        assert_eq!(chunk.add(&part(3, 0, 4, 10), place::lsn(3, 1)), Added::Full);
+        assert_eq!(chunk.add(&part(3, 0, 4, 10), lsn::lsn(3, 1)), AddOutcome::Full);
         let chunk = chunk.finish();
-        assert_eq!((lsns(&chunk), chunk.next), (vec![(3, 0), (3, 1)], place::lsn(3, 2)));
+        assert_eq!((lsns(&chunk), chunk.next), (vec![(3, 0), (3, 1)], lsn::lsn(3, 2)));
     }
 
     #[test]
     fn gaps_of_different_kinds_are_told_one_at_a_time() {
         let mut chunk = Chunk::new(FIRST_LSN, ALL);
-        assert!(chunk.miss(GapKind::Trimmed, place::lsn(4, 0)));
-        assert!(chunk.miss(GapKind::Trimmed, place::lsn(5, 0)));
-        assert!(!chunk.miss(GapKind::DataLoss, place::lsn(6, 0)));
+        assert!(chunk.miss(GapKind::Trimmed, lsn::lsn(4, 0)));
+        assert!(chunk.miss(GapKind::Trimmed, lsn::lsn(5, 0)));
+        assert!(!chunk.miss(GapKind::DataLoss, lsn::lsn(6, 0)));
         let chunk = chunk.finish();
-        let gap = Gap { kind: GapKind::Trimmed, from: FIRST_LSN, to: place::lsn(5, 0) };
-        assert_eq!((chunk.gap, chunk.next), (Some(gap), place::lsn(5, 0) + 1));
+        let gap = Gap { kind: GapKind::Trimmed, from: FIRST_LSN, to: lsn::lsn(5, 0) };
+        assert_eq!((chunk.gap, chunk.next), (Some(gap), lsn::lsn(5, 0) + 1));
     }
 
     #[test]
@@ -294,8 +294,8 @@ pub mod tests {
         let mut payload = vec![7; 30];
         payload[15] ^= 1;
         let frame = (*whole.frame).clone();
-        let cut = Part::cut(3, frame.clone(), &Bytes::from(payload)).unwrap();
+        let cut = LoadedFrame::cut(3, frame.clone(), &Bytes::from(payload)).unwrap();
         assert_eq!(cut.bodies.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false, true]);
-        assert!(Part::cut(3, frame, &Bytes::from(vec![7; 29])).is_none());
+        assert!(LoadedFrame::cut(3, frame, &Bytes::from(vec![7; 29])).is_none());
     }
 }

@@ -1,10 +1,10 @@
 //! Which shards there are. The metadata say so, one value per call that created some: all of them or none.
 
-use super::arrivals::Arrivals;
-use super::known::Known;
+use super::api::JetStreamApi;
+use super::demux::Demux;
 use super::lane::{Lane, LaneId};
 use super::shard::Shard;
-use super::wire::Wire;
+use super::shard_state::ShardState;
 use bytes::Bytes;
 use hstream_store::{Expect, Follower, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned};
 use parking_lot::Mutex;
@@ -19,26 +19,26 @@ const PREFIX: &str = "log/shards/";
 /// How many lanes there are for each number of copies; written once.
 pub const LANES: &str = "log/lanes";
 /// Times that a removal begins anew because others remove shards of the same call.
-const TRIES: usize = 32;
+const MAX_REMOVE_ATTEMPTS: usize = 32;
 
 /// Shards that follow each other and are alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Run {
+struct ShardRange {
     first: ShardId,
     count: u64,
     retention_secs: u32,
     replicas: u32,
 }
 
-impl Run {
+impl ShardRange {
     fn specs(self) -> impl Iterator<Item = ShardSpec> {
-        let Run { first, count, retention_secs, replicas } = self;
+        let ShardRange { first, count, retention_secs, replicas } = self;
         (0..count).map(move |at| ShardSpec { shard: first.wrapping_add(at), retention_secs, replicas })
     }
 }
 
-fn runs(specs: impl IntoIterator<Item = ShardSpec>) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
+fn runs(specs: impl IntoIterator<Item = ShardSpec>) -> Vec<ShardRange> {
+    let mut runs: Vec<ShardRange> = Vec::new();
     for ShardSpec { shard, retention_secs, replicas } in specs {
         match runs.last_mut() {
             Some(run)
@@ -47,18 +47,18 @@ fn runs(specs: impl IntoIterator<Item = ShardSpec>) -> Vec<Run> {
             {
                 run.count += 1;
             }
-            _ => runs.push(Run { first: shard, count: 1, retention_secs, replicas }),
+            _ => runs.push(ShardRange { first: shard, count: 1, retention_secs, replicas }),
         }
     }
     runs
 }
 
-fn encode(runs: &[Run]) -> Result<Bytes> {
+fn encode(runs: &[ShardRange]) -> Result<Bytes> {
     let failed = |error: serde_json::Error| StoreError::Io(format!("shards cannot be written down: {error}"));
     serde_json::to_vec(runs).map(Bytes::from).map_err(failed)
 }
 
-fn decode(key: &str, value: &[u8]) -> Result<Vec<Run>> {
+fn decode(key: &str, value: &[u8]) -> Result<Vec<ShardRange>> {
     serde_json::from_slice(value)
         .map_err(|error| StoreError::Corrupt(format!("{key:?} does not say which shards there are: {error}")))
 }
@@ -69,7 +69,7 @@ fn decode(key: &str, value: &[u8]) -> Result<Vec<Run>> {
 /// [`StoreError::Corrupt`].
 pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<ShardId>> {
     let runs = if key.starts_with(PREFIX) { decode(key, value)? } else { Vec::new() };
-    Ok(runs.into_iter().flat_map(Run::specs).map(|spec| spec.shard).collect())
+    Ok(runs.into_iter().flat_map(ShardRange::specs).map(|spec| spec.shard).collect())
 }
 
 /// The lanes of all shards that there are.
@@ -81,7 +81,10 @@ pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeSet<LaneId>> {
     let mut lanes = BTreeSet::new();
     for (key, found) in meta.list(PREFIX).await? {
         lanes.extend(
-            decode(&key, &found.value)?.into_iter().flat_map(Run::specs).map(|spec| lane(&spec, count)),
+            decode(&key, &found.value)?
+                .into_iter()
+                .flat_map(ShardRange::specs)
+                .map(|spec| lane(&spec, count)),
         );
     }
     Ok(lanes)
@@ -98,16 +101,16 @@ pub struct Lanes {
     namespace: String,
     /// For each number of copies.
     count: u32,
-    wire: Wire,
+    jetstream: JetStreamApi,
     runtime: Handle,
     end: CancellationToken,
-    lanes: Mutex<BTreeMap<LaneId, Arc<Arrivals>>>,
+    lanes: Mutex<BTreeMap<LaneId, Arc<Demux>>>,
 }
 
 impl Lanes {
-    pub fn new(namespace: String, count: u32, wire: Wire, end: CancellationToken) -> Arc<Lanes> {
+    pub fn new(namespace: String, count: u32, jetstream: JetStreamApi, end: CancellationToken) -> Arc<Lanes> {
         let runtime = Handle::current();
-        Arc::new(Lanes { namespace, count, wire, runtime, end, lanes: Mutex::default() })
+        Arc::new(Lanes { namespace, count, jetstream, runtime, end, lanes: Mutex::default() })
     }
 
     /// How many there are in this store for each number of copies: what whoever came first has written.
@@ -128,41 +131,41 @@ impl Lanes {
     }
 
     /// What comes by in the lane of a shard, which is followed from now on.
-    pub fn followed(&self, spec: &ShardSpec) -> Arc<Arrivals> {
-        let arrivals = self.arrivals(spec);
-        if arrivals.followed.set(()).is_ok() {
-            self.runtime.spawn(super::follower::follow(Arc::clone(&arrivals), self.end.clone()));
+    pub fn followed(&self, spec: &ShardSpec) -> Arc<Demux> {
+        let demux = self.demux(spec);
+        if demux.followed.set(()).is_ok() {
+            self.runtime.spawn(super::follower::follow(Arc::clone(&demux), self.end.clone()));
         }
-        arrivals
+        demux
     }
 
     /// The lane of a shard.
     pub fn of(&self, spec: &ShardSpec) -> Arc<Lane> {
-        Arc::clone(&self.arrivals(spec).lane)
+        Arc::clone(&self.demux(spec).lane)
     }
 
-    fn arrivals(&self, spec: &ShardSpec) -> Arc<Arrivals> {
+    fn demux(&self, spec: &ShardSpec) -> Arc<Demux> {
         let id = lane(spec, self.count);
         let mut lanes = self.lanes.lock();
-        let new = || Arrivals::new(Lane::new(&self.namespace, id, self.wire.clone()));
+        let new = || Demux::new(Lane::new(&self.namespace, id, self.jetstream.clone()));
         Arc::clone(lanes.entry(id).or_insert_with(new))
     }
 
     /// All that are used.
-    pub fn all(&self) -> Vec<Arc<Arrivals>> {
+    pub fn all(&self) -> Vec<Arc<Demux>> {
         self.lanes.lock().values().cloned().collect()
     }
 }
 
 /// The shards there are, as the metadata say.
 #[derive(Debug)]
-pub struct Present {
+pub struct ShardDirectory {
     lanes: Arc<Lanes>,
     shards: HashMap<ShardId, Arc<Shard>>,
-    calls: BTreeMap<String, Vec<Run>>,
+    calls: BTreeMap<String, Vec<ShardRange>>,
 }
 
-impl Mirror for Present {
+impl Mirror for ShardDirectory {
     type Error = StoreError;
 
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<()> {
@@ -173,7 +176,8 @@ impl Mirror for Present {
         let old = self.calls.remove(key).unwrap_or_default();
         let stay: HashMap<ShardId, ShardSpec> =
             new.iter().flat_map(|run| run.specs()).map(|spec| (spec.shard, spec)).collect();
-        for spec in old.into_iter().flat_map(Run::specs).filter(|spec| !stay.contains_key(&spec.shard)) {
+        for spec in old.into_iter().flat_map(ShardRange::specs).filter(|spec| !stay.contains_key(&spec.shard))
+        {
             if let Some(shard) = self.shards.remove(&spec.shard) {
                 self.lanes.followed(&spec).leave(spec.shard);
                 shard.delete();
@@ -181,9 +185,9 @@ impl Mirror for Present {
         }
         for (id, spec) in stay {
             if !self.shards.contains_key(&id) {
-                let arrivals = self.lanes.followed(&spec);
-                let lane = Arc::clone(&arrivals.lane);
-                let shard = arrivals.enter(id, |known: Known| Shard::new(spec, lane, known));
+                let demux = self.lanes.followed(&spec);
+                let lane = Arc::clone(&demux.lane);
+                let shard = demux.enter(id, |known: ShardState| Shard::new(spec, lane, known));
                 self.shards.insert(id, shard);
             }
         }
@@ -197,7 +201,7 @@ impl Mirror for Present {
 /// The shards there are.
 #[derive(Debug)]
 pub struct Directory {
-    present: Arc<Follower<Present>>,
+    present: Arc<Follower<ShardDirectory>>,
     pub lanes: Arc<Lanes>,
 }
 
@@ -207,7 +211,8 @@ impl Directory {
     /// # Errors
     /// What the metadata report.
     pub async fn open(meta: Arc<dyn MetaStore>, lanes: Arc<Lanes>) -> Result<Directory> {
-        let present = Present { lanes: Arc::clone(&lanes), shards: HashMap::new(), calls: BTreeMap::new() };
+        let present =
+            ShardDirectory { lanes: Arc::clone(&lanes), shards: HashMap::new(), calls: BTreeMap::new() };
         Ok(Directory { present: Follower::open(meta, &[PREFIX], present).await?, lanes })
     }
 
@@ -236,7 +241,7 @@ impl Directory {
     /// # Errors
     /// [`StoreError::Corrupt`] if there is such an entry; what the metadata report.
     pub async fn unlisted(&self, ids: Vec<ShardId>) -> Result<Vec<ShardId>> {
-        let mut listed: Vec<Run> = Vec::new();
+        let mut listed: Vec<ShardRange> = Vec::new();
         for (key, found) in self.present.meta().list(PREFIX).await? {
             listed.extend(decode(&key, &found.value)?);
         }
@@ -268,7 +273,7 @@ impl Directory {
         let gone: Vec<Arc<Shard>> = ids.iter().filter_map(|id| self.find(*id)).collect();
         let keys: Vec<String> = {
             let present = self.present.read();
-            let has = |runs: &[Run]| {
+            let has = |runs: &[ShardRange]| {
                 runs.iter().any(|run| {
                     ids.iter().any(|id| id.checked_sub(run.first).is_some_and(|at| at < run.count))
                 })
@@ -283,7 +288,7 @@ impl Directory {
     }
 
     async fn remove_from(&self, key: &str, ids: &HashSet<ShardId>) -> Result<()> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_REMOVE_ATTEMPTS {
             let Some(found) = self.present.fetch(key).await? else { return Ok(()) };
             let old = decode(key, &found.value)?;
             let left = runs(old.iter().flat_map(|run| run.specs()).filter(|spec| !ids.contains(&spec.shard)));
@@ -319,7 +324,8 @@ mod tests {
         assert_eq!(runs.len(), 1);
         let value = encode(&runs).unwrap();
         assert!(value.len() < 100);
-        let back: Vec<ShardSpec> = decode("k", &value).unwrap().into_iter().flat_map(Run::specs).collect();
+        let back: Vec<ShardSpec> =
+            decode("k", &value).unwrap().into_iter().flat_map(ShardRange::specs).collect();
         assert_eq!(back, specs);
     }
 
@@ -328,7 +334,7 @@ mod tests {
         let specs = vec![spec(1, 0), spec(2, 0), spec(3, 9), spec(5, 9), spec(u64::MAX, 9)];
         let runs = runs(specs.clone());
         assert_eq!(runs.len(), 4);
-        assert_eq!(runs.into_iter().flat_map(Run::specs).collect::<Vec<_>>(), specs);
+        assert_eq!(runs.into_iter().flat_map(ShardRange::specs).collect::<Vec<_>>(), specs);
         assert!(decode("k", b"{").is_err());
     }
 }

@@ -1,12 +1,12 @@
 //! The state that all parts of the log share. Other modules add their methods to [`Engine`].
 
+use super::api::JetStreamApi;
 use super::cache::Cache;
 use super::directory::Directory;
 use super::lane::Lane;
 use super::settings::LogSettings;
 use super::shard::Shard;
 use super::snapshots::Snapshots;
-use super::wire::Wire;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::room_notice::RoomNotice;
 use hstream_store::{Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, background};
@@ -18,15 +18,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 /// What a batch costs in the queue besides its bytes.
-const QUEUED: usize = 128;
+const QUEUE_ENTRY_OVERHEAD: usize = 128;
 /// Messages of one call that are on their way at the same time.
-pub(super) const AT_A_TIME: usize = 64;
+pub(super) const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// What all parts share.
 #[derive(Debug)]
 pub(super) struct Engine {
     pub(super) settings: LogSettings,
-    pub(super) wire: Wire,
+    pub(super) jetstream: JetStreamApi,
     pub(super) directory: Directory,
     pub(super) snapshots: Snapshots,
     pub(super) cache: Cache,
@@ -35,9 +35,9 @@ pub(super) struct Engine {
     pub(super) closed: AtomicBool,
     pub(super) end: CancellationToken,
     /// Room for looks into the time before this node came.
-    pub(super) looks_back: Arc<Semaphore>,
+    pub(super) backfill_permits: Arc<Semaphore>,
     /// Numbers of copies that were asked for and are not what this store keeps, of which it was said.
-    pub(super) unusual: Mutex<HashSet<u32>>,
+    pub(super) warned_replicas: Mutex<HashSet<u32>>,
     pub(super) notice: RoomNotice,
 }
 
@@ -53,7 +53,7 @@ impl Engine {
     /// Waits for room to wait.
     pub(super) async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
         // What is larger than the queue gets all of it.
-        let wanted = bytes.saturating_add(QUEUED).min(self.settings.queue_bytes);
+        let wanted = bytes.saturating_add(QUEUE_ENTRY_OVERHEAD).min(self.settings.queue_bytes);
         let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
         Arc::clone(&self.room).acquire_many_owned(wanted).await.map_err(|_| StoreError::Closed)
     }
@@ -66,24 +66,24 @@ impl Engine {
 
     /// As many copies as there can be of those that are asked for.
     pub(super) fn replicas(&self, wanted: u32) -> u32 {
-        let most = self.settings.replicas.max(1);
-        if wanted != most && wanted != ShardSpec::AS_METADATA {
-            let mut told = self.unusual.lock();
+        let max_replicas = self.settings.replicas.max(1);
+        if wanted != max_replicas && wanted != ShardSpec::AS_METADATA {
+            let mut warned = self.warned_replicas.lock();
             // As many as matter to anybody; a client can ask for any number.
-            if told.len() < 16 && told.insert(wanted) {
-                if wanted > most {
+            if warned.len() < 16 && warned.insert(wanted) {
+                if wanted > max_replicas {
                     tracing::warn!(
-                        "streams ask for {wanted} copies; this store keeps {most}, which is what its servers are set up for"
+                        "streams ask for {wanted} copies; this store keeps {max_replicas}, which is what its servers are set up for"
                     );
                 } else if wanted <= 1 {
                     tracing::warn!(
                         "streams ask for one copy of their records: each is lost with the disk of one NATS server, and cannot be \
-                         used while that is away; this store keeps up to {most} (replication factor)"
+                         used while that is away; this store keeps up to {max_replicas} (replication factor)"
                     );
                 }
             }
         }
-        wanted.clamp(1, most)
+        wanted.clamp(1, max_replicas)
     }
 
     pub(super) async fn create(&self, specs: Vec<ShardSpec>) -> Result<()> {
@@ -100,7 +100,7 @@ impl Engine {
             .await?;
         let begun =
             futures::stream::iter(begun).map(|(shard, lane)| async move { self.begin(&lane, shard).await });
-        begun.buffer_unordered(AT_A_TIME).try_collect::<()>().await?;
+        begun.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
         self.directory.add(&specs).await
     }
 
@@ -108,7 +108,7 @@ impl Engine {
         let gone = self.directory.remove(ids).await?;
         gone.iter().for_each(|shard| shard.delete());
         let engine = Arc::clone(self);
-        self.give_back(async move {
+        self.reclaim_space(async move {
             let purged = futures::stream::iter(gone).map(|shard| {
                 let engine = &engine;
                 async move {
@@ -118,14 +118,14 @@ impl Engine {
                     }
                 }
             });
-            purged.buffer_unordered(AT_A_TIME).collect::<()>().await;
+            purged.buffer_unordered(MAX_CONCURRENT_REQUESTS).collect::<()>().await;
         })
         .await;
         Ok(())
     }
 
     /// Gives space back, and waits for that unless it takes long.
-    pub(super) async fn give_back(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(super) async fn reclaim_space(&self, work: impl Future<Output = ()> + Send + 'static) {
         let end = self.end.clone();
         let work = background::spawn(async move { end.run_until_cancelled(work).await });
         // It goes on, also if it is not waited for.

@@ -5,7 +5,7 @@
 //! shard's last message. So a batch of an earlier epoch is refused however late it comes, and readers see nothing of all this.
 //! Nodes of the first release pass over these subjects.
 
-use super::front::Batch;
+use super::frame_header::Batch;
 use hstream_store::{ProducerStamp, Result, ShardId, StampError};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub struct Fences(Mutex<BTreeMap<(ShardId, u128), (u32, u64)>>);
 
 impl Fences {
     /// A fence came by, or was stored by this node.
-    pub fn came(&self, shard: ShardId, fence: Fence) {
+    pub fn observe(&self, shard: ShardId, fence: Fence) {
         let Fence { producer, epoch, seq } = fence;
         let mut taken = self.0.lock();
         let known = taken.entry((shard, producer)).or_default();
@@ -94,11 +94,11 @@ mod tests {
         let fences = Fences::default();
         let fence = |producer, epoch, seq| Fence { producer, epoch, seq };
         for (shard, fence) in [(7, fence(1, 3, 10)), (7, fence(2, 9, 11)), (8, fence(1, 5, 12))] {
-            fences.came(shard, fence);
+            fences.observe(shard, fence);
         }
         // It comes by after the answer of the servers.
-        fences.came(7, fence(1, 4, 20));
-        fences.came(7, fence(1, 3, 10));
+        fences.observe(7, fence(1, 4, 20));
+        fences.observe(7, fence(1, 3, 10));
         assert_eq!(fences.of(7), [fence(1, 4, 20), fence(2, 9, 11)]);
         let check = |shard, id, epoch| fences.check(shard, &ProducerStamp { id, epoch, sequence: 0 });
         assert_eq!(check(7, 1, 3), Err(StampError::Fenced { current: 4, got: 3 }));

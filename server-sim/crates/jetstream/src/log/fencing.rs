@@ -1,12 +1,12 @@
 //! Taking an epoch for a producer of a shard.
 
-use super::answers::unreachable;
+use super::api::PublishError;
 use super::engine::Engine;
 use super::fences::Fence;
-use super::front::Front;
+use super::frame_header::FrameHeader;
 use super::lane::Lane;
+use super::responses::unreachable;
 use super::shard::Shard;
-use super::wire::PublishError;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
 use hstream_store::{Result, StampError};
@@ -17,7 +17,7 @@ impl Engine {
     pub async fn fence(&self, shard: &Shard, producer: u128, epoch: u32) -> Result<()> {
         let (lane, id) = (&shard.lane, shard.spec.shard);
         let subject = lane.fence_subject(id, producer);
-        let front = Front::Fence { producer, epoch };
+        let frame_header = FrameHeader::Fence { producer, epoch };
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
         let mut unreadable = None;
@@ -32,11 +32,11 @@ impl Engine {
                 _ => {}
             }
             let after = unreadable.take().unwrap_or(known.map_or(0, |fence| fence.seq));
-            let mut headers = Lane::headers(&front, id, after);
+            let mut headers = Lane::headers(&frame_header, id, after);
             headers.insert("Nats-Rollup", "sub");
-            let reason = match lane.wire.publish_until(&subject, headers, Bytes::new(), deadline).await {
+            let reason = match lane.jetstream.publish_until(&subject, headers, Bytes::new(), deadline).await {
                 Ok(seq) => {
-                    lane.fences.came(id, Fence { producer, epoch, seq });
+                    lane.fences.observe(id, Fence { producer, epoch, seq });
                     return Ok(());
                 }
                 Err(PublishError::Wrong(last)) => {

@@ -1,11 +1,11 @@
 //! One of the streams that hold the shards: many shards to a stream, because every stream is a Raft group.
 
+use super::api::{JetStreamApi, PublishError};
 use super::barrier::Barrier;
-use super::expected::{Expected, OF_SUBJECT};
 use super::fences::{Fence, Fences};
-use super::front::{Front, HEADER};
-use super::replica_status::Copies;
-use super::wire::{PublishError, Wire};
+use super::frame_header::{FrameHeader, HEADER};
+use super::precondition::{LAST_SUBJECT_SEQUENCE, Precondition};
+use super::replica_status::ReplicaHealth;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
@@ -25,7 +25,7 @@ const TRIM: &str = "trim";
 const FENCE: &str = "fence";
 
 /// Names the subject whose last message is expected if it is not the message's own.
-const EXPECTED_OF: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
+const EXPECTED_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
 
 /// A lane.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub struct Lane {
     pub stream: String,
     /// What the subjects of its messages begin with.
     prefix: String,
-    pub wire: Wire,
+    pub jetstream: JetStreamApi,
     /// Everything up to this sequence has come by.
     pub position: watch::Sender<u64>,
     pub barrier: Barrier,
@@ -47,14 +47,14 @@ pub struct Lane {
     /// Its stream takes several messages as one.
     takes_batches: AtomicBool,
     /// What is known of its copies.
-    pub copies: Mutex<Copies>,
+    pub copies: Mutex<ReplicaHealth>,
     /// Present while this node waits for its servers since it started.
-    pub unmet: Mutex<Option<Unmet>>,
+    pub pending: Mutex<Option<PendingLane>>,
 }
 
 /// A lane that this node has not seen yet.
 #[derive(Debug, Clone)]
-pub struct Unmet {
+pub struct PendingLane {
     /// What is appended has to be above this sequence.
     pub above: u64,
     /// What keeps it from being used.
@@ -72,20 +72,20 @@ pub struct LaneId {
 
 /// What a subject is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum About {
+pub enum SubjectKind {
     Shard(ShardId),
     Fence(ShardId),
     Barrier,
 }
 
 impl Lane {
-    pub fn new(namespace: &str, id: LaneId, wire: Wire) -> Arc<Lane> {
+    pub fn new(namespace: &str, id: LaneId, jetstream: JetStreamApi) -> Arc<Lane> {
         let LaneId { replicas, number } = id;
         Arc::new(Lane {
             id,
             stream: format!("{namespace}_log_r{replicas}_{number}"),
             prefix: format!("{namespace}.log.{replicas}.{number}."),
-            wire,
+            jetstream,
             position: watch::Sender::new(0),
             barrier: Barrier::default(),
             fences: Fences::default(),
@@ -93,7 +93,7 @@ impl Lane {
             made: OnceCell::new(),
             takes_batches: AtomicBool::new(false),
             copies: Mutex::default(),
-            unmet: Mutex::default(),
+            pending: Mutex::default(),
         })
     }
 
@@ -129,7 +129,7 @@ impl Lane {
             if self.id.replicas > 1 {
                 self.create().await?;
             }
-            self.wire.ensure_stream(&self.config(self.id.replicas)).await
+            self.jetstream.ensure_stream(&self.config(self.id.replicas)).await
         });
         made.await.map(|_| ())
     }
@@ -137,14 +137,14 @@ impl Lane {
     /// Creates the stream unless it exists, with fewer copies if there are fewer servers. It gets the others when there are more.
     async fn create(&self) -> Result<()> {
         let majority = self.id.replicas / 2 + 1;
-        let deadline = Instant::now() + self.wire.timeout;
+        let deadline = Instant::now() + self.jetstream.timeout;
         let mut backoff = REQUEST_BACKOFF;
         loop {
             let mut refused = None;
             for copies in (majority..=self.id.replicas).rev() {
                 let create = format!("STREAM.CREATE.{}", self.stream);
-                match self.wire.api_once(&create, &self.config(copies)).await {
-                    Err(failure) if failure.is_passing() => refused = Some(failure),
+                match self.jetstream.api_once(&create, &self.config(copies)).await {
+                    Err(failure) if failure.is_transient() => refused = Some(failure),
                     // Made, or the next step says why not.
                     _ => return Ok(()),
                 }
@@ -173,18 +173,18 @@ impl Lane {
     }
 
     /// What a message with this subject is about; `None` if it is none of this lane.
-    pub fn about(&self, subject: &str) -> Option<About> {
+    pub fn about(&self, subject: &str) -> Option<SubjectKind> {
         let rest = subject.strip_prefix(&self.prefix)?;
         if rest == BARRIER {
-            return Some(About::Barrier);
+            return Some(SubjectKind::Barrier);
         }
         if let Some((id, rest)) = rest.split_once('.')
             && rest.split_once('.').is_some_and(|(kind, _)| kind == FENCE)
         {
-            return id.parse().ok().map(About::Fence);
+            return id.parse().ok().map(SubjectKind::Fence);
         }
         let id = rest.strip_suffix(TRIM).and_then(|rest| rest.strip_suffix('.')).unwrap_or(rest);
-        id.parse().ok().map(About::Shard)
+        id.parse().ok().map(SubjectKind::Shard)
     }
 
     /// A message came by that the servers took at this time.
@@ -212,13 +212,13 @@ impl Lane {
     /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable) if that takes longer than a call may.
     pub async fn catch_up(&self) -> Result<()> {
         let position = self.position.subscribe();
-        self.barrier.wait(self.wire.timeout(), position, || self.publish_barrier()).await
+        self.barrier.wait(self.jetstream.timeout(), position, || self.publish_barrier()).await
     }
 
     /// Stores a message that means nothing, and returns its sequence: everything that was stored before has a lower one.
     async fn publish_barrier(&self) -> Result<u64, PublishError> {
         let (subject, headers) = self.barrier_message();
-        self.wire.publish(&subject, headers, Bytes::new()).await
+        self.jetstream.publish(&subject, headers, Bytes::new()).await
     }
 
     fn barrier_message(&self) -> (String, HeaderMap) {
@@ -231,7 +231,7 @@ impl Lane {
     pub async fn pass_over(&self, count: u64) -> Result<u64, PublishError> {
         let (subject, headers) = self.barrier_message();
         for _ in 1..count {
-            self.wire.tell(&subject, headers.clone()).await?;
+            self.jetstream.publish_unacked(&subject, headers.clone()).await?;
         }
         self.publish_barrier().await
     }
@@ -250,10 +250,10 @@ impl Lane {
     ) -> Result<u64, PublishError> {
         let subject = self.subject(shard);
         if fences.is_empty() {
-            return self.wire.publish_until(&subject, headers, payload, deadline).await;
+            return self.jetstream.publish_until(&subject, headers, payload, deadline).await;
         }
         if !self.takes_batches.load(Ordering::Relaxed) {
-            let allowed = self.wire.ensure_batches(&self.stream).await;
+            let allowed = self.jetstream.ensure_batches(&self.stream).await;
             allowed.map_err(|error| match error {
                 StoreError::Unreachable(why) => PublishError::NotSent(why),
                 error => PublishError::Refused(error.to_string()),
@@ -268,15 +268,15 @@ impl Lane {
         for (at, fence) in fences.iter().enumerate() {
             let (barrier, mut headers) = self.barrier_message();
             place(&mut headers, at + 1);
-            headers.insert(OF_SUBJECT, fence.seq.to_string());
-            headers.insert(EXPECTED_OF, self.fence_subject(shard, fence.producer));
+            headers.insert(LAST_SUBJECT_SEQUENCE, fence.seq.to_string());
+            headers.insert(EXPECTED_SUBJECT, self.fence_subject(shard, fence.producer));
             // Without the last message of the batch nothing of it is stored.
-            let told = self.wire.tell(&barrier, headers).await;
+            let told = self.jetstream.publish_unacked(&barrier, headers).await;
             told.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
         }
         place(&mut headers, fences.len() + 1);
         headers.insert("Nats-Batch-Commit", "1");
-        let stored = self.wire.publish_until(&subject, headers, payload, deadline).await;
+        let stored = self.jetstream.publish_until(&subject, headers, payload, deadline).await;
         if !matches!(stored, Ok(_) | Err(PublishError::Wrong(_) | PublishError::Busy(_))) {
             // It may have been changed by hand.
             self.takes_batches.store(false, Ordering::Relaxed);
@@ -285,10 +285,10 @@ impl Lane {
     }
 
     /// Headers of a message with this front that is to land behind the message with sequence `after`.
-    pub fn headers(front: &Front, shard: ShardId, after: u64) -> HeaderMap {
+    pub fn headers(frame_header: &FrameHeader, shard: ShardId, after: u64) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        headers.insert(HEADER, front.encode(shard));
-        Expected::OfShard(after).tell(&mut headers);
+        headers.insert(HEADER, frame_header.encode(shard));
+        Precondition::OfShard(after).write_to(&mut headers);
         headers
     }
 }
@@ -298,17 +298,17 @@ mod tests {
     use super::*;
 
     async fn lane() -> Arc<Lane> {
-        let wire = Wire::detached().await;
-        Lane::new("n.1", LaneId { replicas: 3, number: 7 }, wire)
+        let jetstream = JetStreamApi::detached().await;
+        Lane::new("n.1", LaneId { replicas: 3, number: 7 }, jetstream)
     }
 
     #[tokio::test]
     async fn subjects_name_shards_and_nothing_else_is_taken_for_one() {
         let lane = lane().await;
-        assert_eq!(lane.about(&lane.subject(9)), Some(About::Shard(9)));
-        assert_eq!(lane.about(&lane.trim_subject(9)), Some(About::Shard(9)));
-        assert_eq!(lane.about(&lane.fence_subject(9, 77)), Some(About::Fence(9)));
-        assert_eq!(lane.about("n.1.log.3.7.barrier"), Some(About::Barrier));
+        assert_eq!(lane.about(&lane.subject(9)), Some(SubjectKind::Shard(9)));
+        assert_eq!(lane.about(&lane.trim_subject(9)), Some(SubjectKind::Shard(9)));
+        assert_eq!(lane.about(&lane.fence_subject(9, 77)), Some(SubjectKind::Fence(9)));
+        assert_eq!(lane.about("n.1.log.3.7.barrier"), Some(SubjectKind::Barrier));
         for other in [
             "n.1.log.3.8.9",
             "n.1.log.3.7.",

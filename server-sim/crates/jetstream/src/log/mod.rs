@@ -7,65 +7,66 @@
 //! | file | what |
 //! | --- | --- |
 //! | `engine` | the state that all parts share |
-//! | `place` | LSNs |
-//! | `front` | what stands in the header of a message |
-//! | `wire`, `answers` | requests to JetStream, and what the answers mean |
+//! | `lsn` | LSNs |
+//! | `frame_header` | what stands in the header of a message |
+//! | `api`, `responses` | requests to JetStream, and what the answers mean |
 //! | `reads`, `recent` | reading, over a connection of its own; how much there is to read |
-//! | `trail`, `past` | how many records are behind a place, from what came by; the same of earlier times |
+//! | `lag_index`, `lag_backfill` | how many records are behind a place, from what came by; the same of earlier times |
 //! | `quota` | what the account may still store |
 //! | `lane`, `barrier` | the streams; everything acknowledged before |
-//! | `replica_status`, `copies`, `spreading` | which servers have a lane and which copies are missing; where a lane with one copy goes |
+//! | `replica_status`, `replicas`, `placement` | which servers have a lane and which copies are missing; where a lane with one copy goes |
 //! | `fences`, `fencing` | epochs that producers have taken before they append; taking one |
-//! | `arrivals`, `follower` | what comes by, and for whom |
+//! | `demux`, `follower` | what comes by, and for whom |
 //! | `directory` | which shards there are |
-//! | `known`, `shard` | what a node knows of a shard |
-//! | `append_queue`, `expected`, `writer` | batches in line; what a frame expects before it; appending |
+//! | `shard_state`, `shard` | what a node knows of a shard |
+//! | `append_queue`, `precondition`, `writer` | batches in line; what a frame expects before it; appending |
 //! | `stamps`, `snapshots` | producers' stamps, and writing them down |
 //! | `chunk`, `cache`, `reader` | reading |
-//! | `upkeep` | trims, retention, deletion |
-//! | `outgrow` | going on above what the servers have lost |
-//! | `meeting` | lanes whose servers are away when a node starts |
+//! | `retention` | trims, retention, deletion |
+//! | `sequence_repair` | going on above what the servers have lost |
+//! | `lane_recovery` | lanes whose servers are away when a node starts |
 
-pub(super) mod answers;
+pub(super) mod api;
 mod append_queue;
-mod arrivals;
 mod barrier;
 mod cache;
 mod chunk;
-mod copies;
+mod demux;
 pub(super) mod directory;
 mod engine;
-mod expected;
 mod fences;
 mod fencing;
 mod follower;
-pub(super) mod front;
-mod known;
+pub(super) mod frame_header;
+mod lag_backfill;
+mod lag_index;
 pub(super) mod lane;
-mod meeting;
-mod outgrow;
-mod past;
-pub(super) mod place;
+mod lane_recovery;
+pub(super) mod lsn;
+mod placement;
+mod precondition;
 mod quota;
 mod reader;
 mod reads;
 mod recent;
 pub(super) mod replica_status;
+mod replicas;
+pub(super) mod responses;
+mod retention;
+mod sequence_repair;
 mod settings;
 mod shard;
+mod shard_state;
 pub(super) mod snapshots;
-mod spreading;
 mod stamps;
 #[cfg(test)]
 mod tests;
-mod trail;
-mod upkeep;
-pub(super) mod wire;
 mod writer;
 
+pub use api::LogConnections;
 pub use settings::LogSettings;
-pub use wire::LogConnections;
 
+use api::JetStreamApi;
 use async_trait::async_trait;
 use cache::Cache;
 use directory::{Directory, Lanes};
@@ -84,7 +85,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use wire::Wire;
 
 /// The records of every shard, on JetStream. What runs in the background ends when it is dropped.
 pub struct JetStreamLog {
@@ -110,36 +110,36 @@ impl JetStreamLog {
         settings: LogSettings,
     ) -> Result<Self> {
         let settings = settings.checked();
-        let wire = Wire::new(connections, &settings);
-        let looks = upkeep::look_at_account(&wire).await;
+        let jetstream = JetStreamApi::new(connections, &settings);
+        let looks = retention::refresh_quota(&jetstream).await;
         let count = Lanes::count(&*meta, settings.lanes).await?;
         let end = CancellationToken::new();
         let guard = end.clone().drop_guard();
         let snapshots = Snapshots::new(&settings.namespace, settings.replicas);
-        wire.ensure_stream(&snapshots.config()).await?;
-        let lanes = Lanes::new(settings.namespace.clone(), count, wire.clone(), end.clone());
+        jetstream.ensure_stream(&snapshots.config()).await?;
+        let lanes = Lanes::new(settings.namespace.clone(), count, jetstream.clone(), end.clone());
         let directory = Directory::open(meta, lanes).await?;
         let engine = Arc::new(Engine {
             cache: Cache::new(settings.cache_bytes),
             room: Arc::new(Semaphore::new(settings.queue_bytes)),
             closed: AtomicBool::new(false),
-            looks_back: Arc::new(Semaphore::new(past::AT_A_TIME)),
-            unusual: Mutex::default(),
+            backfill_permits: Arc::new(Semaphore::new(lag_backfill::MAX_CONCURRENT_BACKFILLS)),
+            warned_replicas: Mutex::default(),
             notice: RoomNotice::default(),
-            wire,
+            jetstream,
             directory,
             snapshots,
             end: end.clone(),
             settings,
         });
-        engine.meet_all().await?;
+        engine.recover_lanes().await?;
         // Stamps outlive the frames that they were in.
         engine.outgrow(&engine.covered().await?).await?;
         let interval = engine.settings.retention_interval;
-        background::spawn(upkeep::watch_account(engine.wire.clone(), looks, end.clone()));
+        background::spawn(retention::watch_account(engine.jetstream.clone(), looks, end.clone()));
         let looks = engine.settings.copies_interval;
-        background::spawn(copies::watch(Arc::downgrade(&engine), looks, end.clone()));
-        background::spawn(upkeep::look_after(Arc::downgrade(&engine), interval, end));
+        background::spawn(replicas::watch(Arc::downgrade(&engine), looks, end.clone()));
+        background::spawn(retention::run_maintenance(Arc::downgrade(&engine), interval, end));
         Ok(JetStreamLog { engine, _end: guard })
     }
 
@@ -156,7 +156,7 @@ impl JetStreamLog {
                     let _ = tokio::time::timeout(Duration::from_millis(20), shard.news.notified()).await;
                 }
             }
-            engine.cover_quiet(Duration::ZERO).await;
+            engine.snapshot_idle_shards(Duration::ZERO).await;
         };
         if tokio::time::timeout(engine.settings.timeout, drained).await.is_err() {
             tracing::warn!("the log was closed before everything was stored");
@@ -171,9 +171,9 @@ impl JetStreamLog {
     }
 
     /// One of which it is known what is in it.
-    fn met(&self, id: ShardId) -> Result<Arc<Shard>> {
+    fn available_shard(&self, id: ShardId) -> Result<Arc<Shard>> {
         let shard = self.shard(id)?;
-        shard.lane.check_met()?;
+        shard.lane.check_available()?;
         Ok(shard)
     }
 }
@@ -209,22 +209,22 @@ impl LogStore for JetStreamLog {
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
-        let shard = self.met(shard).map_err(|error| writer::with_outcome(error, false))?;
+        let shard = self.available_shard(shard).map_err(|error| writer::with_outcome(error, false))?;
         self.engine.append(shard, batch).await
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
-        let shard = self.met(shard)?;
+        let shard = self.available_shard(shard)?;
         self.engine.fence(&shard, producer, epoch).await
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
-        let shard = self.met(shard)?;
+        let shard = self.available_shard(shard)?;
         self.engine.read(&shard, from, limits).await
     }
 
     fn tail(&self, shard: ShardId) -> Result<Lsn> {
-        Ok(self.met(shard)?.known()?.tail)
+        Ok(self.available_shard(shard)?.known()?.tail)
     }
 
     /// Also of a shard whose servers are away: it moves when they are back.
@@ -234,21 +234,21 @@ impl LogStore for JetStreamLog {
 
     /// May be lower than what servers have removed by age; a read from there says so.
     fn trim_point(&self, shard: ShardId) -> Result<Lsn> {
-        Ok(self.met(shard)?.known()?.trimmed + 1)
+        Ok(self.available_shard(shard)?.known()?.trimmed + 1)
     }
 
     async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
-        let shard = self.met(shard)?;
+        let shard = self.available_shard(shard)?;
         self.engine.trim(&shard, up_to).await
     }
 
     async fn find_time(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
-        let shard = self.met(shard)?;
+        let shard = self.available_shard(shard)?;
         self.engine.find_time(&shard, time_ms).await
     }
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
-        let shard = self.met(shard)?;
+        let shard = self.available_shard(shard)?;
         Ok(self.engine.lag(&shard, after.max(shard.known()?.trimmed)))
     }
 
@@ -256,11 +256,11 @@ impl LogStore for JetStreamLog {
         let engine = &*self.engine;
         let queue = engine.settings.queue_bytes;
         LogFigures {
-            bytes: engine.wire.quota.used(),
+            bytes: engine.jetstream.quota.used(),
             queued_bytes: queue.saturating_sub(engine.room.available_permits()) as u64,
             queue_bytes: queue as u64,
-            free_bytes: engine.wire.quota.free(engine.settings.replicas),
-            is_writable: !engine.is_closed() && engine.wire.is_connected(),
+            free_bytes: engine.jetstream.quota.free(engine.settings.replicas),
+            is_writable: !engine.is_closed() && engine.jetstream.is_connected(),
             ..LogFigures::default()
         }
     }
@@ -269,7 +269,7 @@ impl LogStore for JetStreamLog {
         self.engine.open()?;
         let shards: Vec<Arc<Shard>> =
             shards.iter().filter_map(|id| self.engine.directory.find(*id)).collect();
-        shards.iter().try_for_each(|shard| shard.lane.check_met())?;
+        shards.iter().try_for_each(|shard| shard.lane.check_available())?;
         self.engine.catch_up(&shards).await
     }
 

@@ -3,7 +3,7 @@
 //! An account that has reached its limit takes nothing more, no renewal of a lease and no trim either, and only who runs NATS could
 //! help then. So appends are refused while there is room left for these.
 
-use crate::account::{Allowance, reserve};
+use crate::account::{AccountLimits, reserve};
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -11,17 +11,17 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 /// The servers tell each other within this time what they have stored.
-const COUNTED: Duration = Duration::from_millis(300);
+const USAGE_REPORT_DELAY: Duration = Duration::from_millis(300);
 /// Most copies a stream has.
-const MAX_COPIES: usize = 5;
+const MAX_REPLICAS: usize = 5;
 
 /// What may still be appended. Between two answers of the servers it counts what comes by.
 #[derive(Debug)]
 pub struct Quota {
     /// For streams with so many copies, bytes without the reserve; accounts may have a limit for each number.
-    left: [AtomicI64; MAX_COPIES],
+    left: [AtomicI64; MAX_REPLICAS],
     /// Bytes that came by since the servers were asked last.
-    came: AtomicI64,
+    observed: AtomicI64,
     /// Bytes that `left` leaves out because the servers may not have counted them when they answered.
     uncounted: AtomicI64,
     /// Bytes of the account that were taken when the servers answered last.
@@ -32,7 +32,7 @@ pub struct Quota {
 
 /// What is known about room for an append.
 #[derive(Debug, PartialEq, Eq)]
-enum Room {
+enum QuotaStatus {
     Left,
     /// There is none only if the last answer of the servers left out what had just been stored.
     Unclear,
@@ -42,8 +42,8 @@ enum Room {
 impl Default for Quota {
     fn default() -> Self {
         Quota {
-            left: [const { AtomicI64::new(i64::MAX) }; MAX_COPIES],
-            came: AtomicI64::new(0),
+            left: [const { AtomicI64::new(i64::MAX) }; MAX_REPLICAS],
+            observed: AtomicI64::new(0),
             uncounted: AtomicI64::new(0),
             used: AtomicI64::new(0),
             learned: Notify::new(),
@@ -53,20 +53,20 @@ impl Default for Quota {
 
 impl Quota {
     /// Something was stored, by whichever node.
-    pub fn came(&self, copies: u32, bytes: usize) {
+    pub fn observe(&self, copies: u32, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX).saturating_mul(i64::from(copies.max(1)));
-        self.came.fetch_add(bytes, Ordering::Relaxed);
+        self.observed.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Takes in what the servers say of the account; whether there is any limit.
     pub fn learn(&self, account: &Map<String, Value>) -> bool {
         // Other servers tell of theirs a moment later, so what came by lately may be missing in what they say.
-        let lately = self.came.swap(0, Ordering::Relaxed);
+        let lately = self.observed.swap(0, Ordering::Relaxed);
         let used = account.get("storage").and_then(Value::as_i64).unwrap_or(0);
         self.used.store(used, Ordering::Relaxed);
         let mut is_limited = false;
         for (copies, left) in (1..).zip(&self.left) {
-            let now = Allowance::of(account, copies)
+            let now = AccountLimits::of(account, copies)
                 .as_ref()
                 .and_then(room)
                 .map_or(i64::MAX, |room| room.saturating_sub(lately));
@@ -80,26 +80,26 @@ impl Quota {
 
     /// Bytes that the account has stored, with all copies.
     pub fn used(&self) -> u64 {
-        let (used, came) = (self.used.load(Ordering::Relaxed), self.came.load(Ordering::Relaxed));
-        u64::try_from(used.saturating_add(came)).unwrap_or(0)
+        let (used, observed) = (self.used.load(Ordering::Relaxed), self.observed.load(Ordering::Relaxed));
+        u64::try_from(used.saturating_add(observed)).unwrap_or(0)
     }
 
     /// Bytes that may still be appended to streams with so many copies; `None` without a limit.
     pub fn free(&self, copies: u32) -> Option<u64> {
         let left = self.left(copies);
-        let free = left.saturating_sub(self.came.load(Ordering::Relaxed));
+        let free = left.saturating_sub(self.observed.load(Ordering::Relaxed));
         (left != i64::MAX).then(|| u64::try_from(free).unwrap_or(0))
     }
 
     fn left(&self, copies: u32) -> i64 {
-        let place = usize::try_from(copies).unwrap_or(1).clamp(1, MAX_COPIES) - 1;
+        let place = usize::try_from(copies).unwrap_or(1).clamp(1, MAX_REPLICAS) - 1;
         self.left.get(place).map_or(i64::MAX, |left| left.load(Ordering::Relaxed))
     }
 
     /// How long to wait before the servers are asked again, if an append may be waiting for their answer.
-    pub fn ask_again(&self) -> Option<Duration> {
-        let is_unclear = (1..).take(MAX_COPIES).any(|copies| self.room(copies) == Room::Unclear);
-        is_unclear.then_some(COUNTED)
+    pub fn refresh(&self) -> Option<Duration> {
+        let is_unclear = (1..).take(MAX_REPLICAS).any(|copies| self.room(copies) == QuotaStatus::Unclear);
+        is_unclear.then_some(USAGE_REPORT_DELAY)
     }
 
     /// Waits until it is known whether something may be appended to a stream with so many copies; no longer than until `deadline`.
@@ -111,21 +111,21 @@ impl Quota {
             // Made before the look, so that an answer in between is not missed.
             let learned = self.learned.notified();
             match self.room(copies) {
-                Room::Left => return Ok(()),
-                Room::Unclear if timeout_at(deadline, learned).await.is_ok() => {}
-                Room::Unclear | Room::Full => return Err(full()),
+                QuotaStatus::Left => return Ok(()),
+                QuotaStatus::Unclear if timeout_at(deadline, learned).await.is_ok() => {}
+                QuotaStatus::Unclear | QuotaStatus::Full => return Err(full()),
             }
         }
     }
 
-    fn room(&self, copies: u32) -> Room {
+    fn room(&self, copies: u32) -> QuotaStatus {
         let left = self.left(copies);
-        let came = self.came.load(Ordering::Relaxed);
-        if left == i64::MAX || left > came {
-            return Room::Left;
+        let observed = self.observed.load(Ordering::Relaxed);
+        if left == i64::MAX || left > observed {
+            return QuotaStatus::Left;
         }
-        let is_unclear = left.saturating_add(self.uncounted.load(Ordering::Relaxed)) > came;
-        if is_unclear { Room::Unclear } else { Room::Full }
+        let is_unclear = left.saturating_add(self.uncounted.load(Ordering::Relaxed)) > observed;
+        if is_unclear { QuotaStatus::Unclear } else { QuotaStatus::Full }
     }
 }
 
@@ -136,7 +136,7 @@ fn full() -> String {
 }
 
 /// Bytes that may be appended; `None` without a limit.
-fn room(allowance: &Allowance) -> Option<i64> {
+fn room(allowance: &AccountLimits) -> Option<i64> {
     let limit = allowance.limit?;
     i64::try_from(limit - reserve(limit)).ok()?.checked_sub_unsigned(allowance.used)
 }
@@ -159,25 +159,25 @@ mod tests {
     #[test]
     fn appends_end_before_the_limit_and_go_on_when_there_is_room_again() {
         let quota = Quota::default();
-        assert_eq!(quota.room(3), Room::Left, "nothing is known yet");
+        assert_eq!(quota.room(3), QuotaStatus::Left, "nothing is known yet");
         assert!(!learn(&quota, account(1 << 40, -1)));
-        assert_eq!((quota.room(3), quota.free(3)), (Room::Left, None));
+        assert_eq!((quota.room(3), quota.free(3)), (QuotaStatus::Left, None));
         let limit = 1 << 30;
         assert!(learn(&quota, account(limit - RESERVE - 300, limit)));
-        assert_eq!((quota.room(1), quota.free(1)), (Room::Left, Some(300)));
-        quota.came(3, 100);
-        assert_eq!((quota.room(1), quota.free(1)), (Room::Full, Some(0)));
+        assert_eq!((quota.room(1), quota.free(1)), (QuotaStatus::Left, Some(300)));
+        quota.observe(3, 100);
+        assert_eq!((quota.room(1), quota.free(1)), (QuotaStatus::Full, Some(0)));
         assert_eq!(quota.used() as i64, limit - RESERVE);
         // What came by may not have been counted yet.
         learn(&quota, account(limit - RESERVE - 300, limit));
-        assert_eq!((quota.room(1), quota.ask_again()), (Room::Unclear, Some(COUNTED)));
+        assert_eq!((quota.room(1), quota.refresh()), (QuotaStatus::Unclear, Some(USAGE_REPORT_DELAY)));
         learn(&quota, account(limit - RESERVE - 300, limit));
-        assert_eq!((quota.room(1), quota.ask_again()), (Room::Left, None));
+        assert_eq!((quota.room(1), quota.refresh()), (QuotaStatus::Left, None));
         // A small limit is not all reserve.
         learn(&quota, account(0, 24 << 20));
-        assert_eq!(quota.room(1), Room::Left);
+        assert_eq!(quota.room(1), QuotaStatus::Left);
         learn(&quota, account(21 << 20, 24 << 20));
-        assert_eq!(quota.room(1), Room::Full);
+        assert_eq!(quota.room(1), QuotaStatus::Full);
     }
 
     #[tokio::test(start_paused = true)]
@@ -185,15 +185,15 @@ mod tests {
         let quota = Quota::default();
         learn(&quota, account(0, 24_000_000));
         // Half of the account within a second: the servers have counted it, but they might not have.
-        quota.came(1, 11_500_000);
+        quota.observe(1, 11_500_000);
         learn(&quota, account(11_500_000, 24_000_000));
         let soon = || Instant::now() + Duration::from_secs(1);
         let (admitted, ()) = tokio::join!(quota.admit(1, soon()), async {
-            tokio::time::sleep(COUNTED).await;
+            tokio::time::sleep(USAGE_REPORT_DELAY).await;
             learn(&quota, account(11_500_000, 24_000_000));
         });
         assert_eq!(admitted, Ok(()));
-        quota.came(1, 10_000_000);
+        quota.observe(1, 10_000_000);
         learn(&quota, account(11_500_000, 24_000_000));
         assert!(
             quota.admit(1, soon()).await.unwrap_err().contains("trim or delete"),
@@ -213,6 +213,6 @@ mod tests {
             json!({ "storage": 5, "tiers": { "R1": account(1000, 1000), "R3": account(0, 1000) } }),
         );
         let rooms = [1, 3, 5].map(|copies| quota.room(copies));
-        assert_eq!(rooms, [Room::Full, Room::Left, Room::Left]);
+        assert_eq!(rooms, [QuotaStatus::Full, QuotaStatus::Left, QuotaStatus::Left]);
     }
 }

@@ -1,14 +1,14 @@
 //! Reading: from what was appended or read here a moment ago, else from whatever server has time, and from the leader before
 //! anything is called missing.
 
-use super::answers::Stored;
-use super::chunk::{Added, Chunk, Part};
+use super::chunk::{AddOutcome, Chunk, LoadedFrame};
 use super::engine::Engine;
-use super::front::{Frame, Front};
-use super::known::Known;
-use super::place;
-use super::reads::Wanted;
+use super::frame_header::{Frame, FrameHeader};
+use super::lsn;
+use super::reads::ReadRequest;
+use super::responses::Stored;
 use super::shard::Shard;
+use super::shard_state::ShardState;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::{Backoff, GapKind, Lsn, ReadChunk, ReadLimits, Result};
 use std::time::Duration;
@@ -18,9 +18,9 @@ use tokio::time::Instant;
 const MAX_BYTES: usize = 4 << 20;
 const MAX_FRAMES: usize = 256;
 /// Times that a server's copy is asked for before the leader's counts. Which server answers is chance.
-const LOOKS: usize = 3;
+const MAX_REPLICA_READS: usize = 3;
 /// How long what no server shows is looked for before it is called lost: whoever answers may be behind, or have led before.
-const LAGS: Duration = Duration::from_secs(2);
+const REPLICA_LAG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What is known of batches that are missing.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ enum Missing {
 /// A message that was asked for.
 #[derive(Debug, Clone)]
 enum Found {
-    Part(Part),
+    Part(LoadedFrame),
     /// No data.
     Nothing(u64),
     /// It cannot be read.
@@ -59,12 +59,14 @@ impl Found {
 
     fn of(shard: &Shard, stored: Stored) -> Found {
         let seq = stored.seq;
-        match stored.front(shard.spec.shard) {
-            Some(Front::Frame(frame)) => match Part::cut(seq, frame, &stored.payload) {
+        match stored.frame_header(shard.spec.shard) {
+            Some(FrameHeader::Frame(frame)) => match LoadedFrame::cut(seq, frame, &stored.payload) {
                 Some(part) => Found::Part(part),
                 None => Found::Damaged(seq),
             },
-            Some(Front::Mark(_) | Front::Trim(_) | Front::Fence { .. }) => Found::Nothing(seq),
+            Some(FrameHeader::Mark(_) | FrameHeader::Trim(_) | FrameHeader::Fence { .. }) => {
+                Found::Nothing(seq)
+            }
             None => Found::Damaged(seq),
         }
     }
@@ -93,14 +95,14 @@ impl Engine {
     }
 
     /// Adds what is here; true if the chunk has something to say then.
-    fn read_cached(&self, shard: &Shard, known: &Known, chunk: &mut Chunk) -> bool {
+    fn read_cached(&self, shard: &Shard, known: &ShardState, chunk: &mut Chunk) -> bool {
         let mut added = false;
-        while let Some(part) = self.cache.next(shard.spec.shard, place::seq(chunk.next())) {
+        while let Some(part) = self.cache.next(shard.spec.shard, lsn::seq(chunk.next())) {
             if !part.follows(chunk.next()) || chunk.next() > known.tail {
                 break;
             }
             added = true;
-            if chunk.add(&part, known.tail) != Added::More {
+            if chunk.add(&part, known.tail) != AddOutcome::More {
                 break;
             }
         }
@@ -111,7 +113,7 @@ impl Engine {
     async fn fill(
         &self,
         shard: &Shard,
-        known: &Known,
+        known: &ShardState,
         found: Vec<Found>,
         chunk: &mut Chunk,
         missing: &mut Missing,
@@ -119,14 +121,14 @@ impl Engine {
         let before = chunk.next();
         for found in found {
             match found {
-                Found::Nothing(seq) if place::lsn(seq, 0) > known.tail => break,
+                Found::Nothing(seq) if lsn::lsn(seq, 0) > known.tail => break,
                 Found::Nothing(_) => continue,
                 Found::Part(part) => match chunk.add(&part, known.tail) {
-                    Added::More => {}
-                    Added::Full => return Ok(true),
+                    AddOutcome::More => {}
+                    AddOutcome::Full => return Ok(true),
                     // Behind what was read already: the next read finds out.
-                    Added::Missing(_) if !chunk.is_empty() && chunk.next() > before => return Ok(true),
-                    Added::Missing(to) => {
+                    AddOutcome::Missing(_) if !chunk.is_empty() && chunk.next() > before => return Ok(true),
+                    AddOutcome::Missing(to) => {
                         return self
                             .missing(shard, to.min(known.tail), Some(&part.frame), chunk, missing)
                             .await;
@@ -165,7 +167,8 @@ impl Engine {
         let Missing::Since { until, backoff } = missing else {
             // Another node may have trimmed, the copies may lag.
             shard.lane.catch_up().await?;
-            *missing = Missing::Since { until: Instant::now() + LAGS, backoff: REQUEST_BACKOFF };
+            *missing =
+                Missing::Since { until: Instant::now() + REPLICA_LAG_TIMEOUT, backoff: REQUEST_BACKOFF };
             return Ok(false);
         };
         let known = shard.known()?;
@@ -203,7 +206,7 @@ impl Engine {
             return Ok(false);
         }
         let first = self.next(shard, 1).await?;
-        Ok(first.is_none_or(|first| place::lsn(first.seq(), 0) > lsn))
+        Ok(first.is_none_or(|first| lsn::lsn(first.seq(), 0) > lsn))
     }
 
     /// Whether what was appended then may have gone by age.
@@ -212,7 +215,7 @@ impl Engine {
     }
 
     /// LSN of the last batch of a frame that cannot be read: the frame behind it says so.
-    async fn end_of_damaged(&self, shard: &Shard, seq: u64, known: &Known) -> Result<Lsn> {
+    async fn end_of_damaged(&self, shard: &Shard, seq: u64, known: &ShardState) -> Result<Lsn> {
         let mut at = seq + 1;
         while let Some(found) = self.next(shard, at).await? {
             match found {
@@ -227,17 +230,17 @@ impl Engine {
     async fn fetch(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
         let (stream, subject) = (&shard.lane.stream, shard.subject());
         let (frames, bytes) = (limits.max_batches.clamp(1, MAX_FRAMES), limits.max_bytes.clamp(1, MAX_BYTES));
-        let seq = place::seq(from);
+        let seq = lsn::seq(from);
         let there = shard.since(seq).filter(|there| there.frames <= frames && there.bytes <= bytes);
-        let wanted = Wanted {
+        let wanted = ReadRequest {
             from: seq,
             most: there.map_or(frames, |there| there.frames),
             bytes,
             known: there.map(|there| there.bytes),
         };
-        let reads = &shard.lane.wire.reads;
+        let reads = &shard.lane.jetstream.reads;
         let mut best: Vec<Found> = Vec::new();
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_REPLICA_READS {
             let stored = reads.batch(stream, &subject, wanted).await?;
             let found: Vec<Found> = stored.into_iter().map(|stored| Found::of(shard, stored)).collect();
             for found in &found {
@@ -273,14 +276,15 @@ impl Engine {
     }
 
     async fn next_at_leader(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
-        let stored = shard.lane.wire.reads.next_at_leader(&shard.lane.stream, &shard.subject(), seq).await?;
+        let stored =
+            shard.lane.jetstream.reads.next_at_leader(&shard.lane.stream, &shard.subject(), seq).await?;
         Ok(stored.map(|stored| Found::of(shard, stored)))
     }
 
     /// The first message at or after a sequence.
     async fn next(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
-        let wanted = Wanted { from: seq, most: 1, bytes: 1, known: None };
-        let stored = shard.lane.wire.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
+        let wanted = ReadRequest { from: seq, most: 1, bytes: 1, known: None };
+        let stored = shard.lane.jetstream.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
         match stored.into_iter().next().map(|stored| Found::of(shard, stored)) {
             Some(found) if found.is_sound() => Ok(Some(found)),
             _ => self.next_at_leader(shard, seq).await,
@@ -288,7 +292,7 @@ impl Engine {
     }
 
     /// The frame with this sequence, if it can be read.
-    pub async fn frame_at(&self, shard: &Shard, seq: u64) -> Result<Option<Part>> {
+    pub async fn frame_at(&self, shard: &Shard, seq: u64) -> Result<Option<LoadedFrame>> {
         let found = self.next(shard, seq).await?;
         Ok(match found {
             Some(Found::Part(part)) if part.seq == seq => Some(part),
@@ -302,12 +306,12 @@ impl Engine {
         shard: &Shard,
         from: Lsn,
         below: u64,
-        mut each: impl FnMut(&Part),
+        mut each: impl FnMut(&LoadedFrame),
     ) -> Result<()> {
         let limits = ReadLimits { max_batches: MAX_FRAMES, max_bytes: MAX_BYTES };
-        let mut at = place::seq(from);
+        let mut at = lsn::seq(from);
         while at < below {
-            let found = self.fetch(shard, place::lsn(at, 0), limits).await?;
+            let found = self.fetch(shard, lsn::lsn(at, 0), limits).await?;
             let Some(last) = found.last().map(Found::seq) else { return Ok(()) };
             for found in &found {
                 if let Found::Part(part) = found
@@ -324,17 +328,18 @@ impl Engine {
     /// The first batch that can be read whose time is at least `time_ms`.
     ///
     /// Servers know when they took a frame, which is about when it was appended; from there it goes on by halves, because
-    /// every frame names the time of the one before it. Times ascend: [`dated`](super::front::dated) sees to those that do not.
+    /// every frame names the time of the one before it. Times ascend: [`dated`](super::frame_header::dated) sees to those that do not.
     pub async fn find_time(&self, shard: &Shard, time_ms: u64) -> Result<Lsn> {
         let known = shard.known()?;
         let none = known.tail + 1;
-        if known.marked || !known.is_heard() || known.time_ms < time_ms {
+        if known.marked || !known.is_initialised() || known.time_ms < time_ms {
             return Ok(none);
         }
         // All frames below `low` are older or trimmed, all from `high` on are not.
-        let (mut low, mut high, mut answer) = (place::seq(known.trimmed), known.last + 1, None);
+        let (mut low, mut high, mut answer) = (lsn::seq(known.trimmed), known.last + 1, None);
         let hint = time_ms.saturating_sub(self.settings.clock_skew_ms);
-        let since = shard.lane.wire.reads.first_since(&shard.lane.stream, &shard.subject(), hint).await?;
+        let since =
+            shard.lane.jetstream.reads.first_since(&shard.lane.stream, &shard.subject(), hint).await?;
         let mut probe = since.map_or(low, |stored| stored.seq).min(known.last).max(low);
         while low < high {
             match self.next(shard, probe).await? {
@@ -354,7 +359,7 @@ impl Engine {
             }
             probe = low + (high.saturating_sub(low)) / 2;
         }
-        Ok(answer.map_or(none, |seq| place::lsn(seq, 0).max(known.trimmed + 1)))
+        Ok(answer.map_or(none, |seq| lsn::lsn(seq, 0).max(known.trimmed + 1)))
     }
 }
 

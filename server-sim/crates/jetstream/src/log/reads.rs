@@ -4,7 +4,7 @@
 //! connection waits behind them. So no more is asked for at a time than [`Reads`] has room for, whatever the number of readers
 //! and however slow the way to this node is; and nothing but reads goes over this connection.
 
-use super::answers::{ApiFailure, Stored, read_answer, stored, stored_json, unreachable};
+use super::responses::{ApiFailure, Stored, parse_response, stored, stored_json, unreachable};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::connection::State;
 use async_nats::{Client, Message, StatusCode, Subscriber};
@@ -21,9 +21,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 /// A request that is not answered for so long is lost, unless the answer waits behind others.
-const ANSWERED: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a message of our own may wait behind what was asked for before the connection is taken for broken.
-const PASSES: Duration = Duration::from_secs(60);
+const ECHO_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads of one node.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ pub struct Reads {
 
 /// What is wanted of a subject.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted {
+pub struct ReadRequest {
     /// Messages from this sequence on,
     pub from: u64,
     /// at most so many.
@@ -53,24 +53,24 @@ pub struct Wanted {
 
 /// A request under way. Its data arrive also after the reader gave up, and take their room until then.
 #[derive(Debug)]
-struct Asked {
+struct PendingRead {
     reads: Reads,
     room: Option<OwnedSemaphorePermit>,
 }
 
-impl Asked {
+impl PendingRead {
     /// Nothing more of it will come.
     fn end(mut self) {
         self.room = None;
     }
 }
 
-impl Drop for Asked {
+impl Drop for PendingRead {
     fn drop(&mut self) {
         if let (Some(room), Ok(runtime)) = (self.room.take(), Handle::try_current()) {
             let reads = self.reads.clone();
             runtime.spawn(async move {
-                let _ = timeout(PASSES, reads.echo()).await;
+                let _ = timeout(ECHO_TIMEOUT, reads.echo()).await;
                 drop(room);
             });
         }
@@ -91,8 +91,8 @@ impl Reads {
     }
 
     /// Messages of `subject` from whatever server has time: it may be one that lags, so what is missing may be there.
-    pub async fn batch(&self, stream: &str, subject: &str, wanted: Wanted) -> Result<Vec<Stored>> {
-        let Wanted { from, most, bytes, known } = wanted;
+    pub async fn batch(&self, stream: &str, subject: &str, wanted: ReadRequest) -> Result<Vec<Stored>> {
+        let ReadRequest { from, most, bytes, known } = wanted;
         let (from, most, bytes) = (from.max(1), most.max(1), bytes.max(1));
         let request = json!({ "seq": from, "next_by_subj": subject, "batch": most, "max_bytes": bytes });
         // The last one may be of any size.
@@ -129,7 +129,7 @@ impl Reads {
                 let mut answers = self.ask(&subject, &request).await?;
                 self.next(&mut answers).await
             };
-            let failure = match answer.await.map(|answer| read_answer(&answer)) {
+            let failure = match answer.await.map(|answer| parse_response(&answer)) {
                 Ok(Ok(mut answer)) => {
                     asked.end();
                     let message = answer.remove("message").unwrap_or_default();
@@ -145,7 +145,7 @@ impl Reads {
                 Ok(Err(failure)) => failure,
                 Err(reason) => ApiFailure::Transient(reason),
             };
-            if !failure.is_passing() || back_off(&mut backoff, deadline).await.is_err() {
+            if !failure.is_transient() || back_off(&mut backoff, deadline).await.is_err() {
                 asked.end();
                 return Err(failure.into_error("reading"));
             }
@@ -153,15 +153,15 @@ impl Reads {
     }
 
     /// Waits for the right to ask for so many bytes. Others are served before, in turn: that takes as long as their bytes do.
-    async fn admit(&self, bytes: usize) -> Result<Asked> {
+    async fn admit(&self, bytes: usize) -> Result<PendingRead> {
         let bytes = u32::try_from(bytes.min(self.most)).unwrap_or(u32::MAX);
         let mut turn = pin!(Arc::clone(&self.room).acquire_many_owned(bytes));
-        let came = || self.client.statistics().in_bytes.load(Ordering::Relaxed);
+        let received = || self.client.statistics().in_bytes.load(Ordering::Relaxed);
         loop {
-            let before = came();
+            let before = received();
             match timeout(self.timeout, &mut turn).await {
-                Ok(Ok(room)) => return Ok(Asked { reads: self.clone(), room: Some(room) }),
-                Err(_) if came() != before => {}
+                Ok(Ok(room)) => return Ok(PendingRead { reads: self.clone(), room: Some(room) }),
+                Err(_) if received() != before => {}
                 Ok(Err(_)) | Err(_) => {
                     return Err(unreachable("reading", "what was asked for before does not come"));
                 }
@@ -223,7 +223,7 @@ impl Reads {
         }
         let inbox = self.client.new_inbox();
         let payload = Bytes::from(request.to_string());
-        let asked = timeout(ANSWERED, async {
+        let asked = timeout(RESPONSE_TIMEOUT, async {
             let answers = self.client.subscribe(inbox.clone()).await.map_err(|error| error.to_string())?;
             let sent = self.client.publish_with_reply(subject.to_owned(), inbox, payload).await;
             sent.map(|()| answers).map_err(|error| error.to_string())
@@ -235,13 +235,13 @@ impl Reads {
     /// later has come.
     async fn next(&self, answers: &mut Subscriber) -> Result<Message, String> {
         let lost = "the connection was lost";
-        if let Ok(message) = timeout(ANSWERED, answers.next()).await {
+        if let Ok(message) = timeout(RESPONSE_TIMEOUT, answers.next()).await {
             return message.ok_or_else(|| lost.into());
         }
         tokio::select! {
             biased;
             message = answers.next() => message.ok_or_else(|| lost.into()),
-            passed = timeout(PASSES, self.echo()) => match passed {
+            passed = timeout(ECHO_TIMEOUT, self.echo()) => match passed {
                 Ok(Ok(())) => Err("no answer in time".into()),
                 Ok(Err(reason)) => Err(reason),
                 Err(_) => Err("the connection to the servers is stuck".into()),
@@ -258,7 +258,7 @@ impl Reads {
         let connects = || self.client.statistics().connects.load(Ordering::Relaxed);
         let before = connects();
         loop {
-            if timeout(ANSWERED, echo.next()).await.is_ok() {
+            if timeout(RESPONSE_TIMEOUT, echo.next()).await.is_ok() {
                 return Ok(());
             }
             if connects() != before || self.client.connection_state() != State::Connected {

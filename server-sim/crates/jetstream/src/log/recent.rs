@@ -1,19 +1,19 @@
 //! Sizes of a shard's last frames, as their headers tell: who reads along asks for what is there and no more. Pure.
 
-use super::front::{Frame, Front};
-use super::place;
+use super::frame_header::{Frame, FrameHeader};
+use super::lsn;
 use std::collections::VecDeque;
 
 /// Frames whose size is kept.
-const KEPT: usize = 32;
+const MAX_FRAMES: usize = 32;
 /// What a message has besides its batches: subject and headers.
-const AROUND: usize = 512;
+const MESSAGE_OVERHEAD: usize = 512;
 /// What a batch takes in the headers, at most.
-const FRONT: usize = 96;
+const MAX_BATCH_HEADER_BYTES: usize = 96;
 
 /// The last frames of a shard.
 #[derive(Debug, Default)]
-pub struct Recent {
+pub struct RecentFrames {
     /// Sequence and bytes of each.
     frames: VecDeque<(u64, usize)>,
     /// Every frame behind this sequence is here.
@@ -22,17 +22,17 @@ pub struct Recent {
 
 /// What lies behind a place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct There {
+pub struct RemainingFrames {
     /// Frames.
     pub frames: usize,
     /// Bytes of their messages, at most.
     pub bytes: usize,
 }
 
-impl Recent {
+impl RecentFrames {
     /// Takes in the next message of the shard. `missed`: others may have come and gone before it.
-    pub fn came(&mut self, seq: u64, front: Option<&Front>, missed: bool) {
-        let Some(Front::Frame(frame)) = front else {
+    pub fn observe(&mut self, seq: u64, frame_header: Option<&FrameHeader>, missed: bool) {
+        let Some(FrameHeader::Frame(frame)) = frame_header else {
             (self.frames, self.after) = (VecDeque::new(), seq);
             return;
         };
@@ -40,10 +40,10 @@ impl Recent {
             self.frames.clear();
         }
         if self.frames.is_empty() {
-            self.after = place::seq(frame.prev);
+            self.after = lsn::seq(frame.prev);
         }
         self.frames.push_back((seq, bytes(frame)));
-        if self.frames.len() > KEPT
+        if self.frames.len() > MAX_FRAMES
             && let Some((seq, _)) = self.frames.pop_front()
         {
             self.after = seq;
@@ -51,18 +51,17 @@ impl Recent {
     }
 
     /// Everything from this sequence on; `None` if not all of it is known, or nothing is there.
-    pub fn since(&self, seq: u64) -> Option<There> {
+    pub fn since(&self, seq: u64) -> Option<RemainingFrames> {
         let frames = self.frames.iter().filter(|(at, _)| *at >= seq);
-        let there = frames.fold(There { frames: 0, bytes: 0 }, |there, (_, bytes)| There {
-            frames: there.frames + 1,
-            bytes: there.bytes + bytes,
+        let there = frames.fold(RemainingFrames { frames: 0, bytes: 0 }, |there, (_, bytes)| {
+            RemainingFrames { frames: there.frames + 1, bytes: there.bytes + bytes }
         });
         (seq > self.after && there.frames > 0).then_some(there)
     }
 }
 
 fn bytes(frame: &Frame) -> usize {
-    frame.body_len() + AROUND + FRONT * frame.batches.len()
+    frame.body_len() + MESSAGE_OVERHEAD + MAX_BATCH_HEADER_BYTES * frame.batches.len()
 }
 
 #[cfg(test)]
@@ -70,29 +69,29 @@ mod tests {
     use super::super::chunk::tests::part;
     use super::*;
 
-    fn frame(seq: u64, prev: u64) -> Front {
-        Front::Frame(Frame::clone(&part(seq, prev, 1, 1000).frame))
+    fn frame(seq: u64, prev: u64) -> FrameHeader {
+        FrameHeader::Frame(Frame::clone(&part(seq, prev, 1, 1000).frame))
     }
 
     #[test]
     fn what_is_there_is_known_as_far_back_as_nothing_was_missed() {
-        const ONE: usize = 1000 + AROUND + FRONT;
-        let mut recent = Recent::default();
+        const ONE: usize = 1000 + MESSAGE_OVERHEAD + MAX_BATCH_HEADER_BYTES;
+        let mut recent = RecentFrames::default();
         assert_eq!(recent.since(1), None);
-        recent.came(5, Some(&frame(5, 3)), true);
-        recent.came(9, Some(&frame(9, 5)), false);
+        recent.observe(5, Some(&frame(5, 3)), true);
+        recent.observe(9, Some(&frame(9, 5)), false);
         assert_eq!(recent.since(3), None, "the frame before may be any size");
         for (from, frames) in [(4, 2), (5, 2), (6, 1), (9, 1)] {
-            assert_eq!(recent.since(from), Some(There { frames, bytes: frames * ONE }), "{from}");
+            assert_eq!(recent.since(from), Some(RemainingFrames { frames, bytes: frames * ONE }), "{from}");
         }
         assert_eq!(recent.since(10), None);
-        recent.came(20, Some(&frame(20, 15)), true);
+        recent.observe(20, Some(&frame(20, 15)), true);
         assert_eq!((recent.since(15), recent.since(16).map(|there| there.frames)), (None, Some(1)));
         for seq in 21..=60 {
-            recent.came(seq, Some(&frame(seq, seq - 1)), false);
+            recent.observe(seq, Some(&frame(seq, seq - 1)), false);
         }
-        assert_eq!((recent.since(28), recent.since(29).map(|there| there.frames)), (None, Some(KEPT)));
-        recent.came(61, None, true);
+        assert_eq!((recent.since(28), recent.since(29).map(|there| there.frames)), (None, Some(MAX_FRAMES)));
+        recent.observe(61, None, true);
         assert_eq!(recent.since(61), None);
     }
 }

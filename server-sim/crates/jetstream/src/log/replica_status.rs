@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A server that the leader has not heard for so long is away.
-const SILENT: Duration = Duration::from_secs(5);
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// A copy that lacks so many messages is behind. Under load the slowest one always lacks some.
-const BEHIND: u64 = 1000;
+const MAX_REPLICA_LAG: u64 = 1000;
 
 /// Where the copies of a stream are, as the servers say.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ReplicaStatus {
     pub leader: Option<String>,
     /// Servers that have a copy and are not known to be away, in the order of their names.
     pub servers: Vec<String>,
@@ -26,9 +26,9 @@ pub struct Place {
     pub is_new: bool,
 }
 
-impl Place {
+impl ReplicaStatus {
     /// Reads the answer to `STREAM.INFO`.
-    pub fn of(info: &Map<String, Value>) -> Place {
+    pub fn of(info: &Map<String, Value>) -> ReplicaStatus {
         let cluster = info.get("cluster");
         let name = |server: &Value, key: &str| server.get(key).and_then(Value::as_str).map(str::to_owned);
         let leader = cluster.and_then(|cluster| name(cluster, "leader")).filter(|leader| !leader.is_empty());
@@ -40,7 +40,7 @@ impl Place {
         let missing = others.iter().filter(|other| is_missing(other)).filter_map(|other| name(other, "name"));
         let number =
             |part: &str, key: &str| info.get(part).and_then(|part| part.get(key)).and_then(Value::as_u64);
-        Place {
+        ReplicaStatus {
             servers: sorted(&mut here.chain(leader.clone())),
             missing: sorted(&mut { missing }),
             copies: others.len() + usize::from(leader.is_some()),
@@ -61,12 +61,14 @@ fn is_missing(copy: &Value) -> bool {
     let is_current = copy.get("current") == Some(&Value::Bool(true));
     // The time since it was last heard, in nanoseconds; 0 if this leader has never heard it.
     let silent = Duration::from_nanos(number("active"));
-    is_offline(copy) || silent > SILENT || !is_current && (silent.is_zero() || number("lag") >= BEHIND)
+    is_offline(copy)
+        || silent > MAX_SILENCE
+        || !is_current && (silent.is_zero() || number("lag") >= MAX_REPLICA_LAG)
 }
 
 /// What is known of the copies of a lane.
 #[derive(Debug, Default)]
-pub struct Copies {
+pub struct ReplicaHealth {
     /// Servers that had them when it had a leader.
     pub(super) servers: Vec<String>,
     pub(super) fault: Option<Fault>,
@@ -84,8 +86,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn place(info: &Value) -> Place {
-        Place::of(info.as_object().unwrap())
+    fn place(info: &Value) -> ReplicaStatus {
+        ReplicaStatus::of(info.as_object().unwrap())
     }
 
     #[test]
@@ -115,8 +117,14 @@ mod tests {
     fn a_lone_server_says_nothing_of_copies() {
         let place = place(&json!({"config": {"num_replicas": 1}, "state": {"last_seq": 7}}));
         let none = Vec::new;
-        let expected =
-            Place { leader: None, servers: none(), missing: none(), copies: 0, configured: 1, is_new: false };
+        let expected = ReplicaStatus {
+            leader: None,
+            servers: none(),
+            missing: none(),
+            copies: 0,
+            configured: 1,
+            is_new: false,
+        };
         assert_eq!(place, expected);
     }
 }

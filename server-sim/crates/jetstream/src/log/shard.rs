@@ -1,11 +1,11 @@
 //! One shard as a node sees it: what is known of it, who watches it, what is on its way into it.
 
 use super::append_queue::Writer;
-use super::front::{Frame, Front};
-use super::known::{Change, Known};
+use super::frame_header::{Frame, FrameHeader};
+use super::lag_index::LagIndex;
 use super::lane::Lane;
-use super::recent::{Recent, There};
-use super::trail::Trail;
+use super::recent::{RecentFrames, RemainingFrames};
+use super::shard_state::{Change, ShardState};
 use hstream_store::append_time::{append_time, is_ahead};
 use hstream_store::{Lsn, Result, ShardSpec, StoreError};
 use parking_lot::{Mutex, MutexGuard};
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 /// What the servers told of their clock is taken for the present state for so long.
-const TOLD: Duration = Duration::from_secs(1);
+const MAX_SERVER_TIME_AGE: Duration = Duration::from_secs(1);
 
 /// One shard.
 #[derive(Debug)]
@@ -33,18 +33,18 @@ pub struct Shard {
 /// What changes about a shard.
 #[derive(Debug)]
 pub struct State {
-    pub known: Known,
+    pub known: ShardState,
     deleted: bool,
-    recent: Recent,
+    recent: RecentFrames,
     /// Records that came by.
-    pub trail: Trail,
+    pub lag_index: LagIndex,
     watch: Option<watch::Sender<Lsn>>,
     /// Present once something was appended from here.
     pub writer: Option<Box<Writer>>,
 }
 
 impl Shard {
-    pub fn new(spec: ShardSpec, lane: Arc<Lane>, known: Known) -> Arc<Shard> {
+    pub fn new(spec: ShardSpec, lane: Arc<Lane>, known: ShardState) -> Arc<Shard> {
         Arc::new(Shard {
             spec,
             lane,
@@ -54,8 +54,8 @@ impl Shard {
             state: Mutex::new(State {
                 known,
                 deleted: false,
-                recent: Recent::default(),
-                trail: Trail::at(&known),
+                recent: RecentFrames::default(),
+                lag_index: LagIndex::at(&known),
                 watch: None,
                 writer: None,
             }),
@@ -69,7 +69,7 @@ impl Shard {
     }
 
     /// Append time of what follows what is known. The clock of this node may be behind those of others: the servers' counts, too.
-    pub fn time_behind(&self, known: &Known, now_ms: u64) -> u64 {
+    pub fn time_behind(&self, known: &ShardState, now_ms: u64) -> u64 {
         append_time(known.time_ms, now_ms, now_ms.max(self.lane.told().0))
     }
 
@@ -77,7 +77,10 @@ impl Shard {
     /// theirs when they were last heard. Either our clock is behind, or both were ahead.
     pub async fn compare_clocks(&self, now_ms: u64) -> Result<()> {
         let (last_ms, (servers_ms, heard)) = (self.known()?.time_ms, self.lane.told());
-        if is_ahead(last_ms, now_ms) && !is_ahead(last_ms, servers_ms) && heard.elapsed() > TOLD {
+        if is_ahead(last_ms, now_ms)
+            && !is_ahead(last_ms, servers_ms)
+            && heard.elapsed() > MAX_SERVER_TIME_AGE
+        {
             self.lane.catch_up().await?;
         }
         Ok(())
@@ -104,43 +107,43 @@ impl Shard {
     }
 
     /// What is known of it.
-    pub fn known(&self) -> Result<Known> {
+    pub fn known(&self) -> Result<ShardState> {
         self.live().map(|state| state.known)
     }
 
     /// Takes in a message, whether it came by or is the answer to one of ours; `None` for one that cannot be read. Answers who
     /// waits for its batches.
-    pub fn apply(&self, seq: u64, front: Option<&Front>) {
+    pub fn apply(&self, seq: u64, frame_header: Option<&FrameHeader>) {
         let mut state = self.state();
         if state.deleted {
             return;
         }
         let before = state.known.tail;
         // Whether messages between the last one and this one came and went without being seen.
-        let missed = match front {
-            Some(Front::Frame(frame)) => frame.prev != before,
-            Some(Front::Mark(mark)) => mark.tail != Some(before),
-            Some(Front::Trim(_) | Front::Fence { .. }) => false,
+        let missed = match frame_header {
+            Some(FrameHeader::Frame(frame)) => frame.prev != before,
+            Some(FrameHeader::Mark(mark)) => mark.tail != Some(before),
+            Some(FrameHeader::Trim(_) | FrameHeader::Fence { .. }) => false,
             None => true,
         };
-        let change = match front {
-            Some(front) => state.known.apply(seq, front),
+        let change = match frame_header {
+            Some(frame_header) => state.known.apply(seq, frame_header),
             None => state.known.apply_unreadable(seq),
         };
         match change {
             Change::None => {
                 let known = state.known;
-                state.trail.settle(&known);
+                state.lag_index.settle(&known);
                 return;
             }
             Change::Trim => {}
             Change::Next { skipped } => {
-                state.recent.came(seq, front, missed);
+                state.recent.observe(seq, frame_header, missed);
                 let known = state.known;
-                state.trail.came(seq, front, missed, &known);
+                state.lag_index.observe(seq, frame_header, missed, &known);
                 let tail = state.known.tail;
                 if let Some(writer) = &mut state.writer {
-                    writer.came(seq, front, skipped, missed);
+                    writer.observe(seq, frame_header, skipped, missed);
                 }
                 if let Some(watch) = &state.watch {
                     watch.send_if_modified(|told| std::mem::replace(told, tail) != tail);
@@ -152,7 +155,7 @@ impl Shard {
     }
 
     /// What lies from this sequence on, if that is known.
-    pub fn since(&self, seq: u64) -> Option<There> {
+    pub fn since(&self, seq: u64) -> Option<RemainingFrames> {
         self.state().recent.since(seq)
     }
 
@@ -170,8 +173,8 @@ impl Shard {
             news.as_mut().enable();
             {
                 let state = self.state();
-                let flies = state.writer.as_ref().is_some_and(|writer| writer.flies());
-                if state.deleted || state.known.last != last || !flies {
+                let is_in_flight = state.writer.as_ref().is_some_and(|writer| writer.is_in_flight());
+                if state.deleted || state.known.last != last || !is_in_flight {
                     return;
                 }
             }

@@ -6,7 +6,7 @@ use hstream_store::{Lsn, ShardId};
 use serde_json::{Value, json};
 
 /// Bytes of one message of a snapshot.
-const PART: usize = 256 << 10;
+const MAX_PART_BYTES: usize = 256 << 10;
 const VERSION: u8 = 2;
 
 /// The stream of snapshots.
@@ -60,11 +60,11 @@ impl Snapshots {
     pub fn messages(&self, shard: ShardId, covers: Lsn, table: &ProducerTable) -> Vec<(String, Bytes)> {
         let mut bytes = Vec::new();
         table.encode(&mut bytes);
-        let (count, by) = (bytes.len().div_ceil(PART), rand::random());
+        let (count, by) = (bytes.len().div_ceil(MAX_PART_BYTES), rand::random());
         let message = |(part, chunk)| {
             (self.part(shard, covers, by, part), encode_part(shard, covers, by, part, count, chunk))
         };
-        bytes.chunks(PART).enumerate().map(message).collect()
+        bytes.chunks(MAX_PART_BYTES).enumerate().map(message).collect()
     }
 }
 
@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn parts_survive_and_no_flipped_bit_does() {
-        let payload = encode_part(7, place::lsn(9, 3), 5, 1, 3, b"abc");
+        let payload = encode_part(7, lsn::lsn(9, 3), 5, 1, 3, b"abc");
         let found = decode_part(7, &payload).unwrap();
-        assert_eq!(found, (place::lsn(9, 3), 5, 1, 3, Bytes::from_static(b"abc")));
+        assert_eq!(found, (lsn::lsn(9, 3), 5, 1, 3, Bytes::from_static(b"abc")));
         assert_eq!(decode_part(8, &payload), None);
         for bit in 0..payload.len() * 8 {
             let mut flipped = payload.to_vec();

@@ -4,10 +4,10 @@
 //! to a stream of their own, and always before frames are removed. A frame names the last one before it that holds stamps:
 //! that tells whether a snapshot and the frames behind it are everything.
 
-use super::answers::{Stored, unreachable};
-use super::chunk::Part;
+use super::chunk::LoadedFrame;
 use super::engine::Engine;
-use super::place::{self, NOTHING};
+use super::lsn::{self, EMPTY_TAIL};
+use super::responses::{Stored, unreachable};
 use super::shard::Shard;
 use super::snapshots::{Snapshots, decode_part};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
@@ -21,24 +21,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Frames with stamps, and bytes, after which they are written down.
-const FRAMES: u64 = 256;
-const BYTES: usize = 32 << 20;
+const SNAPSHOT_AFTER_FRAMES: u64 = 256;
+const SNAPSHOT_AFTER_BYTES: usize = 32 << 20;
 /// How long a shard must have been quiet before what is left is written down.
-pub const QUIET: Duration = Duration::from_secs(10);
+pub const SNAPSHOT_AFTER_IDLE: Duration = Duration::from_secs(10);
 /// Messages of one shard that are looked at.
 const MAX_PARTS: usize = 1000;
 /// How long stamps that are missing are looked for before they are taken for gone: the server that was asked may be behind.
-const LAGS: Duration = Duration::from_secs(2);
+const REPLICA_LAG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Times that stamps are read back while others write.
-const TRIES: usize = 4;
+const MAX_LOAD_ATTEMPTS: usize = 4;
 
 /// Ends what [`Writer::gather`](super::append_queue::Writer::gather) began, however reading back ends: nobody else would.
-struct Gathering<'a>(&'a Shard);
+struct GatherGuard<'a>(&'a Shard);
 
-impl Drop for Gathering<'_> {
+impl Drop for GatherGuard<'_> {
     fn drop(&mut self) {
         if let Some(writer) = &mut self.0.state().writer {
-            writer.gather_no_more();
+            writer.stop_gathering();
         }
     }
 }
@@ -50,11 +50,11 @@ impl Engine {
             return Ok(());
         }
         let _turn = shard.loading.lock().await;
-        let _gathering = Gathering(shard);
-        let (lags_until, mut backoff) = (Instant::now() + LAGS, REQUEST_BACKOFF);
+        let _gathering = GatherGuard(shard);
+        let (lags_until, mut backoff) = (Instant::now() + REPLICA_LAG_TIMEOUT, REQUEST_BACKOFF);
         let mut at_leader = false;
         let mut tries = 0;
-        while tries < TRIES {
+        while tries < MAX_LOAD_ATTEMPTS {
             self.hear(shard).await?;
             let known = {
                 let mut state = shard.live()?;
@@ -74,9 +74,9 @@ impl Engine {
                 };
                 shard.live()?.writer().snapshots = found.keys().copied().collect();
                 let covers;
-                (covers, table) = found.into_iter().next_back().unwrap_or((NOTHING, table));
+                (covers, table) = found.into_iter().next_back().unwrap_or((EMPTY_TAIL, table));
                 // Sequence of the last frame with stamps that is in the table.
-                let mut last = place::seq(covers);
+                let mut last = lsn::seq(covers);
                 // Each frame names the last one before it that has stamps: nothing else is read.
                 let (mut at, mut parts, mut before) = (known.stamped, Vec::new(), Vec::new());
                 while at > last {
@@ -88,8 +88,9 @@ impl Engine {
                     whole = false;
                     if at_leader {
                         // Gone, or damaged for good: what comes before it has to be looked for.
-                        let from = place::lsn(last + 1, 0);
-                        let stamped = |part: &Part| part.frame.is_stamped().then(|| part.without_bodies());
+                        let from = lsn::lsn(last + 1, 0);
+                        let stamped =
+                            |part: &LoadedFrame| part.frame.is_stamped().then(|| part.without_bodies());
                         self.frames(shard, from, at, |part| before.extend(stamped(part))).await?;
                     }
                     break;
@@ -138,7 +139,8 @@ impl Engine {
         {
             let mut state = shard.state();
             let uncovered = &mut state.writer().uncovered;
-            let due = uncovered.frames > 0 && (uncovered.frames >= FRAMES || uncovered.bytes >= BYTES);
+            let due = uncovered.frames > 0
+                && (uncovered.frames >= SNAPSHOT_AFTER_FRAMES || uncovered.bytes >= SNAPSHOT_AFTER_BYTES);
             if !due || std::mem::replace(&mut uncovered.writing, true) {
                 return;
             }
@@ -152,7 +154,7 @@ impl Engine {
     }
 
     /// Makes sure that the stamps of everything that is stored now are written down.
-    pub async fn cover_stamps(&self, shard: &Shard) -> Result<()> {
+    pub async fn snapshot_stamps(&self, shard: &Shard) -> Result<()> {
         if shard.known()?.stamped == 0 {
             return Ok(());
         }
@@ -161,7 +163,7 @@ impl Engine {
             let mut state = shard.live()?;
             let stamped = state.known.stamped;
             let writer = state.writer();
-            let covered = writer.snapshots.iter().any(|covers| place::seq(*covers) >= stamped);
+            let covered = writer.snapshots.iter().any(|covers| lsn::seq(*covers) >= stamped);
             if covered {
                 writer.uncovered.frames = 0;
             }
@@ -210,7 +212,7 @@ impl Engine {
         };
         for old in old {
             // What stays is removed by the next one who reads it.
-            self.wire.purge(&self.snapshots.stream, &self.snapshots.of(id, old), None).await?;
+            self.jetstream.purge(&self.snapshots.stream, &self.snapshots.of(id, old), None).await?;
         }
         Ok(())
     }
@@ -219,7 +221,8 @@ impl Engine {
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
         loop {
-            let written = self.wire.publish_until(subject, HeaderMap::new(), payload.clone(), deadline).await;
+            let written =
+                self.jetstream.publish_until(subject, HeaderMap::new(), payload.clone(), deadline).await;
             let Err(error) = written else { return Ok(()) };
             let reason = error.passing()?;
             let failed = || unreachable("writing the stamps of producers down", &reason);
@@ -230,7 +233,7 @@ impl Engine {
     /// The snapshots of a shard that are whole, by what they cover, from whatever server has time.
     pub async fn snapshots_of(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let Snapshots { stream, .. } = &self.snapshots;
-        let stored = self.wire.reads.last_of_each(stream, &self.snapshots.all(shard), MAX_PARTS).await?;
+        let stored = self.jetstream.reads.last_of_each(stream, &self.snapshots.all(shard), MAX_PARTS).await?;
         Ok(assemble(shard, stored))
     }
 
@@ -239,7 +242,7 @@ impl Engine {
         let (stream, subjects) = (&self.snapshots.stream, self.snapshots.all(shard));
         let (mut found, mut from) = (Vec::new(), 1);
         while found.len() < MAX_PARTS
-            && let Some(stored) = self.wire.reads.next_at_leader(stream, &subjects, from).await?
+            && let Some(stored) = self.jetstream.reads.next_at_leader(stream, &subjects, from).await?
         {
             from = stored.seq + 1;
             found.push(stored);
@@ -249,13 +252,13 @@ impl Engine {
 
     /// How far the stamps of every shard are written down.
     pub async fn covered(&self) -> Result<Vec<(ShardId, Lsn)>> {
-        let subjects = self.wire.subjects(&self.snapshots.stream).await?;
+        let subjects = self.jetstream.subjects(&self.snapshots.stream).await?;
         Ok(subjects.iter().filter_map(|subject| self.snapshots.about(subject)).collect())
     }
 
     /// Removes everything of a shard that is gone.
     pub async fn purge_snapshots(&self, shard: ShardId) -> Result<()> {
-        self.wire.purge(&self.snapshots.stream, &self.snapshots.all(shard), None).await
+        self.jetstream.purge(&self.snapshots.stream, &self.snapshots.all(shard), None).await
     }
 }
 
@@ -280,15 +283,15 @@ fn assemble(shard: ShardId, stored: Vec<Stored>) -> BTreeMap<Lsn, ProducerTable>
 
 /// Takes the stamps of a frame into a table that covers everything up to `covers`. `last` is the last frame with stamps that
 /// is in it; a frame that names a later one shows that some are missing.
-fn record(part: &Part, covers: Lsn, table: &mut ProducerTable, last: &mut u64, whole: &mut bool) {
+fn record(part: &LoadedFrame, covers: Lsn, table: &mut ProducerTable, last: &mut u64, whole: &mut bool) {
     let frame = &part.frame;
-    if part.seq <= place::seq(covers) {
+    if part.seq <= lsn::seq(covers) {
         return;
     }
     *whole &= frame.stamped <= *last;
     for (at, batch) in frame.batches.iter().enumerate() {
         if let Some(stamp) = &batch.stamp {
-            table.record(stamp, place::lsn(part.seq, at), batch.records, frame.time_ms);
+            table.record(stamp, lsn::lsn(part.seq, at), batch.records, frame.time_ms);
             *last = part.seq;
         }
     }

@@ -4,20 +4,20 @@
 //! before it, and a frame whose answer was lost does no harm: it has landed, and then it comes by like any other, or another
 //! message takes its place, and then it never can.
 
-use super::answers::unreachable;
-use super::append_queue::Accepted;
-use super::chunk::Part;
+use super::api::PublishError;
+use super::append_queue::Admission;
+use super::chunk::LoadedFrame;
 use super::engine::Engine;
-use super::expected::Expected;
 use super::fences::Fence;
-use super::front::{Frame, Front, HEADER, Mark};
+use super::frame_header::{Frame, FrameHeader, HEADER, Mark};
 use super::lane::Lane;
-use super::place;
+use super::lsn;
+use super::precondition::Precondition;
+use super::responses::unreachable;
 use super::shard::Shard;
-use super::wire::PublishError;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
-use crate::failure::WENT_BACK;
-use crate::options::FRAME_ROOM;
+use crate::failure::ROLLBACK_MESSAGE;
+use crate::options::FRAME_OVERHEAD;
 use async_nats::HeaderMap;
 use bytes::{Bytes, BytesMut};
 use hstream_store::{Appended, Backoff, Lsn, NewBatch, Result, StampError, StoreError, background};
@@ -26,24 +26,24 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long what others have stored may take to come by before it is asked for.
-const COMES_BY: Duration = Duration::from_secs(1);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pauses before a frame goes again that met another message of its shard under way.
 const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(500));
 
 /// How much longer than its time an append may take, because its batch stands in line with others.
-const IN_LINE: Duration = Duration::from_millis(500);
+const QUEUE_ALLOWANCE: Duration = Duration::from_millis(500);
 
 /// What a frame is given although its batches have waited long already.
-const LEAST: Duration = Duration::from_secs(1);
+const MIN_FRAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A frame on its way.
 #[derive(Debug)]
-struct Sent {
+struct InFlightFrame {
     /// Sequence of the shard's last message before it.
     after: u64,
     /// What the first try expects; later ones expect the shard's last message.
-    expected: Expected,
+    expected: Precondition,
     /// Those of its producers.
     fences: Vec<Fence>,
     /// Without what it expects.
@@ -54,9 +54,9 @@ struct Sent {
 
 /// What became of a frame.
 #[derive(Debug)]
-enum Flight {
+enum FrameOutcome {
     /// It is stored, at this sequence, and who waits for it was answered.
-    Landed(u64),
+    Stored(u64),
     /// Somebody else's message came first.
     Overtaken,
     /// Nothing more is tried.
@@ -73,10 +73,10 @@ impl Engine {
             )));
         }
         let deadline = Instant::now() + self.settings.timeout;
-        let accepted = self.line_up(&shard, batch, deadline).await;
+        let accepted = self.enqueue(&shard, batch, deadline).await;
         match accepted.map_err(|error| with_outcome(error, false))? {
-            Accepted::Known(appended) => Ok(appended),
-            Accepted::InLine(answer) => match timeout_at(deadline + IN_LINE, answer).await {
+            Admission::Known(appended) => Ok(appended),
+            Admission::InLine(answer) => match timeout_at(deadline + QUEUE_ALLOWANCE, answer).await {
                 Ok(answer) => answer.unwrap_or(Err(StoreError::Closed)),
                 Err(_) => Err(with_outcome(unreachable("appending", "no answer in time"), true)),
             },
@@ -84,12 +84,12 @@ impl Engine {
     }
 
     /// Puts a batch in line, or finds out that it is stored. If this fails, nothing was sent.
-    async fn line_up(
+    async fn enqueue(
         self: &Arc<Self>,
         shard: &Arc<Shard>,
         batch: NewBatch,
         deadline: Instant,
-    ) -> Result<Accepted> {
+    ) -> Result<Admission> {
         let crc = crc32c::crc32c(&batch.bytes);
         // True once everything that others did has been heard of.
         let mut sure = false;
@@ -145,11 +145,11 @@ impl Engine {
 
     /// Makes sure that the last message of a shard is known.
     pub async fn hear(&self, shard: &Shard) -> Result<()> {
-        if shard.known()?.is_heard() {
+        if shard.known()?.is_initialised() {
             return Ok(());
         }
         shard.lane.catch_up().await?;
-        if shard.known()?.is_heard() {
+        if shard.known()?.is_initialised() {
             return Ok(());
         }
         // Nothing was ever purged without something in its place, so all of it went by age while no node was there. Stamps that
@@ -157,9 +157,9 @@ impl Engine {
         let covered = self.snapshots_at_leader(shard.spec.shard).await?.into_keys().next_back();
         if let Some(covered) = covered {
             let mut state = shard.live()?;
-            state.known.stamped = state.known.stamped.max(place::seq(covered));
+            state.known.stamped = state.known.stamped.max(lsn::seq(covered));
         }
-        if self.mark(shard, None, 0).await? || shard.known()?.is_heard() {
+        if self.mark(shard, None, 0).await? || shard.known()?.is_initialised() {
             return Ok(());
         }
         Err(unreachable(
@@ -174,14 +174,14 @@ impl Engine {
             let state = shard.live()?;
             (state.known.time_ms, state.known.stamped)
         };
-        let mark = Front::Mark(Mark { id: rand::random(), tail, time_ms, stamped });
+        let mark = FrameHeader::Mark(Mark { id: rand::random(), tail, time_ms, stamped });
         let mut headers = Lane::headers(&mark, shard.spec.shard, after);
         headers.insert("Nats-Rollup", "sub");
         let subject = shard.subject();
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
         loop {
-            let sent = shard.lane.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline);
+            let sent = shard.lane.jetstream.publish_until(&subject, headers.clone(), Bytes::new(), deadline);
             let reason = match sent.await {
                 Ok(seq) => {
                     shard.apply(seq, Some(&mark));
@@ -189,7 +189,7 @@ impl Engine {
                 }
                 Err(PublishError::Wrong(last)) => {
                     // It may be this mark, whose answer was lost.
-                    let _ = timeout(COMES_BY, shard.heard(last)).await;
+                    let _ = timeout(DELIVERY_TIMEOUT, shard.heard(last)).await;
                     let known = shard.known()?;
                     if known.last == after {
                         shard.lane.catch_up().await?;
@@ -221,8 +221,8 @@ impl Engine {
     }
 
     /// Sends one frame until its fate is known.
-    async fn fly(&self, shard: &Shard, sent: Sent, frame: &Frame) -> Flight {
-        let Sent { after, expected, fences, headers, payload, deadline } = sent;
+    async fn publish_frame(&self, shard: &Shard, sent: InFlightFrame, frame: &Frame) -> FrameOutcome {
+        let InFlightFrame { after, expected, fences, headers, payload, deadline } = sent;
         let mut expected = Some(expected);
         let id = shard.spec.shard;
         let mut backoff = REQUEST_BACKOFF;
@@ -232,17 +232,17 @@ impl Engine {
         loop {
             if !unclear {
                 tokio::select! {
-                    admitted = shard.lane.wire.quota.admit(shard.lane.id.replicas, deadline) => {
+                    admitted = shard.lane.jetstream.quota.admit(shard.lane.id.replicas, deadline) => {
                         if let Err(reason) = admitted {
-                            return Flight::Failed(StoreError::DiskFull(reason));
+                            return FrameOutcome::Failed(StoreError::DiskFull(reason));
                         }
                     }
-                    () = self.end.cancelled() => return Flight::Failed(StoreError::Closed),
+                    () = self.end.cancelled() => return FrameOutcome::Failed(StoreError::Closed),
                 }
             }
             let (mut headers, payload) = (headers.clone(), payload.clone());
-            let expected = expected.take().unwrap_or(Expected::OfShard(after));
-            expected.tell(&mut headers);
+            let expected = expected.take().unwrap_or(Precondition::OfShard(after));
+            expected.write_to(&mut headers);
             let sent = shard.lane.publish_behind(&fences, id, headers, payload, deadline);
             tokio::pin!(sent);
             let outcome = tokio::select! {
@@ -256,16 +256,16 @@ impl Engine {
                     }
                     sent.await
                 }
-                () = self.end.cancelled() => return Flight::Failed(StoreError::Closed),
+                () = self.end.cancelled() => return FrameOutcome::Failed(StoreError::Closed),
             };
             let reason = match outcome {
                 Ok(seq) => {
-                    shard.apply(seq, Some(&Front::Frame(frame.clone())));
-                    shard.state().writer().landed_earlier(seq, frame);
+                    shard.apply(seq, Some(&FrameHeader::Frame(frame.clone())));
+                    shard.state().writer().stored_earlier(seq, frame);
                     return self.landed(shard, frame.id);
                 }
                 // It is the last message of another shard, mostly.
-                Err(PublishError::Wrong(_)) if matches!(expected, Expected::OfLane(_)) => {
+                Err(PublishError::Wrong(_)) if matches!(expected, Precondition::OfLane(_)) => {
                     // With copies that is no proof, as below.
                     unclear |= self.settings.replicas > 1;
                     continue;
@@ -276,14 +276,14 @@ impl Engine {
                         // With fences it may be one of them that is another one.
                         _ if fences.is_empty()
                             && last > after
-                            && timeout(COMES_BY, shard.heard(last)).await.is_ok() =>
+                            && timeout(DELIVERY_TIMEOUT, shard.heard(last)).await.is_ok() =>
                         {
                             Ok(())
                         }
                         _ => shard.lane.catch_up().await,
                     };
                     if let Err(gone @ StoreError::ShardNotFound(_)) = looked {
-                        return Flight::Failed(gone);
+                        return FrameOutcome::Failed(gone);
                     }
                     if shard.known().is_ok_and(|known| known.last != after) {
                         if last > after && !unclear {
@@ -293,12 +293,14 @@ impl Engine {
                     }
                     // A producer has taken a higher epoch: this frame, whenever it was sent, cannot land any more.
                     if looked.is_ok() && !shard.lane.fences.stand(id, &fences) {
-                        return Flight::Overtaken;
+                        return FrameOutcome::Overtaken;
                     }
                     // Whoever led until a moment ago refuses by what was then, and its successor may take the same message.
                     unclear = true;
                     looked.err().map_or(
-                        format!("they do not have the shard's last message; if that lasts, {WENT_BACK}"),
+                        format!(
+                            "they do not have the shard's last message; if that lasts, {ROLLBACK_MESSAGE}"
+                        ),
                         |error| error.to_string(),
                     )
                 }
@@ -326,10 +328,12 @@ impl Engine {
                     reason
                 }
                 Err(PublishError::Full(reason) | PublishError::Unsaved(reason)) if !unclear => {
-                    return Flight::Failed(StoreError::DiskFull(reason));
+                    return FrameOutcome::Failed(StoreError::DiskFull(reason));
                 }
                 Err(PublishError::Refused(reason)) if !unclear => {
-                    return Flight::Failed(StoreError::Io(format!("JetStream refuses a batch: {reason}")));
+                    return FrameOutcome::Failed(StoreError::Io(format!(
+                        "JetStream refuses a batch: {reason}"
+                    )));
                 }
                 Err(
                     PublishError::Full(reason)
@@ -338,18 +342,18 @@ impl Engine {
                 ) => reason,
             };
             if back_off(&mut backoff, deadline).await.is_err() {
-                return Flight::Failed(with_outcome(unreachable("appending", &reason), unclear));
+                return FrameOutcome::Failed(with_outcome(unreachable("appending", &reason), unclear));
             }
         }
     }
 
-    fn landed(&self, shard: &Shard, id: u128) -> Flight {
+    fn landed(&self, shard: &Shard, id: u128) -> FrameOutcome {
         let state = shard.state();
-        let Some(writer) = state.writer.as_ref().filter(|writer| !writer.flies()) else {
-            return Flight::Overtaken;
+        let Some(writer) = state.writer.as_ref().filter(|writer| !writer.is_in_flight()) else {
+            return FrameOutcome::Overtaken;
         };
         // Who waited has been told already if it is not.
-        writer.landed(id).map_or(Flight::Failed(StoreError::Closed), Flight::Landed)
+        writer.landed(id).map_or(FrameOutcome::Failed(StoreError::Closed), FrameOutcome::Stored)
     }
 }
 
@@ -368,7 +372,7 @@ pub fn with_outcome(error: StoreError, open: bool) -> StoreError {
 
 /// Sends what stands in line until nothing does.
 async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
-    let stopped = Stopped(&shard);
+    let stopped = WriterGuard(&shard);
     loop {
         let prepared = async {
             engine.hear(&shard).await?;
@@ -383,10 +387,11 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             state.writer().fail(&with_outcome(error, open));
         }
         let id = rand::random();
-        let most = engine.settings.frame_bytes.min(engine.wire.max_message().saturating_sub(FRAME_ROOM));
+        let most =
+            engine.settings.frame_bytes.min(engine.jetstream.max_message().saturating_sub(FRAME_OVERHEAD));
         let (after, expected, fences, mut frame, load) = {
             let mut state = shard.state();
-            if !state.known.is_heard() && !state.writer().is_idle() {
+            if !state.known.is_initialised() && !state.writer().is_idle() {
                 continue;
             }
             let frame = state.frame(id, shard.time_behind(&state.known, (engine.settings.clock)()));
@@ -396,9 +401,9 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
                 continue;
             }
             let mut fences = shard.lane.fences.of(shard.spec.shard);
-            writer.shut_out(|stamp| fences.iter().try_for_each(|fence| fence.check(stamp)));
+            writer.reject_fenced(|stamp| fences.iter().try_for_each(|fence| fence.check(stamp)));
             let limits = &engine.settings.producers;
-            let Some(load) = writer.take_off(id, most, limits, frame.time_ms) else {
+            let Some(load) = writer.start_frame(id, most, limits, frame.time_ms) else {
                 writer.running = false;
                 std::mem::forget(stopped);
                 break;
@@ -407,14 +412,14 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             // Messages that are stored all or none say what each of them expects of its subject.
             let expected = match fences.is_empty() {
                 true => writer.row.next(after, Instant::now()),
-                false => Expected::OfShard(after),
+                false => Precondition::OfShard(after),
             };
             (after, expected, fences, frame, load)
         };
         frame.batches = load.batches;
-        let front = Front::Frame(frame.clone());
+        let frame_header = FrameHeader::Frame(frame.clone());
         let mut headers = HeaderMap::new();
-        headers.insert(HEADER, front.encode(shard.spec.shard));
+        headers.insert(HEADER, frame_header.encode(shard.spec.shard));
         if frame.first {
             // The mark goes with this frame: nobody can take it for the last message any more.
             headers.insert("Nats-Rollup", "sub");
@@ -423,13 +428,13 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             headers.insert("Nats-TTL", format!("{secs}s"));
         }
         let payload = join(&load.bodies);
-        let deadline = (load.since + engine.settings.timeout).max(Instant::now() + LEAST);
-        let sent = Sent { after, expected, fences, headers, payload, deadline };
-        match engine.fly(&shard, sent, &frame).await {
-            Flight::Landed(seq) => {
+        let deadline = (load.since + engine.settings.timeout).max(Instant::now() + MIN_FRAME_TIMEOUT);
+        let sent = InFlightFrame { after, expected, fences, headers, payload, deadline };
+        match engine.publish_frame(&shard, sent, &frame).await {
+            FrameOutcome::Stored(seq) => {
                 engine.notice.stored();
                 let now_ms = frame.time_ms;
-                engine.cache.put(shard.spec.shard, Part::of(seq, frame, load.bodies));
+                engine.cache.put(shard.spec.shard, LoadedFrame::of(seq, frame, load.bodies));
                 {
                     let mut state = shard.state();
                     state.writer().row.landed(after, seq);
@@ -437,12 +442,12 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
                 }
                 engine.snapshot_if_due(&shard);
             }
-            Flight::Overtaken => {
+            FrameOutcome::Overtaken => {
                 let mut state = shard.state();
                 let time_ms = shard.time_behind(&state.known, (engine.settings.clock)());
-                state.writer().come_back(&engine.settings.producers, time_ms);
+                state.writer().requeue(&engine.settings.producers, time_ms);
             }
-            Flight::Failed(error) => {
+            FrameOutcome::Failed(error) => {
                 engine.notice.refused(&error);
                 // Those behind would be judged by what has not happened.
                 shard.state().writer().fail(&error);
@@ -463,9 +468,9 @@ fn join(bodies: &[Bytes]) -> Bytes {
 }
 
 /// Whoever waits is told if the task dies.
-struct Stopped<'a>(&'a Shard);
+struct WriterGuard<'a>(&'a Shard);
 
-impl Drop for Stopped<'_> {
+impl Drop for WriterGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state();
         let writer = state.writer();

@@ -1,6 +1,6 @@
 //! The bucket that holds the metadata: a stream with the newest message of every key.
 
-use crate::attempt::Attempt;
+use crate::attempt::AttemptError;
 use crate::connection::Connection;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS, NOT_CLUSTERED};
 use crate::inventory::metadata_stream;
@@ -12,10 +12,10 @@ use tokio::time::Instant;
 /// The servers know a message that comes twice for this long.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(60);
 /// Copies in a cluster of servers, unless another number is asked for.
-const USUAL_REPLICAS: usize = 3;
+const DEFAULT_REPLICAS: usize = 3;
 /// What marks a stream as ours, and the form of what is in it.
-const FORM_KEY: &str = "hstream.form";
-const FORM: &str = "1";
+const FORMAT_KEY: &str = "hstream.form";
+const FORMAT: &str = "1";
 
 pub(super) const STREAM_NOT_FOUND: u32 = 10059;
 const STREAM_EXISTS: u32 = 10058;
@@ -41,9 +41,9 @@ impl Bucket {
         &self,
         connection: &Connection,
         replicas: Option<usize>,
-    ) -> Result<usize, Attempt> {
+    ) -> Result<usize, AttemptError> {
         let deadline = Instant::now() + connection.timeout();
-        let lone = if connection.is_clustered() { USUAL_REPLICAS } else { 1 };
+        let lone = if connection.is_clustered() { DEFAULT_REPLICAS } else { 1 };
         let wanted = replicas.unwrap_or(lone);
         let info =
             connection.api::<Value>(&format!("STREAM.INFO.{}", self.stream), &Value::Null, deadline).await;
@@ -124,22 +124,23 @@ impl Bucket {
             "allow_direct": true,
             "allow_msg_ttl": true,
             "duplicate_window": nanos(DUPLICATE_WINDOW),
-            "metadata": { FORM_KEY: FORM },
+            "metadata": { FORMAT_KEY: FORMAT },
         })
     }
 
     /// Whether the stream of this name is one that this server made.
     fn check(&self, connection: &Connection, config: &Value) -> Result<(), OpenError> {
-        let form = config.get("metadata").and_then(|metadata| metadata.get(FORM_KEY)).and_then(Value::as_str);
+        let form =
+            config.get("metadata").and_then(|metadata| metadata.get(FORMAT_KEY)).and_then(Value::as_str);
         let reason = match form {
-            Some(FORM) => return Ok(()),
-            Some(other) => format!("its form is {other:?}, this server knows the form {FORM:?}"),
+            Some(FORMAT) => return Ok(()),
+            Some(other) => format!("its form is {other:?}, this server knows the form {FORMAT:?}"),
             None => "another program has created it".to_owned(),
         };
         Err(OpenError::Foreign { url: connection.url().to_string(), stream: self.stream.clone(), reason })
     }
 
-    fn refusal(&self, connection: &Connection, replicas: usize, failure: ApiFailure) -> Attempt {
+    fn refusal(&self, connection: &Connection, replicas: usize, failure: ApiFailure) -> AttemptError {
         let error = match failure {
             ApiFailure::Lost(lost) => return lost.into(),
             ApiFailure::Refused(error) => error,
@@ -147,15 +148,15 @@ impl Bucket {
         let url = connection.url().to_string();
         let too_few = OpenError::TooFewPeers { url: url.clone(), replicas, reason: error.to_string() };
         match error.err_code {
-            NOT_CLUSTERED => Attempt::Final(too_few),
+            NOT_CLUSTERED => AttemptError::Final(too_few),
             // Others may be on their way up.
-            NO_SUITABLE_PEERS => Attempt::Later(too_few),
+            NO_SUITABLE_PEERS => AttemptError::Later(too_few),
             // Another node has asked for it since this one looked.
-            STREAM_EXISTS => Attempt::Again(error.to_string()),
-            _ if error.is_passing() => Attempt::Again(error.to_string()),
+            STREAM_EXISTS => AttemptError::Again(error.to_string()),
+            _ if error.is_transient() => AttemptError::Again(error.to_string()),
             _ => {
                 let what = format!("keep the stream {}", self.stream);
-                Attempt::Final(OpenError::Denied { url, what, reason: error.to_string() })
+                AttemptError::Final(OpenError::Denied { url, what, reason: error.to_string() })
             }
         }
     }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Writes that are carried along.
-const LINKS: usize = 4;
+const MAX_LINKS: usize = 4;
 
 /// The writes of a key between two of its changes, oldest first, without a gap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) struct Chain {
 
 /// What became of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum WriteOutcome {
     /// It was stored, as this change.
     Stored(u64),
     /// It was not, and cannot be any more.
@@ -39,21 +39,21 @@ impl Chain {
     pub(super) fn then(&self, version: u64, id: Option<u128>) -> Chain {
         let mut next = self.clone();
         next.links.push((version, id.unwrap_or(0)));
-        if next.links.len() > LINKS {
+        if next.links.len() > MAX_LINKS {
             next.base = next.links.remove(0).0;
         }
         next
     }
 
     /// What became of the write `id`, which expected the change `expected` to be the last one.
-    pub(super) fn fate(&self, expected: u64, id: u128) -> Fate {
+    pub(super) fn outcome_of(&self, expected: u64, id: u128) -> WriteOutcome {
         if let Some((version, _)) = self.links.iter().find(|(_, link)| *link == id) {
-            return Fate::Stored(*version);
+            return WriteOutcome::Stored(*version);
         }
         let known = self.base == expected && !self.links.is_empty();
         let overtaken = |(version, _): &(u64, u128)| *version == expected;
         let before_last = self.links.iter().rev().skip(1).any(overtaken);
-        if known || before_last { Fate::Refused } else { Fate::Unknown }
+        if known || before_last { WriteOutcome::Refused } else { WriteOutcome::Unknown }
     }
 }
 
@@ -76,7 +76,7 @@ impl FromStr for Chain {
             Some((version.parse().ok()?, u128::from_str_radix(id, 16).ok()?))
         };
         let links: Option<Vec<_>> = parts.map(link).collect();
-        let links = links.filter(|links| links.len() <= LINKS).ok_or(())?;
+        let links = links.filter(|links| links.len() <= MAX_LINKS).ok_or(())?;
         Ok(Chain { base, links })
     }
 }
@@ -89,18 +89,21 @@ mod tests {
     #[test]
     fn a_write_is_found_as_long_as_the_chain_reaches_back_to_what_it_expected() {
         let mut chain = Chain::from(5);
-        assert_eq!(chain.fate(5, 77), Fate::Unknown, "nothing has come after it");
+        assert_eq!(chain.outcome_of(5, 77), WriteOutcome::Unknown, "nothing has come after it");
         for (version, id) in [(6, 66), (9, 99), (10, 100), (12, 120)] {
             chain = chain.then(version, Some(id));
         }
-        assert_eq!(chain.fate(6, 99), Fate::Stored(9));
-        assert_eq!(chain.fate(5, 77), Fate::Refused);
-        assert_eq!(chain.fate(9, 77), Fate::Refused);
-        assert_eq!(chain.fate(12, 77), Fate::Unknown, "it may be the next one");
-        assert_eq!(chain.fate(4, 77), Fate::Unknown);
+        assert_eq!(chain.outcome_of(6, 99), WriteOutcome::Stored(9));
+        assert_eq!(chain.outcome_of(5, 77), WriteOutcome::Refused);
+        assert_eq!(chain.outcome_of(9, 77), WriteOutcome::Refused);
+        assert_eq!(chain.outcome_of(12, 77), WriteOutcome::Unknown, "it may be the next one");
+        assert_eq!(chain.outcome_of(4, 77), WriteOutcome::Unknown);
         chain = chain.then(13, None);
-        assert_eq!(chain.fate(5, 66), Fate::Unknown, "too long ago");
-        assert_eq!((chain.fate(6, 77), chain.fate(12, 77)), (Fate::Refused, Fate::Refused));
+        assert_eq!(chain.outcome_of(5, 66), WriteOutcome::Unknown, "too long ago");
+        assert_eq!(
+            (chain.outcome_of(6, 77), chain.outcome_of(12, 77)),
+            (WriteOutcome::Refused, WriteOutcome::Refused)
+        );
     }
 
     #[test]

@@ -6,8 +6,8 @@
 
 use super::bucket::{STREAM_NOT_FOUND, nanos};
 use super::message;
-use super::state::Meta;
-use crate::failure::{ApiFailure, Lost};
+use super::state::MetaState;
+use crate::failure::{ApiFailure, NoResponse};
 use async_nats::{Message, Subscriber, jetstream};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -20,21 +20,21 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// A consumer that has nothing to tell says so this often.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// One that is silent for longer is given up.
-const PATIENCE: Duration = Duration::from_millis(3500);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(3500);
 /// Servers that take longer to make a consumer, and then to bring everything there is, are asked again.
-const BEGIN_WITHIN: Duration = Duration::from_secs(5);
-const LIST_WITHIN: Duration = Duration::from_secs(30);
+const CREATE_CONSUMER_TIMEOUT: Duration = Duration::from_secs(5);
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The servers forget a consumer that nobody listens to.
-const FORGET_AFTER: Duration = Duration::from_secs(30);
+const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
 /// Pauses before the next consumer.
 const CONSUMER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// Interval at which the log repeats that the bucket is deleted.
 const DELETION_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Follows the bucket until it is told to stop.
-pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
+pub(super) async fn follow(meta: Arc<MetaState>, stop: CancellationToken) {
     let mut backoff = CONSUMER_BACKOFF;
     let mut logged: Option<Instant> = None;
     loop {
@@ -61,8 +61,8 @@ pub(super) async fn follow(meta: Arc<Meta>, stop: CancellationToken) {
 }
 
 /// Ends with the reason why the consumer is of no use any more.
-async fn follow_once(meta: &Meta) -> Lost {
-    let mut following = match Following::begin(meta).await {
+async fn follow_once(meta: &MetaState) -> NoResponse {
+    let mut following = match BucketConsumer::begin(meta).await {
         Ok(following) => following,
         Err(lost) => return lost,
     };
@@ -72,23 +72,23 @@ async fn follow_once(meta: &Meta) -> Lost {
 }
 
 /// The mark that may end a list.
-enum End<'a> {
-    Writing(Pin<Box<dyn Future<Output = Result<u64, Lost>> + Send + 'a>>),
+enum EndMark<'a> {
+    Writing(Pin<Box<dyn Future<Output = Result<u64, NoResponse>> + Send + 'a>>),
     Written(u64),
 }
 
-impl End<'_> {
+impl EndMark<'_> {
     /// Resolves once, with the place of the mark.
-    async fn written(&mut self) -> Result<u64, Lost> {
+    async fn written(&mut self) -> Result<u64, NoResponse> {
         match self {
-            End::Writing(mark) => mark.await,
-            End::Written(_) => std::future::pending().await,
+            EndMark::Writing(mark) => mark.await,
+            EndMark::Written(_) => std::future::pending().await,
         }
     }
 }
 
-struct Following<'a> {
-    meta: &'a Meta,
+struct BucketConsumer<'a> {
+    meta: &'a MetaState,
     consumer: String,
     messages: Subscriber,
     /// Number of the last message that this consumer delivered.
@@ -99,13 +99,13 @@ struct Following<'a> {
     listed: bool,
 }
 
-impl Following<'_> {
-    async fn begin(meta: &Meta) -> Result<Following<'_>, Lost> {
+impl BucketConsumer<'_> {
+    async fn begin(meta: &MetaState) -> Result<BucketConsumer<'_>, NoResponse> {
         let connection = &meta.connection;
-        let deadline = Instant::now() + BEGIN_WITHIN;
+        let deadline = Instant::now() + CREATE_CONSUMER_TIMEOUT;
         connection.connected(deadline).await?;
         let inbox = connection.client().new_inbox();
-        let failed = |why: String| Lost { sent: false, why };
+        let failed = |why: String| NoResponse { sent: false, why };
         let messages = connection.client().subscribe(inbox.clone()).await;
         let messages = messages.map_err(|error| failed(error.to_string()))?;
         let consumer = format!("meta-{:016x}", rand::random::<u64>());
@@ -121,8 +121,8 @@ impl Following<'_> {
                 "ack_policy": "none",
                 "replay_policy": "instant",
                 "flow_control": true,
-                "idle_heartbeat": nanos(HEARTBEAT),
-                "inactive_threshold": nanos(FORGET_AFTER),
+                "idle_heartbeat": nanos(HEARTBEAT_INTERVAL),
+                "inactive_threshold": nanos(INACTIVE_THRESHOLD),
                 "mem_storage": true,
                 "num_replicas": 1,
             }
@@ -139,25 +139,25 @@ impl Following<'_> {
             Err(ApiFailure::Lost(lost)) => return Err(lost),
             Err(ApiFailure::Refused(error)) => return Err(failed(error.to_string())),
         }
-        Ok(Following { meta, consumer, messages, delivered: 0, position: 0, listed: false })
+        Ok(BucketConsumer { meta, consumer, messages, delivered: 0, position: 0, listed: false })
     }
 
-    async fn run(&mut self) -> Lost {
+    async fn run(&mut self) -> NoResponse {
         let meta = self.meta;
         let mut losses = meta.connection.losses();
         losses.mark_unchanged();
-        let deadline = Instant::now() + LIST_WITHIN;
-        let mut end = End::Writing(Box::pin(meta.write_mark(deadline)));
+        let deadline = Instant::now() + LIST_TIMEOUT;
+        let mut end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
         let mut missed = meta.mirror.missed();
         loop {
-            let broken = |why: &str| Lost { sent: false, why: why.to_owned() };
+            let broken = |why: &str| NoResponse { sent: false, why: why.to_owned() };
             tokio::select! {
                 biased;
                 written = end.written() => match written {
-                    Ok(version) => end = End::Written(version),
+                    Ok(version) => end = EndMark::Written(version),
                     Err(lost) => return lost,
                 },
-                next = timeout(PATIENCE, self.messages.next()) => match next {
+                next = timeout(HEARTBEAT_TIMEOUT, self.messages.next()) => match next {
                     Ok(Some(message)) => if let Err(why) = self.take(message).await { return broken(&why) },
                     Ok(None) => return broken("the subscription ended"),
                     Err(_) => return broken("the consumer is silent"),
@@ -165,7 +165,7 @@ impl Following<'_> {
                 Ok(()) = losses.changed() => return broken("the connection was lost"),
                 () = meta.again.notified(), if self.listed => return broken("it does not come forward"),
             }
-            if let End::Written(mark) = end
+            if let EndMark::Written(mark) = end
                 && !self.listed
                 && self.position >= mark
             {
@@ -174,7 +174,7 @@ impl Following<'_> {
                     self.listed = true;
                     meta.mirror.end_list(self.position);
                 } else {
-                    end = End::Writing(Box::pin(meta.write_mark(deadline)));
+                    end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
                 }
             }
             if self.listed {

@@ -1,11 +1,11 @@
 //! Reports the states of the bucket that only an operator can end: it was deleted, or the servers have no storage left.
 
 use super::message;
-use super::state::Meta;
-use super::write::Sent;
+use super::state::MetaState;
+use super::write::SendOutcome;
 use crate::OpenError;
-use crate::account::{Allowance, format_bytes};
-use crate::attempt::Attempt;
+use crate::account::{AccountLimits, format_bytes};
+use crate::attempt::AttemptError;
 use bytes::Bytes;
 use hstream_store::StoreError;
 use serde_json::{Map, Value};
@@ -15,20 +15,20 @@ use tokio::time::Instant;
 /// A bucket counts as deleted after this long. Servers do not find one for a moment while it is created, or while they start.
 const DELETED_AFTER: Duration = Duration::from_secs(2);
 
-impl Meta {
+impl MetaState {
     /// Checks that the servers take a message. Without that a node cannot even read the metadata.
-    pub(super) async fn check_space(&self, replicas: usize) -> Result<(), Attempt> {
+    pub(super) async fn check_space(&self, replicas: usize) -> Result<(), AttemptError> {
         let sent = self.send(format!("{}.0", self.mark), message::barrier(), Bytes::new(), self.deadline());
-        let Sent::Refused(StoreError::DiskFull(reason)) = sent.await else { return Ok(()) };
+        let SendOutcome::Refused(StoreError::DiskFull(reason)) = sent.await else { return Ok(()) };
         let account = self.connection.api::<Map<String, Value>>("INFO", &Value::Null, self.deadline()).await;
         let replicas = u32::try_from(replicas).unwrap_or(1);
         let usage =
-            account.ok().and_then(|account| Allowance::of(&account, replicas)).and_then(|allowance| {
+            account.ok().and_then(|account| AccountLimits::of(&account, replicas)).and_then(|allowance| {
                 let (used, limit) = (format_bytes(allowance.used), format_bytes(allowance.limit?));
                 Some(format!(" (the account uses {used} of {limit})"))
             });
         let (url, usage) = (self.connection.url().to_string(), usage.unwrap_or_default());
-        Err(Attempt::Later(OpenError::Full { url, usage, reason }))
+        Err(AttemptError::Later(OpenError::Full { url, usage, reason }))
     }
 
     /// Records whether the servers found the bucket.

@@ -12,7 +12,7 @@ const ID: &str = "Nats-Msg-Id";
 /// The message of this subject that has to be the last one.
 const EXPECTED: &str = "Nats-Expected-Last-Subject-Sequence";
 /// The subject that is meant, if it is another one.
-const EXPECTED_OF: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
+const EXPECTED_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
 /// When the servers remove a message by themselves.
 const TTL: &str = "Nats-TTL";
 /// How tools tell a removal.
@@ -25,7 +25,7 @@ const CHECKSUM: &str = "Hstream-Crc32c";
 /// How long the servers remember removed keys, and so do we.
 pub(super) const REMOVAL_TTL: Duration = Duration::from_secs(600);
 /// Room that headers of a change take in a message.
-pub(super) const HEADER_ROOM: usize = 1024;
+pub(super) const MAX_HEADER_BYTES: usize = 1024;
 
 /// What a change leaves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub(super) fn compose(
         }
         Condition::Guard { key, version } => {
             headers.insert(EXPECTED, version.to_string());
-            headers.insert(EXPECTED_OF, format!("{}{key}", bucket.prefix));
+            headers.insert(EXPECTED_SUBJECT, format!("{}{key}", bucket.prefix));
         }
     }
     let Some(value) = value else {

@@ -1,6 +1,6 @@
 //! All metadata in memory, as far as this node has seen them.
 
-use super::chain::{Chain, Fate};
+use super::chain::{Chain, WriteOutcome};
 use super::message::{Change, Content, REMOVAL_TTL};
 use bytes::Bytes;
 use hstream_store::{MetaChange, MetaFeeds, Result, StoreError, Versioned};
@@ -43,7 +43,7 @@ struct Entry {
 
 /// What is known about a key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Last {
+pub(super) struct KeyState {
     /// Its last change; 0 if there is none, or if that was forgotten.
     pub(super) version: u64,
     /// Whether it holds a value.
@@ -74,12 +74,12 @@ impl Mirror {
         Ok(found)
     }
 
-    pub(super) fn last(&self, key: &str) -> Last {
+    pub(super) fn last(&self, key: &str) -> KeyState {
         let state = self.state.lock();
-        state
-            .entries
-            .get(key)
-            .map_or(Last::default(), |entry| Last { version: entry.version, present: entry.is_present() })
+        state.entries.get(key).map_or(KeyState::default(), |entry| KeyState {
+            version: entry.version,
+            present: entry.is_present(),
+        })
     }
 
     /// What a write carries that expects this version.
@@ -93,14 +93,14 @@ impl Mirror {
     }
 
     /// What became of a write that expected a version of this key.
-    pub(super) fn fate(&self, key: &str, expected: u64, id: u128) -> Fate {
+    pub(super) fn outcome_of(&self, key: &str, expected: u64, id: u128) -> WriteOutcome {
         let state = self.state.lock();
-        let Some(entry) = state.entries.get(key) else { return Fate::Unknown };
+        let Some(entry) = state.entries.get(key) else { return WriteOutcome::Unknown };
         if entry.change.id == Some(id) {
-            return Fate::Stored(entry.version);
+            return WriteOutcome::Stored(entry.version);
         }
         let chain = entry.change.chain.as_ref().map(|chain| chain.then(entry.version, entry.change.id));
-        chain.map_or(Fate::Unknown, |chain| chain.fate(expected, id))
+        chain.map_or(WriteOutcome::Unknown, |chain| chain.outcome_of(expected, id))
     }
 
     /// Takes a change and tells those who watch, unless something later is known of its key.
@@ -305,11 +305,11 @@ mod tests {
         let mirror = Mirror::new();
         mirror.take("a", 1, value("1"));
         mirror.take("a", 2, change(Content::Absent, 5));
-        assert_eq!(mirror.last("a"), Last { version: 2, present: false });
+        assert_eq!(mirror.last("a"), KeyState { version: 2, present: false });
         assert_eq!(mirror.get("a").unwrap(), None);
         tokio::time::advance(REMOVAL_TTL + Duration::from_secs(1)).await;
         mirror.take("b", 3, value("1"));
-        assert_eq!(mirror.last("a"), Last::default());
+        assert_eq!(mirror.last("a"), KeyState::default());
         assert_eq!(mirror.state.lock().entries.len(), 1);
         assert!(mirror.state.lock().removed.is_empty());
     }
@@ -328,24 +328,24 @@ mod tests {
     #[test]
     fn what_became_of_a_write_is_known_from_those_that_came_after_it() {
         let mirror = Mirror::new();
-        assert_eq!(mirror.fate("a", 0, 1), Fate::Unknown);
+        assert_eq!(mirror.outcome_of("a", 0, 1), WriteOutcome::Unknown);
         let mut version = 0;
         for id in 1..=3 {
             let chain = Some(mirror.chain("a", version));
             version += 10;
             mirror.take("a", version, Change { chain, ..change(Content::Absent, id) });
         }
-        assert_eq!(mirror.fate("a", 20, 3), Fate::Stored(30));
-        assert_eq!(mirror.fate("a", 10, 2), Fate::Stored(20));
-        assert_eq!(mirror.fate("a", 10, 9), Fate::Refused);
-        assert_eq!(mirror.fate("a", 30, 9), Fate::Unknown);
+        assert_eq!(mirror.outcome_of("a", 20, 3), WriteOutcome::Stored(30));
+        assert_eq!(mirror.outcome_of("a", 10, 2), WriteOutcome::Stored(20));
+        assert_eq!(mirror.outcome_of("a", 10, 9), WriteOutcome::Refused);
+        assert_eq!(mirror.outcome_of("a", 30, 9), WriteOutcome::Unknown);
         // Written under a guard, by who did not know what was there.
         mirror.take("a", 40, Change { chain: None, ..change(Content::Absent, 4) });
-        assert_eq!(mirror.fate("a", 10, 2), Fate::Unknown);
+        assert_eq!(mirror.outcome_of("a", 10, 2), WriteOutcome::Unknown);
         let chain = Some(mirror.chain("a", 40));
         mirror.take("a", 50, Change { chain, ..change(Content::Absent, 5) });
-        assert_eq!(mirror.fate("a", 40, 6), Fate::Refused);
-        assert_eq!(mirror.fate("a", 30, 6), Fate::Unknown);
+        assert_eq!(mirror.outcome_of("a", 40, 6), WriteOutcome::Refused);
+        assert_eq!(mirror.outcome_of("a", 30, 6), WriteOutcome::Unknown);
     }
 
     #[tokio::test(start_paused = true)]

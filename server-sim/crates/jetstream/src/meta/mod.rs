@@ -28,7 +28,7 @@ mod mirror;
 mod state;
 mod write;
 
-use super::attempt::Attempt;
+use super::attempt::AttemptError;
 use super::connection::Connection;
 use async_nats::HeaderMap;
 use async_trait::async_trait;
@@ -39,7 +39,7 @@ use hstream_store::{
 };
 use mirror::Mirror;
 use parking_lot::Mutex;
-use state::{Barrier, Meta, Outcome};
+use state::{Barrier, MetaState, WriteEffect};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,12 +49,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use write::Write;
 
 /// A first list that takes longer is begun anew, with another connection.
-const FIRST_LIST_WITHIN: Duration = Duration::from_secs(30);
+const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Metadata in a bucket.
 #[derive(Debug)]
 pub(super) struct JetStreamMeta {
-    meta: Arc<Meta>,
+    meta: Arc<MetaState>,
     replicas: usize,
     closed: CancellationToken,
     _end: DropGuard,
@@ -65,13 +65,13 @@ impl JetStreamMeta {
     pub(super) async fn open(
         connection: Arc<Connection>,
         replicas: Option<usize>,
-    ) -> Result<Arc<JetStreamMeta>, Attempt> {
+    ) -> Result<Arc<JetStreamMeta>, AttemptError> {
         let bucket = Bucket::of(&connection);
         let replicas = bucket.ensure(&connection, replicas).await?;
         // No key has an = before such letters.
         let mark = format!("{}=mark.{:016x}", bucket.prefix, rand::random::<u64>());
         let (mirror, barrier, again) = (Mirror::new(), Barrier::default(), Notify::new());
-        let meta = Arc::new(Meta {
+        let meta = Arc::new(MetaState {
             connection,
             bucket,
             mirror,
@@ -84,9 +84,9 @@ impl JetStreamMeta {
         let closed = CancellationToken::new();
         let end = closed.clone().drop_guard();
         background::spawn(follow::follow(meta.clone(), closed.clone()));
-        let deadline = Instant::now() + FIRST_LIST_WITHIN;
+        let deadline = Instant::now() + FIRST_LIST_TIMEOUT;
         if !meta.mirror.reached(1, deadline).await {
-            return Err(Attempt::Again("the metadata do not come through".to_owned()));
+            return Err(AttemptError::Again("the metadata do not come through".to_owned()));
         }
         Ok(Arc::new(JetStreamMeta { meta, replicas, closed, _end: end }))
     }
@@ -115,7 +115,7 @@ impl JetStreamMeta {
         let deadline = self.meta.deadline();
         self.unless_closed(async {
             let fresh = self.meta.fresh(deadline).await;
-            fresh.map_err(|lost| self.meta.unreachable(what, &lost, Outcome::Nothing))?;
+            fresh.map_err(|lost| self.meta.unreachable(what, &lost, WriteEffect::Nothing))?;
             read(&self.meta.mirror)
         })
         .await

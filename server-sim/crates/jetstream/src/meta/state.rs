@@ -1,9 +1,9 @@
-//! The state that calls share with the task that follows the bucket. Other modules add their methods to [`Meta`].
+//! The state that calls share with the task that follows the bucket. Other modules add their methods to [`MetaState`].
 
 use super::bucket::Bucket;
 use super::mirror::Mirror;
 use crate::connection::Connection;
-use crate::failure::Lost;
+use crate::failure::NoResponse;
 use hstream_store::StoreError;
 use parking_lot::Mutex;
 use std::fmt;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// What calls and the task that follows the bucket share.
-pub(super) struct Meta {
+pub(super) struct MetaState {
     pub(super) connection: Arc<Connection>,
     pub(super) bucket: Bucket,
     pub(super) mirror: Mirror,
@@ -26,7 +26,7 @@ pub(super) struct Meta {
     pub(super) missing_since: Mutex<Option<Instant>>,
 }
 
-impl fmt::Debug for Meta {
+impl fmt::Debug for MetaState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Meta").field("bucket", &self.bucket).finish_non_exhaustive()
     }
@@ -41,27 +41,27 @@ pub(super) struct Barrier {
     pub(super) turn: tokio::sync::Mutex<()>,
     pub(super) marks: AtomicU64,
     /// Whether the log says already that the metadata went back.
-    pub(super) told: AtomicBool,
+    pub(super) warned: AtomicBool,
 }
 
 /// What is known of a write that was given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum WriteEffect {
     /// Nothing was written.
     Nothing,
     /// It may have been written, or may yet be.
     Open,
 }
 
-impl Meta {
+impl MetaState {
     pub(super) fn deadline(&self) -> Instant {
         Instant::now() + self.connection.timeout()
     }
 
-    pub(super) fn unreachable(&self, what: &str, lost: &Lost, outcome: Outcome) -> StoreError {
+    pub(super) fn unreachable(&self, what: &str, lost: &NoResponse, outcome: WriteEffect) -> StoreError {
         let outcome = match outcome {
-            Outcome::Nothing => "nothing was changed",
-            Outcome::Open => "whether it took effect is not known",
+            WriteEffect::Nothing => "nothing was changed",
+            WriteEffect::Open => "whether it took effect is not known",
         };
         let (timeout, why) = (self.connection.timeout(), self.deletion().unwrap_or_else(|| lost.why.clone()));
         StoreError::Unreachable(format!("{what}: NATS did not do it within {timeout:?}: {why}; {outcome}"))

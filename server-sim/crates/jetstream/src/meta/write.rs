@@ -3,13 +3,13 @@
 //! A write is sent until it is answered or its time is over, always as the same write: the servers store it once. If it was
 //! refused and an earlier copy of it may have been what changed the key, the key's chain tells.
 
-use super::chain::Fate;
+use super::chain::WriteOutcome;
 use super::key;
-use super::message::{Condition, HEADER_ROOM, compose};
-use super::mirror::Last;
-use super::state::{Meta, Outcome};
+use super::message::{Condition, MAX_HEADER_BYTES, compose};
+use super::mirror::KeyState;
+use super::state::{MetaState, WriteEffect};
 use crate::backoff::back_off;
-use crate::failure::{ApiError, Lost};
+use crate::failure::{ApiError, NoResponse};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -19,9 +19,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Writes of one call under way at a time.
-const AT_A_TIME: usize = 64;
+const MAX_CONCURRENT_WRITES: usize = 64;
 /// A write that was stored is answered when this node's watches have it, or after this long.
-const SEEN_WITHIN: Duration = Duration::from_secs(1);
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pauses before a write is sent again.
 const WRITE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(200));
 
@@ -29,7 +29,7 @@ const WRONG_LAST: u32 = 10071;
 /// The same while another write of the key is on its way.
 const WRONG_LAST_UNKNOWN: u32 = 10164;
 /// The same message is on its way.
-const TWICE: u32 = 10158;
+const DUPLICATE_IN_FLIGHT: u32 = 10158;
 
 /// One value to write, or one key to remove.
 #[derive(Debug)]
@@ -44,13 +44,13 @@ pub(super) struct Write {
 
 /// What the servers said.
 #[derive(Debug)]
-pub(super) enum Sent {
+pub(super) enum SendOutcome {
     /// Stored, now or by an earlier copy, as this change.
     Stored(u64),
     /// The condition does not hold; the last change, if they said so.
     Conflict(Option<u64>),
     /// No answer, or one that says to try again.
-    Lost(Lost),
+    Lost(NoResponse),
     /// It cannot be stored.
     Refused(StoreError),
 }
@@ -97,8 +97,8 @@ impl Attempts {
         Attempts { deadline, backoff: WRITE_BACKOFF, open: false }
     }
 
-    fn outcome(&self) -> Outcome {
-        if self.open { Outcome::Open } else { Outcome::Nothing }
+    fn outcome(&self) -> WriteEffect {
+        if self.open { WriteEffect::Open } else { WriteEffect::Nothing }
     }
 
     /// Waits before the next one; false if there is no time for it.
@@ -107,7 +107,7 @@ impl Attempts {
     }
 }
 
-impl Meta {
+impl MetaState {
     /// Writes if the expectation holds and returns the version; 0 if there was nothing to remove.
     pub(super) async fn change(&self, write: Write, expect: Expect) -> Result<u64> {
         let mut attempts = Attempts::until(self.deadline());
@@ -117,13 +117,13 @@ impl Meta {
         let nothing = expect != Expect::Any || write.is_removal();
         let doubtful = match expect {
             // To expect a removal is to expect a value that is not there.
-            Expect::Version(version) if last == (Last { version, present: false }) => return conflict(),
+            Expect::Version(version) if last == (KeyState { version, present: false }) => return conflict(),
             Expect::Version(_) => false,
             Expect::Absent => last.present || write.is_removal(),
             Expect::Any => nothing && !last.present,
         };
         if doubtful {
-            last = self.look(&write, &attempts).await?;
+            last = self.read_key_state(&write, &attempts).await?;
         }
         loop {
             match expect {
@@ -137,35 +137,35 @@ impl Meta {
             };
             let chain = self.mirror.chain(&write.key, expected);
             match self.send_write(&write, Condition::Last(expected, &chain), attempts.deadline).await {
-                Sent::Stored(version) => return Ok(self.stored(version, &attempts).await),
+                SendOutcome::Stored(version) => return Ok(self.stored(version, &attempts).await),
                 // An earlier copy may have been stored all the same.
-                Sent::Refused(error) if attempts.open => {
-                    let lost = Lost { sent: true, why: error.to_string() };
+                SendOutcome::Refused(error) if attempts.open => {
+                    let lost = NoResponse { sent: true, why: error.to_string() };
                     return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                 }
-                Sent::Refused(error) => return Err(error),
-                Sent::Lost(lost) => {
+                SendOutcome::Refused(error) => return Err(error),
+                SendOutcome::Lost(lost) => {
                     attempts.open |= lost.sent;
                     if !attempts.back_off().await {
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
-                Sent::Conflict(hint) => {
-                    last = self.look(&write, &attempts).await?;
-                    match self.mirror.fate(&write.key, expected, write.id) {
+                SendOutcome::Conflict(hint) => {
+                    last = self.read_key_state(&write, &attempts).await?;
+                    match self.mirror.outcome_of(&write.key, expected, write.id) {
                         // An earlier copy, or this one: who led until a moment ago refuses what its successor takes.
-                        Fate::Stored(version) => return Ok(version),
+                        WriteOutcome::Stored(version) => return Ok(version),
                         // No copy of it can be stored any more: the last change is a later one for good.
-                        Fate::Refused => attempts.open = false,
-                        Fate::Unknown if !attempts.open || last.version == expected => {}
-                        Fate::Unknown => {
+                        WriteOutcome::Refused => attempts.open = false,
+                        WriteOutcome::Unknown if !attempts.open || last.version == expected => {}
+                        WriteOutcome::Unknown => {
                             let why = "others have written it since, too often to tell".to_owned();
-                            let lost = Lost { sent: true, why };
-                            return Err(self.unreachable(&write.key, &lost, Outcome::Open));
+                            let lost = NoResponse { sent: true, why };
+                            return Err(self.unreachable(&write.key, &lost, WriteEffect::Open));
                         }
                     }
                     match expect {
-                        Expect::Version(version) if last != (Last { version, present: true }) => {
+                        Expect::Version(version) if last != (KeyState { version, present: true }) => {
                             return conflict();
                         }
                         Expect::Version(_) => {}
@@ -178,7 +178,7 @@ impl Meta {
                     }
                     // Another write was on its way and may not have come about.
                     if !attempts.back_off().await {
-                        let lost = Lost { sent: false, why: "others write it all the time".to_owned() };
+                        let lost = NoResponse { sent: false, why: "others write it all the time".to_owned() };
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
@@ -195,7 +195,7 @@ impl Meta {
                 Some(guard) => self.change_under(write, guard).await,
             }
         });
-        let written = futures::stream::iter(work).buffer_unordered(AT_A_TIME);
+        let written = futures::stream::iter(work).buffer_unordered(MAX_CONCURRENT_WRITES);
         written.try_fold(Written::Once, async |all, one| Ok(all.max(one))).await
     }
 
@@ -206,37 +206,37 @@ impl Meta {
         let conflict = || Err(StoreError::Conflict { key: guard.key.clone() });
         let version = guard.version;
         let Some(key) = key::encode(&guard.key).filter(|_| version > 0) else { return conflict() };
-        if self.mirror.last(&guard.key) == (Last { version, present: false }) {
+        if self.mirror.last(&guard.key) == (KeyState { version, present: false }) {
             return conflict();
         }
         loop {
             let condition = Condition::Guard { key: &key, version };
             match self.send_write(&write, condition, attempts.deadline).await {
-                Sent::Stored(version) => {
+                SendOutcome::Stored(version) => {
                     self.stored(version, &attempts).await;
                     return Ok(if attempts.open { Written::PerhapsAgain } else { Written::Once });
                 }
                 // An earlier copy may have been stored all the same.
-                Sent::Refused(error) if attempts.open => {
-                    let lost = Lost { sent: true, why: error.to_string() };
+                SendOutcome::Refused(error) if attempts.open => {
+                    let lost = NoResponse { sent: true, why: error.to_string() };
                     return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                 }
-                Sent::Refused(error) => return Err(error),
-                Sent::Lost(lost) => {
+                SendOutcome::Refused(error) => return Err(error),
+                SendOutcome::Lost(lost) => {
                     attempts.open |= lost.sent;
                     if !attempts.back_off().await {
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
-                Sent::Conflict(_) => {
-                    self.look(&write, &attempts).await?;
+                SendOutcome::Conflict(_) => {
+                    self.read_key_state(&write, &attempts).await?;
                     // Whether a copy was stored before the guard changed matters to nobody: whoever changed it reads
                     // what is there now.
-                    if self.mirror.last(&guard.key) != (Last { version, present: true }) {
+                    if self.mirror.last(&guard.key) != (KeyState { version, present: true }) {
                         return conflict();
                     }
                     if !attempts.back_off().await {
-                        let lost = Lost { sent: false, why: "the guard is being written".to_owned() };
+                        let lost = NoResponse { sent: false, why: "the guard is being written".to_owned() };
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
@@ -245,7 +245,7 @@ impl Meta {
     }
 
     /// What the key holds after everything that was written before.
-    async fn look(&self, write: &Write, attempts: &Attempts) -> Result<Last> {
+    async fn read_key_state(&self, write: &Write, attempts: &Attempts) -> Result<KeyState> {
         let fresh = self.fresh(attempts.deadline).await;
         fresh.map_err(|lost| self.unreachable(&write.key, &lost, attempts.outcome()))?;
         Ok(self.mirror.last(&write.key))
@@ -253,15 +253,15 @@ impl Meta {
 
     /// Answers once the watches have it, so that whoever is answered finds it in every copy of this node.
     async fn stored(&self, version: u64, attempts: &Attempts) -> u64 {
-        self.mirror.reached(version, attempts.deadline.min(Instant::now() + SEEN_WITHIN)).await;
+        self.mirror.reached(version, attempts.deadline.min(Instant::now() + VISIBILITY_TIMEOUT)).await;
         version
     }
 
-    async fn send_write(&self, write: &Write, condition: Condition<'_>, deadline: Instant) -> Sent {
-        let size = write.value.as_ref().map_or(0, Bytes::len) + write.encoded.len() + HEADER_ROOM;
+    async fn send_write(&self, write: &Write, condition: Condition<'_>, deadline: Instant) -> SendOutcome {
+        let size = write.value.as_ref().map_or(0, Bytes::len) + write.encoded.len() + MAX_HEADER_BYTES;
         let most = self.connection.max_payload();
         if size > most {
-            return Sent::Refused(StoreError::Io(format!(
+            return SendOutcome::Refused(StoreError::Io(format!(
                 "the value of {:?} takes {size} bytes, and the NATS servers take at most {most} (max_payload)",
                 write.key
             )));
@@ -277,33 +277,37 @@ impl Meta {
         headers: HeaderMap,
         payload: Bytes,
         deadline: Instant,
-    ) -> Sent {
+    ) -> SendOutcome {
         let answer = match self.connection.request(subject, Some(headers), payload, deadline).await {
             Ok(answer) => answer,
-            Err(lost) => return Sent::Lost(lost),
+            Err(lost) => return SendOutcome::Lost(lost),
         };
         let ack: Ack = match serde_json::from_slice(&answer.payload) {
             Ok(ack) => ack,
             Err(error) => {
                 let why = format!("the answer of the NATS server is malformed: {error}");
-                return Sent::Lost(Lost { sent: true, why });
+                return SendOutcome::Lost(NoResponse { sent: true, why });
             }
         };
         match ack.error {
-            None => Sent::Stored(ack.seq),
+            None => SendOutcome::Stored(ack.seq),
             Some(error) if [WRONG_LAST, WRONG_LAST_UNKNOWN].contains(&error.err_code) => {
                 let number = error.description.rsplit(' ').next();
-                Sent::Conflict(number.and_then(|number| number.parse().ok()))
+                SendOutcome::Conflict(number.and_then(|number| number.parse().ok()))
             }
-            Some(error) if error.err_code == TWICE => Sent::Lost(Lost { sent: true, why: error.to_string() }),
-            Some(error) if error.is_full() => {
-                Sent::Refused(StoreError::DiskFull(format!("the NATS servers refuse a write: {error}")))
+            Some(error) if error.err_code == DUPLICATE_IN_FLIGHT => {
+                SendOutcome::Lost(NoResponse { sent: true, why: error.to_string() })
             }
+            Some(error) if error.is_full() => SendOutcome::Refused(StoreError::DiskFull(format!(
+                "the NATS servers refuse a write: {error}"
+            ))),
             // Nobody leads, or a proposal was dropped.
-            Some(error) if error.is_passing() => {
-                Sent::Lost(Lost { sent: !error.is_busy(), why: error.to_string() })
+            Some(error) if error.is_transient() => {
+                SendOutcome::Lost(NoResponse { sent: !error.is_busy(), why: error.to_string() })
             }
-            Some(error) => Sent::Refused(StoreError::Io(format!("the NATS servers refuse a write: {error}"))),
+            Some(error) => {
+                SendOutcome::Refused(StoreError::Io(format!("the NATS servers refuse a write: {error}")))
+            }
         }
     }
 }

@@ -14,8 +14,9 @@ pub(crate) fn options(nats: &Nats, name: &str) -> JetStreamOptions {
 /// A request to the JetStream API, as an operator's tool sends it.
 pub(crate) async fn ask(options: &JetStreamOptions, verb: &str, body: Value) -> Value {
     let connection = crate::connection::Connection::open(options).await.unwrap();
-    let wire = crate::log::wire::Wire::new(connection.log(), &crate::log::LogSettings::new("operator"));
-    Value::Object(wire.api(verb, &body).await.unwrap())
+    let jetstream =
+        crate::log::api::JetStreamApi::new(connection.log(), &crate::log::LogSettings::new("operator"));
+    Value::Object(jetstream.api(verb, &body).await.unwrap())
 }
 
 /// All streams of the account.

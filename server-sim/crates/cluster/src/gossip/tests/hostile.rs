@@ -1,6 +1,6 @@
 //! Whoever reaches the port without the key changes nothing, and holds nobody up for long.
 
-use super::super::seal::{Circle, Kind, Run, Seal};
+use super::super::envelope::{ClusterIdentity, EnvelopeCodec, Kind, Run};
 use super::super::{MAX_DATAGRAM, Refusal};
 use super::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -154,13 +154,15 @@ async fn a_recorded_push_counts_once_and_at_one_run_of_one_node() {
     let other = Member { id: NodeId(8), ..node.members().get(NodeId(1)).cloned().unwrap() };
     let now = std::time::Instant::now();
     let (membership, _) = Membership::new(&other, GossipSettings::default(), 1, now).unwrap();
-    let mut seal =
-        Seal::new(Circle::new("tests", STORE, Some(&key(1))), Run { id: NodeId(8), generation: 1 });
+    let mut codec = EnvelopeCodec::new(
+        ClusterIdentity::new("tests", STORE, Some(&key(1))),
+        Run { id: NodeId(8), generation: 1 },
+    );
     let to = |id, generation| Run { id: NodeId(id), generation };
     let records = membership.records();
-    let for_another = seal.close(Kind::Push, to(2, 1000), &records);
-    let for_a_former_run = seal.close(Kind::Push, to(1, 999), &records);
-    let right = seal.close(Kind::Push, to(1, 1000), &records);
+    let for_another = codec.close(Kind::Push, to(2, 1000), &records);
+    let for_a_former_run = codec.close(Kind::Push, to(1, 999), &records);
+    let right = codec.close(Kind::Push, to(1, 1000), &records);
     let mut client = NodeClient::connect(format!("http://{}", node.address)).await.unwrap();
     for packet in [for_another, for_a_former_run] {
         let status = client.push_pull(Sealed { packet }).await.unwrap_err();
@@ -182,11 +184,11 @@ async fn a_recorded_push_counts_once_and_at_one_run_of_one_node() {
 async fn an_insider_who_talks_nonsense_is_counted_and_changes_nothing() {
     let nodes = cluster(2).await;
     let me = Run { id: NodeId(7), generation: 1 };
-    let mut seal = Seal::new(Circle::new("tests", STORE, Some(&key(1))), me);
+    let mut codec = EnvelopeCodec::new(ClusterIdentity::new("tests", STORE, Some(&key(1))), me);
     let to = Run { id: NodeId(1), generation: 1000 };
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for content in [&b""[..], b"\xff\xff\xff", &[0; 1200]] {
-        socket.send_to(&seal.close(Kind::Datagram, to, content), nodes[0].address).await.unwrap();
+        socket.send_to(&codec.close(Kind::Datagram, to, content), nodes[0].address).await.unwrap();
     }
     poll("they are counted", || {
         let stats = nodes[0].gossip.stats();

@@ -1,11 +1,11 @@
 //! Several nodes in one process, each with a socket and an internal service of its own.
 
+mod dissemination;
+mod handshake;
 mod hostile;
+mod isolation_probe;
 mod joining;
 mod releases;
-mod spreading;
-mod strangers;
-mod touch;
 
 use super::{Gossip, GossipError, GossipKey, GossipStart};
 use crate::listener::{Address, Advertised};

@@ -2,8 +2,8 @@
 
 use super::{STORE, key};
 use crate::NodeId;
-use crate::gossip::hello::Myself;
-use crate::gossip::seal::{Circle, Kind, Run, Seal};
+use crate::gossip::envelope::{ClusterIdentity, EnvelopeCodec, Kind, Run};
+use crate::gossip::handshake::LocalIdentity;
 use hstreamdb_proto::internal::{HelloRequest, HelloResponse};
 use prost::Message as _;
 use std::fmt::Write as _;
@@ -28,20 +28,22 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-fn circle(keyed: bool) -> Circle {
-    Circle::new("tests", STORE, keyed.then(|| key(1)).as_ref())
+fn cluster_identity(keyed: bool) -> ClusterIdentity {
+    ClusterIdentity::new("tests", STORE, keyed.then(|| key(1)).as_ref())
 }
 
-fn node(run: Run) -> Myself {
+fn node(run: Run) -> LocalIdentity {
     let internal = SocketAddr::from(([10, 0, 0, 1], 6571));
-    Myself::new(run, internal, "tests".to_owned(), STORE, circle(true))
+    LocalIdentity::new(run, internal, "tests".to_owned(), STORE, cluster_identity(true))
 }
 
 #[test]
 fn envelopes_and_hellos_are_those_of_the_first_release_and_hellos_may_say_more() {
     let datagram = |keyed| {
-        let packet = Seal::new(circle(keyed), ALICE).close(Kind::Datagram, BOB, b"content");
-        let opened = Seal::new(circle(keyed), BOB).open(Kind::Datagram, &packet, Instant::now());
+        let packet =
+            EnvelopeCodec::new(cluster_identity(keyed), ALICE).close(Kind::Datagram, BOB, b"content");
+        let opened =
+            EnvelopeCodec::new(cluster_identity(keyed), BOB).open(Kind::Datagram, &packet, Instant::now());
         assert_eq!(opened.unwrap().content, "content");
         packet.to_vec()
     };

@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::{lease_ms, wait_ms};
-use crate::ownership::{Candidate, ClaimError, Fitness, Keeper, Kind, Ownership};
+use crate::ownership::{Candidate, ClaimError, Fitness, Kind, Ownership, ResourceHandler};
 use crate::{MemberState, NodeId};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// What all nodes know, and what the keeper of one has seen.
 #[derive(Debug)]
-struct Choosy {
+struct SelectiveHandler {
     able: Arc<Mutex<BTreeSet<u32>>>,
     ownership: Weak<Ownership>,
     /// Whether the resource runs here: then it does not move without need.
@@ -21,7 +21,7 @@ struct Choosy {
     ended: Mutex<Vec<&'static str>>,
 }
 
-impl Choosy {
+impl SelectiveHandler {
     fn note(&self, what: &'static str, id: &str) {
         let held = self.ownership.upgrade().is_some_and(|own| own.held(Kind::Subscription, id).is_some());
         let word = if held { what } else { "without a claim" };
@@ -30,7 +30,7 @@ impl Choosy {
 }
 
 #[async_trait::async_trait]
-impl Keeper for Choosy {
+impl ResourceHandler for SelectiveHandler {
     fn fitness(&self, _: &str, node: Candidate) -> Fitness {
         assert!(node.session.is_some(), "every node here has a lease: {node:?}");
         if self.able.lock().unwrap().contains(&node.node.0) { Fitness::Serves } else { Fitness::Answers }
@@ -60,24 +60,24 @@ impl Keeper for Choosy {
 type Able = Arc<Mutex<BTreeSet<u32>>>;
 
 /// Nodes of which only some can serve anything.
-fn started(count: u32, able: &[u32]) -> (World, Able, Vec<Arc<Choosy>>) {
+fn started(count: u32, able: &[u32]) -> (World, Able, Vec<Arc<SelectiveHandler>>) {
     let world = World::started(1, count);
     let able: Able = Arc::new(Mutex::new(able.iter().copied().collect()));
-    let keepers = (1..=count).map(|node| {
+    let handlers = (1..=count).map(|node| {
         let ownership = world.node(node).ownership().unwrap();
-        let keeper = Arc::new(Choosy {
+        let handler = Arc::new(SelectiveHandler {
             able: able.clone(),
             ownership: Arc::downgrade(&ownership),
             runs: AtomicBool::new(false),
             looks: AtomicUsize::new(0),
             ended: Mutex::default(),
         });
-        let weak: Weak<Choosy> = Arc::downgrade(&keeper);
+        let weak: Weak<SelectiveHandler> = Arc::downgrade(&handler);
         ownership.keep(Kind::Subscription, weak);
-        keeper
+        handler
     });
-    let keepers = keepers.collect();
-    (world, able, keepers)
+    let handlers = handlers.collect();
+    (world, able, handlers)
 }
 
 fn drain(world: &mut World, node: u32) {
@@ -112,13 +112,13 @@ fn only_nodes_that_can_serve_a_resource_get_it() {
 
 #[test]
 fn a_node_that_stops_gives_only_to_those_that_can_and_ends_its_work_before_its_claim() {
-    let (mut world, able, keepers) = started(3, &[1, 3]);
+    let (mut world, able, handlers) = started(3, &[1, 3]);
     let claim = world.claimed(1, "s");
     drain(&mut world, 1);
     assert!(!world.is_valid(1, &claim));
-    assert_eq!(*keepers[0].ended.lock().unwrap(), ["in order", "without a claim"]);
+    assert_eq!(*handlers[0].ended.lock().unwrap(), ["in order", "without a claim"]);
     assert_eq!(world.owner(2, "s"), Some(3));
-    assert!(keepers[2].looks.load(Ordering::Relaxed) > 0, "it is told that it has something to serve");
+    assert!(handlers[2].looks.load(Ordering::Relaxed) > 0, "it is told that it has something to serve");
     let last = world.claimed(3, "s");
     able.lock().unwrap().remove(&1);
     drain(&mut world, 3);
@@ -127,13 +127,13 @@ fn a_node_that_stops_gives_only_to_those_that_can_and_ends_its_work_before_its_c
 
 #[test]
 fn what_runs_is_not_moved_to_share_the_load() {
-    let (mut world, _, keepers) = started(2, &[1, 2]);
-    keepers[0].runs.store(true, Ordering::Relaxed);
+    let (mut world, _, handlers) = started(2, &[1, 2]);
+    handlers[0].runs.store(true, Ordering::Relaxed);
     let names: Vec<String> = (0..8).map(|number| format!("s{number}")).collect();
     let claims: Vec<_> = names.iter().map(|name| world.claimed(1, name)).collect();
     world.run(30_000);
     assert!(claims.iter().all(|claim| world.is_valid(1, claim)));
-    keepers[0].runs.store(false, Ordering::Relaxed);
+    handlers[0].runs.store(false, Ordering::Relaxed);
     world.run(30_000);
     let moved = names.iter().filter(|name| world.owner(2, name) == Some(2)).count();
     assert!((2..=4).contains(&moved), "{moved}");
@@ -141,8 +141,8 @@ fn what_runs_is_not_moved_to_share_the_load() {
 
 #[test]
 fn an_owner_that_cannot_serve_any_more_lets_go_itself_and_is_not_cut_off() {
-    let (mut world, able, keepers) = started(2, &[1]);
-    keepers[0].runs.store(true, Ordering::Relaxed);
+    let (mut world, able, handlers) = started(2, &[1]);
+    handlers[0].runs.store(true, Ordering::Relaxed);
     let claim = world.claimed(1, "s");
     *able.lock().unwrap() = [2].into();
     assert_eq!(world.owner(1, "s"), Some(2));
@@ -151,23 +151,23 @@ fn an_owner_that_cannot_serve_any_more_lets_go_itself_and_is_not_cut_off() {
     assert!(world.is_valid(1, &claim), "it is there, and what runs ends first");
     let refused = world.outcome(taking, 1_000).unwrap_err();
     assert!(matches!(refused, ClaimError::NotYet(_)), "{refused:?}");
-    keepers[0].runs.store(false, Ordering::Relaxed);
+    handlers[0].runs.store(false, Ordering::Relaxed);
     let taking = world.claim(2, "s");
     world.outcome(taking, 6_000).unwrap();
     assert!(!world.is_valid(1, &claim));
-    assert_eq!(*keepers[0].ended.lock().unwrap(), ["in order", "without a claim"]);
+    assert_eq!(*handlers[0].ended.lock().unwrap(), ["in order", "without a claim"]);
 }
 
 #[test]
 fn a_node_looks_for_work_when_another_one_has_gone() {
-    let (mut world, _, keepers) = started(2, &[1, 2]);
+    let (mut world, _, handlers) = started(2, &[1, 2]);
     world.claimed(1, "s");
     world.run(lease_ms());
-    let before = keepers[1].looks.load(Ordering::Relaxed);
+    let before = handlers[1].looks.load(Ordering::Relaxed);
     world.run(lease_ms());
-    assert_eq!(keepers[1].looks.load(Ordering::Relaxed), before, "renewed leases are no news");
+    assert_eq!(handlers[1].looks.load(Ordering::Relaxed), before, "renewed leases are no news");
     world.kill(1);
     world.all_see(1, MemberState::Down);
     world.run(100);
-    assert_eq!(keepers[1].looks.load(Ordering::Relaxed), before + 1);
+    assert_eq!(handlers[1].looks.load(Ordering::Relaxed), before + 1);
 }

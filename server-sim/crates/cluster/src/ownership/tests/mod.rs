@@ -4,12 +4,12 @@
 mod fitness;
 mod isolation;
 mod random;
+mod rebalance;
 mod sim_store;
-mod spreading;
 mod world;
 
-use super::timing::wait_for;
-use super::{Claim, ClaimError, Keeper, Kind, Ownership};
+use super::timing::with_drift;
+use super::{Claim, ClaimError, Kind, Ownership, ResourceHandler};
 use crate::{MemberState, NodeId, Phase};
 use hstream_store::{MetaStore, StoreError};
 use std::sync::{Arc, Weak};
@@ -17,7 +17,7 @@ use world::{LEASE, World};
 
 /// Longest time from an owner's last renewal until anybody else may serve.
 fn wait_ms() -> u64 {
-    wait_for(LEASE).as_millis() as u64
+    with_drift(LEASE).as_millis() as u64
 }
 
 fn lease_ms() -> u64 {
@@ -462,7 +462,7 @@ struct LastWord {
 }
 
 #[async_trait::async_trait]
-impl Keeper for LastWord {
+impl ResourceHandler for LastWord {
     fn is_idle(&self, _: &str) -> bool {
         false
     }
@@ -479,8 +479,8 @@ fn the_last_word_before_a_planned_move_is_written_although_the_one_before_had_no
     let claim = world.claimed(1, "s");
     let (ownership, meta) = (world.node(1).ownership().unwrap(), world.store.link(0));
     let word = Arc::new(LastWord { ownership: ownership.clone(), meta: meta.clone(), claim: claim.clone() });
-    let keeper: Weak<LastWord> = Arc::downgrade(&word);
-    ownership.keep(Kind::Subscription, keeper);
+    let handler: Weak<LastWord> = Arc::downgrade(&word);
+    ownership.keep(Kind::Subscription, handler);
     world.on(1, async move {
         let given_up = ownership.write(&claim, &*meta, vec![("checkpoint/s".to_owned(), "10".into())]);
         assert!(tokio::time::timeout(std::time::Duration::ZERO, given_up).await.is_err());

@@ -6,7 +6,7 @@
 
 use super::sim_store::Ms;
 use super::world::{LEASE, LONG_LEASE, World};
-use crate::ownership::timing::wait_for;
+use crate::ownership::timing::with_drift;
 use crate::ownership::{Claim, Kind, Ownership};
 use crate::{MemberState, NodeId};
 use bytes::Bytes;
@@ -293,7 +293,7 @@ impl History {
         // A lease that must run out, twice where gossip says nothing; then answers that were lost in time.
         self.world.store.late(0);
         (1..=self.count).for_each(|node| self.world.leave_alone(node, false));
-        let bound = 3 * wait_for(self.world.lease).as_millis() as Ms + 6_000;
+        let bound = 3 * with_drift(self.world.lease).as_millis() as Ms + 6_000;
         let start = self.world.now;
         loop {
             self.go()?;

@@ -23,7 +23,7 @@ pub struct World {
     pub settings: GossipSettings,
     nodes: Vec<Process>,
     queue: BinaryHeap<Reverse<Entry>>,
-    happenings: BTreeMap<u64, Happening>,
+    happenings: BTreeMap<u64, SimEvent>,
     scheduled: u64,
     rng: SmallRng,
     /// What every node noticed.
@@ -38,7 +38,7 @@ pub struct World {
 
 type Entry = (Duration, u64);
 
-enum Happening {
+enum SimEvent {
     Packet { to: usize, bytes: Vec<u8> },
     Timer { node: usize, run: u64, token: TimerToken },
     Visit { from: usize, to: usize, records: Vec<u8> },
@@ -52,7 +52,7 @@ struct Process {
     generation: u64,
     paused: bool,
     /// What waits for a stopped process: timers and packets.
-    waiting: Vec<Happening>,
+    waiting: Vec<SimEvent>,
 }
 
 pub fn address_of(node: usize) -> SocketAddr {
@@ -198,7 +198,7 @@ impl World {
         self.nodes[node].paused = false;
         let waiting = std::mem::take(&mut self.nodes[node].waiting);
         let (timers, packets): (Vec<_>, Vec<_>) =
-            waiting.into_iter().partition(|happening| matches!(happening, Happening::Timer { .. }));
+            waiting.into_iter().partition(|happening| matches!(happening, SimEvent::Timer { .. }));
         for happening in timers.into_iter().chain(packets) {
             self.happen(happening);
         }
@@ -308,41 +308,41 @@ impl World {
         true
     }
 
-    fn schedule(&mut self, after: Duration, happening: Happening) {
+    fn schedule(&mut self, after: Duration, happening: SimEvent) {
         self.scheduled += 1;
         self.queue.push(Reverse((self.now + after, self.scheduled)));
         self.happenings.insert(self.scheduled, happening);
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn happen(&mut self, happening: SimEvent) {
         let node = match &happening {
-            Happening::Timer { node, .. } => *node,
-            Happening::Packet { to, .. } | Happening::Visit { to, .. } | Happening::Answer { to, .. } => *to,
+            SimEvent::Timer { node, .. } => *node,
+            SimEvent::Packet { to, .. } | SimEvent::Visit { to, .. } | SimEvent::Answer { to, .. } => *to,
         };
         let process = &mut self.nodes[node];
         if process.paused {
-            if process.waiting.len() < SOCKET_BUFFER || matches!(happening, Happening::Timer { .. }) {
+            if process.waiting.len() < SOCKET_BUFFER || matches!(happening, SimEvent::Timer { .. }) {
                 process.waiting.push(happening);
             }
             return;
         }
         match happening {
-            Happening::Packet { to, bytes } => self.handle(to, Input::Packet(&bytes)),
+            SimEvent::Packet { to, bytes } => self.handle(to, Input::Packet(&bytes)),
             // A new process does not know the timers of the old one.
-            Happening::Timer { node, run, token } if run == self.nodes[node].generation => {
+            SimEvent::Timer { node, run, token } if run == self.nodes[node].generation => {
                 self.handle(node, Input::Timer(token));
             }
-            Happening::Timer { .. } => {}
-            Happening::Visit { from, to, records } => {
+            SimEvent::Timer { .. } => {}
+            SimEvent::Visit { from, to, records } => {
                 self.handle(to, Input::Records(&records));
                 if let Some(membership) = &self.nodes[to].membership
                     && self.network.connects(to, from)
                 {
                     let records = membership.records();
-                    self.schedule(self.network.latency, Happening::Answer { to: from, records });
+                    self.schedule(self.network.latency, SimEvent::Answer { to: from, records });
                 }
             }
-            Happening::Answer { to, records } => self.handle(to, Input::Records(&records)),
+            SimEvent::Answer { to, records } => self.handle(to, Input::Records(&records)),
         }
     }
 
@@ -363,14 +363,14 @@ impl World {
             {
                 after = Duration::ZERO;
             }
-            self.schedule(after, Happening::Timer { node, run, token });
+            self.schedule(after, SimEvent::Timer { node, run, token });
         }
         for packet in output.packets {
             self.note(&packet.bytes);
             let Some(to) = self.at(packet.to.internal) else { continue };
             let Some(delay) = self.network.carry(node, to, &mut self.rng) else { continue };
             if !(self.censor)(&packet.bytes) {
-                self.schedule(delay, Happening::Packet { to, bytes: packet.bytes.to_vec() });
+                self.schedule(delay, SimEvent::Packet { to, bytes: packet.bytes.to_vec() });
             }
         }
         for peer in output.push_pull {
@@ -383,7 +383,7 @@ impl World {
         let Some(to) = self.at(address) else { return };
         if self.network.connects(from, to) && self.is_up(to) {
             let records = self.membership(from).records();
-            self.schedule(self.network.latency * 2, Happening::Visit { from, to, records });
+            self.schedule(self.network.latency * 2, SimEvent::Visit { from, to, records });
         }
     }
 

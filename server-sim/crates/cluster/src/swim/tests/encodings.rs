@@ -1,9 +1,9 @@
 //! What nodes send about themselves and others, whole and damaged.
 
 use crate::listener::{Address, Advertised};
-use crate::swim::MAX_DESCRIPTION;
-use crate::swim::description::Description;
+use crate::swim::MAX_NODE_METADATA_BYTES;
 use crate::swim::identity::Identity;
+use crate::swim::node_metadata::NodeMetadata;
 use crate::swim::records::Records;
 use crate::{NodeId, Phase};
 use foca::State;
@@ -29,7 +29,7 @@ fn identity() -> impl Strategy<Value = Identity> {
     )
 }
 
-fn description() -> impl Strategy<Value = Description> {
+fn description() -> impl Strategy<Value = NodeMetadata> {
     let phases = select(vec![Phase::Starting, Phase::Running, Phase::Draining, Phase::NoLease]);
     let run = (any::<u32>(), any::<u64>(), any::<u32>());
     let extra = vec(("[a-z]{1,8}", address()), 0..20);
@@ -37,7 +37,7 @@ fn description() -> impl Strategy<Value = Description> {
         .prop_map(|((id, generation, counter), phase, left, main, extra, version, commit, more)| {
             let extra = extra.into_iter().map(|(key, address)| (key.into(), address)).collect();
             let advertised = Advertised { main, extra };
-            Description {
+            NodeMetadata {
                 id: NodeId(id),
                 generation,
                 counter,
@@ -55,9 +55,8 @@ fn records() -> impl Strategy<Value = Records> {
     let states = select(vec![State::Alive, State::Suspect, State::Down]);
     let member = (identity(), any::<u16>(), states)
         .prop_map(|(identity, incarnation, state)| foca::Member::new(identity, incarnation, state));
-    (identity(), any::<u16>(), vec(member, 0..6), vec(description(), 0..6)).prop_map(
-        |(from, incarnation, members, descriptions)| Records { from, incarnation, members, descriptions },
-    )
+    (identity(), any::<u16>(), vec(member, 0..6), vec(description(), 0..6))
+        .prop_map(|(from, incarnation, members, metadata)| Records { from, incarnation, members, metadata })
 }
 
 /// Bytes with some of them changed, whole and cut off.
@@ -79,10 +78,10 @@ proptest! {
     fn a_description_is_read_as_it_was_written_or_does_not_fit(description in description()) {
         match description.encode() {
             Ok(bytes) => {
-                prop_assert!(bytes.len() <= MAX_DESCRIPTION);
-                prop_assert_eq!(Description::decode(&bytes).ok(), Some(description));
+                prop_assert!(bytes.len() <= MAX_NODE_METADATA_BYTES);
+                prop_assert_eq!(NodeMetadata::decode(&bytes).ok(), Some(description));
             }
-            Err(error) => prop_assert!(error.size > MAX_DESCRIPTION),
+            Err(error) => prop_assert!(error.size > MAX_NODE_METADATA_BYTES),
         }
     }
 
@@ -90,10 +89,10 @@ proptest! {
     fn a_damaged_description_is_refused_or_can_be_passed_on(
         description in description(), damage in damage(), cut: Index,
     ) {
-        let bytes = description.encode().unwrap_or_else(|_| vec![0; MAX_DESCRIPTION]);
+        let bytes = description.encode().unwrap_or_else(|_| vec![0; MAX_NODE_METADATA_BYTES]);
         for bytes in damaged(bytes, damage, cut) {
-            if let Ok(read) = Description::decode(&bytes) {
-                let again = read.encode().map(|bytes| Description::decode(&bytes).ok());
+            if let Ok(read) = NodeMetadata::decode(&bytes) {
+                let again = read.encode().map(|bytes| NodeMetadata::decode(&bytes).ok());
                 prop_assert_eq!(again, Ok(Some(read)));
             }
         }
@@ -106,7 +105,7 @@ proptest! {
         prop_assert!(read.is_some());
         if let Some(read) = read {
             prop_assert_eq!(read.encode(), bytes);
-            prop_assert_eq!((read.from, read.descriptions), (records.from, records.descriptions));
+            prop_assert_eq!((read.from, read.metadata), (records.from, records.metadata));
         }
     }
 
@@ -114,8 +113,8 @@ proptest! {
     fn damaged_records_are_refused_or_can_be_passed_on(records in records(), damage in damage(), cut: Index) {
         for bytes in damaged(records.encode(), damage, cut) {
             if let Some(read) = Records::decode(&bytes) {
-                let again = Records::decode(&read.encode()).map(|again| again.descriptions);
-                prop_assert_eq!(again, Some(read.descriptions));
+                let again = Records::decode(&read.encode()).map(|again| again.metadata);
+                prop_assert_eq!(again, Some(read.metadata));
             }
         }
     }

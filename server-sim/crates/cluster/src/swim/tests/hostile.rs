@@ -3,7 +3,9 @@
 use crate::NodeId;
 use crate::listener::Address;
 use crate::swim::sim::{World, address_of, id_of, member};
-use crate::swim::{GossipSettings, Input, MAX_DESCRIPTION, MAX_MEMBERS, MAX_PACKET, Membership, Output};
+use crate::swim::{
+    GossipSettings, Input, MAX_MEMBERS, MAX_NODE_METADATA_BYTES, MAX_PACKET, Membership, Output,
+};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -153,6 +155,7 @@ fn what_a_node_says_of_itself_has_to_fit() {
     me.advertised.extra = (0..40).map(listener).collect();
     let error = Membership::new(&me, GossipSettings::default(), 1, Instant::now()).unwrap_err();
     assert!(
-        error.size > MAX_DESCRIPTION && error.to_string().contains("fewer or shorter advertised listeners")
+        error.size > MAX_NODE_METADATA_BYTES
+            && error.to_string().contains("fewer or shorter advertised listeners")
     );
 }

@@ -5,7 +5,7 @@ mod formulas;
 mod health;
 mod hostile;
 mod measure;
+mod rejoin;
 mod releases;
-mod returning;
 mod scenarios;
 mod schedules;

@@ -1,10 +1,10 @@
 //! Nodes of other releases, earlier and later ones, in one cluster.
 
-use crate::swim::description::Description;
 use crate::swim::identity::Identity;
+use crate::swim::node_metadata::NodeMetadata;
 use crate::swim::records::Records;
 use crate::swim::sim::{address_of, id_of, member};
-use crate::swim::{GossipSettings, Input, MAX_DESCRIPTION, Membership};
+use crate::swim::{GossipSettings, Input, MAX_NODE_METADATA_BYTES, Membership};
 use foca::{Header, Message, State};
 use std::fmt::Write as _;
 use std::time::Instant;
@@ -28,9 +28,9 @@ fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-fn description(number: usize) -> Description {
+fn description(number: usize) -> NodeMetadata {
     let me = member(id_of(number), 1_700_000_000_000 + number as u64, address_of(number));
-    Description { commit: "7406fa8".to_owned(), counter: 300, ..Description::of(&me) }
+    NodeMetadata { commit: "7406fa8".to_owned(), counter: 300, ..NodeMetadata::of(&me) }
 }
 
 fn identity(number: usize) -> Identity {
@@ -43,7 +43,7 @@ fn records() -> Records {
         from: identity(1),
         incarnation: 2,
         members: vec![foca::Member::new(identity(2), 3, State::Suspect)],
-        descriptions: vec![description(1), description(2)],
+        metadata: vec![description(1), description(2)],
     }
 }
 
@@ -59,14 +59,14 @@ fn what_nodes_say_is_what_the_first_release_reads() {
     ];
     assert_eq!(written.map(|bytes| hex(&bytes)), FIRST_RELEASE);
     let [told, all, ..] = FIRST_RELEASE.map(bytes);
-    assert_eq!(Description::decode(&told).unwrap(), description(1));
+    assert_eq!(NodeMetadata::decode(&told).unwrap(), description(1));
     let read = Records::decode(&all).unwrap();
-    assert_eq!((read.from, read.descriptions), (identity(1), records().descriptions));
+    assert_eq!((read.from, read.metadata), (identity(1), records().metadata));
 }
 
 /// One that says more about itself than this release knows.
-fn later(number: usize) -> Description {
-    Description { more: b"a zone, perhaps".to_vec(), ..description(number) }
+fn later(number: usize) -> NodeMetadata {
+    NodeMetadata { more: b"a zone, perhaps".to_vec(), ..description(number) }
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn what_a_later_release_says_besides_is_kept_and_passed_on() {
         let me = member(id_of(number), 1, address_of(number));
         Membership::new(&me, GossipSettings::default(), number as u64, now).unwrap().0
     };
-    let told = Records { descriptions: vec![description(2), later(1)], ..records() };
+    let told = Records { metadata: vec![description(2), later(1)], ..records() };
     let mut bytes = told.encode();
     bytes.extend(b"and more");
     let (mut first, mut second) = (node(5), node(6));
@@ -87,11 +87,11 @@ fn what_a_later_release_says_besides_is_kept_and_passed_on() {
         let members = node.members();
         let of_later = members.get(id_of(1)).unwrap();
         assert_eq!((&*of_later.version, &*of_later.commit), ("1.2.3", "7406fa8"));
-        let known = Records::decode(&node.records()).unwrap().descriptions;
+        let known = Records::decode(&node.records()).unwrap().metadata;
         for expected in [later(1), description(2)] {
             assert!(known.contains(&expected), "{known:?}");
         }
     }
-    let longest = Description { more: vec![0; MAX_DESCRIPTION], ..description(1) };
+    let longest = NodeMetadata { more: vec![0; MAX_NODE_METADATA_BYTES], ..description(1) };
     assert!(longest.encode().is_err(), "it would not fit into a packet");
 }

@@ -3,7 +3,7 @@
 mod restoring;
 
 use super::archive::{ArchiveWriter, Stored};
-use super::manifest::{Listed, Manifest};
+use super::manifest::{Manifest, ManifestEntry};
 use super::part::Part;
 use super::*;
 use crate::log::lane::LaneId;
@@ -144,7 +144,7 @@ fn write(folder: &Path, messages: u64) {
         let mut file = ArchiveWriter::create(&folder.join(part.file())).unwrap();
         stored.iter().for_each(|message| file.write(message).unwrap());
         let last = stored.last().unwrap().seq;
-        files.push(Listed::new(part, file.finish().unwrap(), stored.len() as u64, last));
+        files.push(ManifestEntry::new(part, file.finish().unwrap(), stored.len() as u64, last));
     }
     let manifest =
         Manifest { release: "1".into(), taken: "2027-01-15T08:00:00Z".into(), store: "s".into(), files };

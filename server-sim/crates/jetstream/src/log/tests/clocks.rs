@@ -1,8 +1,8 @@
 //! Nodes whose clocks were ahead, over one store.
 
-use super::super::front::{Batch, Frame, Front};
+use super::super::frame_header::{Batch, Frame, FrameHeader};
 use super::super::lane::Lane;
-use super::super::place;
+use super::super::lsn;
 use super::super::shard::Shard;
 use super::*;
 use bytes::Bytes;
@@ -14,18 +14,18 @@ async fn store_as_before(shard: &Shard, text: &'static str, ahead_ms: u64) -> u6
     let known = shard.known().unwrap();
     let batch =
         Batch { len: text.len() as u32, crc: crc32c::crc32c(text.as_bytes()), records: 1, stamp: None };
-    let front = Front::Frame(Frame {
+    let frame_header = FrameHeader::Frame(Frame {
         time_ms: ahead_ms,
         prev_ms: if known.marked { 0 } else { ahead_ms },
         batches: vec![batch],
         ..shard.state().frame(7, 0)
     });
-    let mut headers = Lane::headers(&front, shard.spec.shard, known.last);
+    let mut headers = Lane::headers(&frame_header, shard.spec.shard, known.last);
     if known.marked {
         headers.insert("Nats-Rollup", "sub");
     }
     let body = Bytes::from_static(text.as_bytes());
-    shard.lane.wire.publish(&shard.subject(), headers, body).await.unwrap()
+    shard.lane.jetstream.publish(&shard.subject(), headers, body).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -59,13 +59,13 @@ async fn a_shard_whose_times_are_all_ahead_has_the_servers_times_and_goes_on_wit
     assert_eq!(node.find_time(1, next.time_ms + 1).await, Ok(next.lsn + 1));
 
     // As the servers do it by themselves once it is old enough: no data loss, although the time of what is gone is not known.
-    node.engine.wire.purge(&shard.lane.stream, &shard.subject(), Some(stored[1])).await.unwrap();
+    node.engine.jetstream.purge(&shard.lane.stream, &shard.subject(), Some(stored[1])).await.unwrap();
     let late = world.node().await;
     let (gaps, batches) = read_all(&*late, 1).await;
     assert_eq!(texts(&batches), ["b", "c", "d"]);
     assert_eq!(
         gaps.iter().map(|gap| (gap.kind, gap.to)).collect::<Vec<_>>(),
-        [(GapKind::Trimmed, place::lsn(stored[0], 0))]
+        [(GapKind::Trimmed, lsn::lsn(stored[0], 0))]
     );
 }
 

@@ -1,12 +1,12 @@
 //! What goes wrong.
 
-use super::super::front::{Front, Mark};
-use super::super::known::Known;
+use super::super::api::PublishError;
+use super::super::frame_header::{FrameHeader, Mark};
 use super::super::lane::Lane;
 use super::super::lane::LaneId;
-use super::super::place;
+use super::super::lsn;
 use super::super::shard::Shard;
-use super::super::wire::PublishError;
+use super::super::shard_state::ShardState;
 use super::*;
 use async_nats::HeaderMap;
 use bytes::Bytes;
@@ -138,17 +138,17 @@ async fn what_somebody_remembers_is_never_given_out_again() {
     // 1 and 9 share a lane.
     log.create_shards(&[spec(1), spec(9)]).await.unwrap();
     eventually("the other node's knowledge", SOON, || async { other.tail(9).ok() }).await;
-    let (nowhere, far) = ((77, place::lsn(1 << 50, 0)), place::lsn(3_000_000_000, 5));
+    let (nowhere, far) = ((77, lsn::lsn(1 << 50, 0)), lsn::lsn(3_000_000_000, 5));
     log.outgrow(&[nowhere, (1, far), (9, FIRST_LSN)]).await.unwrap();
     let first = log.append(9, batch("first")).await.unwrap().lsn;
     assert!(first > far, "the lane had no data and was moved up at once: {first}");
     // Now there is something to keep.
-    let further = place::lsn(place::seq(first) + 20_000, 0);
+    let further = lsn::lsn(lsn::seq(first) + 20_000, 0);
     other.outgrow(&[(1, further)]).await.unwrap();
     let (here, there) =
         (log.append(1, batch("1")).await.unwrap(), other.append(1, batch("2")).await.unwrap());
     assert!(further < here.lsn && here.lsn < there.lsn);
-    let too_far = other.outgrow(&[(1, place::lsn(1 << 50, 0))]).await.unwrap_err();
+    let too_far = other.outgrow(&[(1, lsn::lsn(1 << 50, 0))]).await.unwrap_err();
     assert!(matches!(too_far, StoreError::Corrupt(_)), "{too_far}");
     for (shard, stored) in [(9, vec!["first"]), (1, vec!["1", "2"])] {
         assert_eq!(texts(&read_all(&*other, shard).await.1), stored);
@@ -219,8 +219,8 @@ async fn a_frame_that_lands_late_is_shut_out() {
     log.append(1, batch("d")).await.unwrap();
     afters.push(0);
     let frame = shard.state().frame(1, 0);
-    let front = Front::Frame(super::super::front::Frame {
-        batches: vec![super::super::front::Batch {
+    let frame_header = FrameHeader::Frame(super::super::frame_header::Frame {
+        batches: vec![super::super::frame_header::Batch {
             len: 4,
             crc: crc32c::crc32c(b"late"),
             records: 1,
@@ -229,8 +229,8 @@ async fn a_frame_that_lands_late_is_shut_out() {
         ..frame
     });
     for after in afters {
-        let headers = Lane::headers(&front, 1, after);
-        let late = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
+        let headers = Lane::headers(&frame_header, 1, after);
+        let late = log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
         assert!(matches!(late, Err(PublishError::Wrong(_))), "behind {after}: {late:?}");
     }
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["d"]);
@@ -240,10 +240,10 @@ async fn a_frame_that_lands_late_is_shut_out() {
     log.catch_up(&[2]).await.unwrap();
     let after = shard.known().unwrap().last;
     let gone = log.append(2, batch("a")).await.unwrap();
-    let stream = log.engine.wire.context().get_stream(&shard.lane.stream).await.unwrap();
-    stream.delete_message(place::seq(gone.lsn)).await.unwrap();
-    let headers = Lane::headers(&front, 2, after);
-    let late = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
+    let stream = log.engine.jetstream.context().get_stream(&shard.lane.stream).await.unwrap();
+    stream.delete_message(lsn::seq(gone.lsn)).await.unwrap();
+    let headers = Lane::headers(&frame_header, 2, after);
+    let late = log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
     assert_eq!(late, Err(PublishError::Wrong(0)));
 }
 
@@ -263,27 +263,33 @@ impl Led {
     }
 
     async fn with_copies(log: &JetStreamLog, last: u64, replicas: u32) -> Led {
-        let wire = log.engine.wire.clone();
-        let client = wire.client().clone();
-        let lane = Lane::new(&namespace(), LaneId { replicas, number: 0 }, wire);
-        let mut known = Known::default();
-        known.apply(last, &Front::Mark(Mark { id: 1, tail: Some(place::NOTHING), time_ms: 0, stamped: 0 }));
+        let jetstream = log.engine.jetstream.clone();
+        let client = jetstream.client().clone();
+        let lane = Lane::new(&namespace(), LaneId { replicas, number: 0 }, jetstream);
+        let mut known = ShardState::default();
+        known.apply(
+            last,
+            &FrameHeader::Mark(Mark { id: 1, tail: Some(lsn::EMPTY_TAIL), time_ms: 0, stamped: 0 }),
+        );
         let asked = client.subscribe(lane.all()).await.unwrap();
         client.flush().await.unwrap();
         Led { shard: Shard::new(spec(1), lane, known), client, asked, expects_of_lane: false }
     }
 
     /// The next message for the shard, as its header has it. Barriers before it are answered and come by at once.
-    async fn next(&mut self) -> (Option<Front>, async_nats::Subject) {
+    async fn next(&mut self) -> (Option<FrameHeader>, async_nats::Subject) {
         loop {
             let message = self.asked.next().await.unwrap();
             let reply = message.reply.unwrap();
             if message.subject.as_str() == self.shard.subject() {
                 let headers = message.headers.unwrap();
                 self.expects_of_lane = headers.get("Nats-Expected-Last-Sequence").is_some();
-                assert_ne!(self.expects_of_lane, headers.get(super::super::expected::OF_SUBJECT).is_some());
-                let front = headers.get(super::super::front::HEADER).unwrap();
-                return (Front::decode(front.as_str(), 1), reply);
+                assert_ne!(
+                    self.expects_of_lane,
+                    headers.get(super::super::precondition::LAST_SUBJECT_SEQUENCE).is_some()
+                );
+                let frame_header = headers.get(super::super::frame_header::HEADER).unwrap();
+                return (FrameHeader::decode(frame_header.as_str(), 1), reply);
             }
             self.client.publish(reply, r#"{"stream":"s","seq":50}"#.into()).await.unwrap();
             self.shard.lane.position.send_replace(50);
@@ -317,7 +323,7 @@ async fn a_refusal_by_who_led_before_does_not_double_a_batch() {
         led.store(reply, 7).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(7, 0));
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(7, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -338,7 +344,7 @@ async fn a_shard_is_not_empty_because_who_led_before_never_saw_it() {
         led.refuse(reply, 10071, "wrong last sequence: 0").await;
         // Whether nothing is there is found out by a message that lands only then.
         let (mark, reply) = led.next().await;
-        assert!(matches!(mark, Some(Front::Mark(_))), "{mark:?}");
+        assert!(matches!(mark, Some(FrameHeader::Mark(_))), "{mark:?}");
         led.refuse(reply, 10071, "wrong last sequence: 7").await;
         let (again, reply) = led.next().await;
         assert_eq!(again, frame);
@@ -346,8 +352,8 @@ async fn a_shard_is_not_empty_because_who_led_before_never_saw_it() {
     };
     let ((first, second), ()) =
         timeout(SOON, async { tokio::join!(appends, leader) }).await.expect("an answer");
-    assert_eq!((first.lsn, second.lsn), (place::lsn(7, 0), place::lsn(9, 0)));
-    assert_eq!(shard.known().unwrap().trimmed, place::NOTHING, "readers would pass over what is there");
+    assert_eq!((first.lsn, second.lsn), (lsn::lsn(7, 0), lsn::lsn(9, 0)));
+    assert_eq!(shard.known().unwrap().trimmed, lsn::EMPTY_TAIL, "readers would pass over what is there");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -359,15 +365,15 @@ async fn a_batch_that_was_refused_goes_again_also_if_more_happened_than_was_seen
     let leader = async {
         let (frame, reply) = led.next().await;
         // Others have appended and trimmed, and appended again: that alone comes by.
-        let Some(Front::Frame(frame)) = frame else { panic!("{frame:?}") };
-        let theirs = super::super::front::Frame { id: 1, prev: place::lsn(8, 0), ..frame };
-        led.shard.apply(9, Some(&Front::Frame(theirs)));
+        let Some(FrameHeader::Frame(frame)) = frame else { panic!("{frame:?}") };
+        let theirs = super::super::frame_header::Frame { id: 1, prev: lsn::lsn(8, 0), ..frame };
+        led.shard.apply(9, Some(&FrameHeader::Frame(theirs)));
         led.refuse(reply, 10071, "wrong last sequence: 9").await;
         let (_, reply) = led.next().await;
         led.store(reply, 10).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(10, 0));
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
 }
 
 /// As above, but the first refusal says that something else is under way.
@@ -379,16 +385,16 @@ async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_th
     let shard = Arc::clone(&led.shard);
     let leader = async {
         let (frame, reply) = led.next().await;
-        let Some(Front::Frame(frame)) = frame else { panic!("{frame:?}") };
+        let Some(FrameHeader::Frame(frame)) = frame else { panic!("{frame:?}") };
         led.refuse(reply, 10164, "wrong last sequence").await;
         // Others have appended and trimmed, and appended again: that alone comes by.
-        let theirs = super::super::front::Frame { id: 1, prev: place::lsn(8, 0), ..frame };
-        led.shard.apply(9, Some(&Front::Frame(theirs)));
+        let theirs = super::super::frame_header::Frame { id: 1, prev: lsn::lsn(8, 0), ..frame };
+        led.shard.apply(9, Some(&FrameHeader::Frame(theirs)));
         let (_, reply) = led.next().await;
         led.store(reply, 10).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(10, 0));
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
 }
 
 /// One of three servers ran full while it applied what the others have stored.
@@ -410,7 +416,7 @@ async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
         led.refuse(reply, 10071, "wrong last sequence: 6").await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, place::lsn(6, 0));
+    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(6, 0));
     // Alone it has the last word.
     let mut led = Led::by_test(&log, 5).await;
     let shard = Arc::clone(&led.shard);
@@ -442,7 +448,7 @@ async fn a_frame_that_finds_the_last_one_still_under_way_goes_again_at_once() {
     })
     .await
     .unwrap();
-    assert_eq!(stored.unwrap().lsn, place::lsn(7, 0));
+    assert_eq!(stored.unwrap().lsn, lsn::lsn(7, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -470,7 +476,7 @@ async fn a_frame_that_finds_a_message_of_another_shard_before_it_goes_again_at_o
     let appends = async {
         let mut stored = Vec::new();
         for _ in 0..9 {
-            stored.push(place::seq(log.engine.append(Arc::clone(&shard), batch("a")).await.unwrap().lsn));
+            stored.push(lsn::seq(log.engine.append(Arc::clone(&shard), batch("a")).await.unwrap().lsn));
         }
         stored
     };
@@ -529,7 +535,7 @@ async fn a_shard_whose_messages_all_went_by_age_while_nobody_was_there_does_not_
     let last = log.append(1, batch("a")).await.unwrap().lsn;
     let shard = log.engine.directory.find(1).unwrap();
     // As the servers do it by themselves.
-    log.engine.wire.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
+    log.engine.jetstream.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
     let late = world.node().await;
     let tail = late.tail(1).unwrap();
     assert!(tail > last);
@@ -550,7 +556,7 @@ async fn stamps_that_were_written_down_outlive_a_shard_that_went_by_age() {
     let shard = log.engine.directory.find(1).unwrap();
     log.close().await;
     let late = world.node().await;
-    late.engine.wire.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
+    late.engine.jetstream.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
     let later = world.node().await;
     let repeat = later.append(1, stamped("a", 9, 0, 0)).await;
     assert_eq!(repeat, Ok(Appended { repeat: true, ..stored }));
@@ -565,7 +571,7 @@ async fn a_node_whose_shard_went_by_age_appends_on() {
     log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
     let last = log.append(1, batch("a")).await.unwrap().lsn;
     let shard = log.engine.directory.find(1).unwrap();
-    log.engine.wire.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
+    log.engine.jetstream.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
     let next = log.append(1, batch("b")).await.unwrap().lsn;
     assert!(next > last);
     assert_eq!(texts(&read_all(&*world.node().await, 1).await.1), ["b"]);
@@ -582,13 +588,13 @@ async fn a_frame_that_no_server_has_any_more_is_reported_and_what_is_left_is_ser
     }
     let stream = log
         .engine
-        .wire
+        .jetstream
         .context()
         .get_stream(&log.engine.directory.find(1).unwrap().lane.stream)
         .await
         .unwrap();
     for lost in [1, 2, 4] {
-        stream.delete_message(place::seq(lsns[lost])).await.unwrap();
+        stream.delete_message(lsn::seq(lsns[lost])).await.unwrap();
     }
     let other = world.node().await;
     let (gaps, batches) = read_all(&*other, 1).await;
@@ -609,19 +615,24 @@ async fn a_frame_that_no_server_shows_yet_is_not_called_lost() {
     log.append(1, batch("a")).await.unwrap();
     let shard = log.engine.directory.find(1).unwrap();
     let last = shard.known().unwrap().last;
-    let batches =
-        vec![super::super::front::Batch { len: 4, crc: crc32c::crc32c(b"late"), records: 1, stamp: None }];
-    let front = Front::Frame(super::super::front::Frame { batches, ..shard.state().frame(1, 0) });
+    let batches = vec![super::super::frame_header::Batch {
+        len: 4,
+        crc: crc32c::crc32c(b"late"),
+        records: 1,
+        stamp: None,
+    }];
+    let frame_header =
+        FrameHeader::Frame(super::super::frame_header::Frame { batches, ..shard.state().frame(1, 0) });
     // Heard of already; the message between the two is the reader's, who asks for everything that is new.
-    shard.apply(last + 2, Some(&front));
+    shard.apply(last + 2, Some(&frame_header));
     let reading = tokio::spawn({
         let log = Arc::clone(&log);
         async move { read_all(&*log, 1).await }
     });
     // Longer than it takes to ask every server.
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let headers = Lane::headers(&front, 1, last);
-    let stored = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
+    let headers = Lane::headers(&frame_header, 1, last);
+    let stored = log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
     assert_eq!(stored, Ok(last + 2));
     let (gaps, batches) = reading.await.unwrap();
     assert_eq!((gaps, texts(&batches)), (vec![], vec!["a".to_owned(), "late".to_owned()]));
@@ -695,21 +706,23 @@ async fn a_damaged_message_costs_itself_and_the_shard_goes_on() {
     let after = shard.known().unwrap().last;
     // A message whose header is none of ours, and one whose body is not what its header says.
     let mut headers =
-        Lane::headers(&Front::Mark(Mark { id: 1, tail: None, time_ms: 0, stamped: 0 }), 2, after);
-    let seq = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"?")).await.unwrap();
+        Lane::headers(&FrameHeader::Mark(Mark { id: 1, tail: None, time_ms: 0, stamped: 0 }), 2, after);
+    let seq =
+        log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"?")).await.unwrap();
     // An append that is under way then might be that message itself.
     log.catch_up(&[1]).await.unwrap();
     let next = log.append(1, batch("b")).await.unwrap();
     let mut frame = shard.state().frame(1, 0);
-    frame.batches = vec![super::super::front::Batch { len: 3, crc: 0, records: 1, stamp: None }];
-    headers = Lane::headers(&Front::Frame(frame), 1, place::seq(next.lsn));
-    let wrong = log.engine.wire.publish(&shard.subject(), headers, Bytes::from_static(b"bad")).await.unwrap();
+    frame.batches = vec![super::super::frame_header::Batch { len: 3, crc: 0, records: 1, stamp: None }];
+    headers = Lane::headers(&FrameHeader::Frame(frame), 1, lsn::seq(next.lsn));
+    let wrong =
+        log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"bad")).await.unwrap();
     log.append(1, batch("c")).await.unwrap();
     for node in [log, world.node().await] {
         let (gaps, batches) = read_all(&*node, 1).await;
         assert_eq!(texts(&batches), ["a", "b", "c"]);
         for seq in [seq, wrong] {
-            let lsn = place::lsn(seq, 0);
+            let lsn = lsn::lsn(seq, 0);
             let gap = gaps.iter().find(|gap| gap.from <= lsn && lsn <= gap.to);
             assert_eq!(gap.map(|gap| gap.kind), Some(GapKind::DataLoss), "{gaps:?}");
         }
@@ -727,7 +740,7 @@ async fn a_trim_record_that_cannot_be_read_does_not_keep_a_shard_from_being_trim
     log.append(1, batch("b")).await.unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
     // Of a later version, or of a tool.
-    lane.wire.publish(&lane.trim_subject(1), HeaderMap::new(), "?".into()).await.unwrap();
+    lane.jetstream.publish(&lane.trim_subject(1), HeaderMap::new(), "?".into()).await.unwrap();
     log.trim(1, stored.lsn).await.unwrap();
     assert_eq!(world.node().await.trim_point(1), Ok(stored.lsn + 1));
 }

@@ -1,14 +1,14 @@
 //! The log on real NATS servers.
 
+mod abandoned_appends;
 mod clocks;
 mod contract;
-mod copies;
 mod faults;
-mod given_up;
 mod lag;
 mod nodes;
 mod peers;
 mod reads;
+mod replicas;
 mod stamps;
 
 use super::{JetStreamLog, LogConnections, LogSettings};

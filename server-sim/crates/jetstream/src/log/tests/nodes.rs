@@ -1,6 +1,6 @@
 //! Several nodes over the same servers.
 
-use super::super::{front, lane, wire};
+use super::super::{api, frame_header, lane};
 use super::*;
 use futures::future::join_all;
 use hstream_store::{Appended, NewBatch, ReadLimits, StampError};
@@ -303,7 +303,7 @@ async fn a_read_of_few_batches_does_not_ask_for_the_frame_again() {
     let waiting: Vec<NewBatch> = (0..500).map(|number| batch(format!("{number}"))).collect();
     join_all(waiting.into_iter().map(|new| one.append(1, new))).await;
     other.catch_up(&[1]).await.unwrap();
-    let asked = || other.engine.wire.reads.client().statistics().out_messages.load(Ordering::Relaxed);
+    let asked = || other.engine.jetstream.reads.client().statistics().out_messages.load(Ordering::Relaxed);
     let before = asked();
     let (mut from, mut count) = (FIRST_LSN, 0);
     loop {
@@ -457,14 +457,15 @@ async fn a_frame_that_was_sent_before_a_higher_epoch_was_taken_never_lands() {
         let (after, fences) = (shard.known().unwrap().last, shard.lane.fences.of(1));
         let frame = shard.state().frame(1, 0);
         let stamp = Some(hstream_store::ProducerStamp { id: 5, epoch, sequence: 0 });
-        let batch = front::Batch { len: 4, crc: crc32c::crc32c(b"late"), records: 1, stamp };
-        let front = front::Front::Frame(front::Frame { batches: vec![batch], ..frame });
-        let headers = lane::Lane::headers(&front, 1, after);
+        let batch = frame_header::Batch { len: 4, crc: crc32c::crc32c(b"late"), records: 1, stamp };
+        let frame_header =
+            frame_header::FrameHeader::Frame(frame_header::Frame { batches: vec![batch], ..frame });
+        let headers = lane::Lane::headers(&frame_header, 1, after);
 
         other.fence(1, 5, epoch + 1).await.unwrap();
         let deadline = tokio::time::Instant::now() + SOON;
         let sent = shard.lane.publish_behind(&fences, 1, headers, "late".into(), deadline).await;
-        assert!(matches!(sent, Err(wire::PublishError::Wrong(_))), "{sent:?}");
+        assert!(matches!(sent, Err(api::PublishError::Wrong(_))), "{sent:?}");
         // This node has not looked since.
         let refused = one.append(1, stamped("late", 5, epoch, 0)).await;
         let fenced = StampError::Fenced { current: epoch + 1, got: epoch };
@@ -478,6 +479,6 @@ async fn a_frame_that_was_sent_before_a_higher_epoch_was_taken_never_lands() {
     assert_eq!(late.append(1, stamped("late", 5, 3, 1)).await, Err(fenced));
     let stream = one.engine.directory.find(1).unwrap().lane.stream.clone();
     one.delete_shards(&[1]).await.unwrap();
-    let left = one.engine.wire.subjects(&stream).await.unwrap();
+    let left = one.engine.jetstream.subjects(&stream).await.unwrap();
     assert!(left.iter().all(|subject| subject.ends_with("barrier")), "{left:?}");
 }

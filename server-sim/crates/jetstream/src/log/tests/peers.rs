@@ -1,6 +1,6 @@
 //! Three servers that keep three copies.
 
-use super::super::place;
+use super::super::lsn;
 use super::*;
 use hstream_store::ShardId;
 use hstream_testkit::sample;
@@ -198,10 +198,11 @@ async fn a_lane_that_is_moved_by_hand_loses_nothing() {
     let stop = CancellationToken::new();
     let writing = write(nodes.clone(), &stop);
     let update = async |copies: u32| {
-        lane.wire.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(copies)).await.unwrap();
+        lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(copies)).await.unwrap();
         // The names of the servers that follow, once no change is under way.
         eventually("the copies are there", SOON, || async {
-            let info = lane.wire.api_once(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.ok()?;
+            let info =
+                lane.jetstream.api_once(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.ok()?;
             let cluster = info.get("cluster")?;
             let others = cluster["replicas"].as_array().cloned().unwrap_or_default();
             let settled = others.len() + 1 == copies as usize
@@ -256,7 +257,7 @@ async fn a_node_starts_without_the_only_server_that_has_some_shards() {
     {
         assert!(matches!(refused, Err(StoreError::Unreachable(_))), "{refused:?}");
     }
-    let remembered = place::lsn(place::seq(kept.lsn) + 500, 0);
+    let remembered = lsn::lsn(lsn::seq(kept.lsn) + 500, 0);
     node.outgrow(&[(1, remembered)]).await.unwrap();
     nats.restart(only).unwrap();
     let next = eventually("it is back", SOON, || async { node.append(1, batch("next")).await.ok() }).await;

@@ -46,7 +46,7 @@ async fn readers_that_catch_up_are_not_cut_off_by_the_servers() {
         count
     });
     assert_eq!(join_all(read).await, vec![BATCHES; SHARDS as usize]);
-    let connects = far.engine.wire.reads.client().statistics().connects.load(Ordering::Relaxed);
+    let connects = far.engine.jetstream.reads.client().statistics().connects.load(Ordering::Relaxed);
     assert_eq!(connects, 1, "{}", nats.last_words(0).unwrap());
 }
 
@@ -60,6 +60,6 @@ async fn reads_that_are_given_up_take_their_room_until_they_have_come() {
         let _ = tokio::time::timeout(Duration::from_millis(5 + round), join_all(reads)).await;
     }
     assert_eq!(far.read(1, FIRST_LSN, limits).await.unwrap().batches.len(), BATCHES);
-    let connects = far.engine.wire.reads.client().statistics().connects.load(Ordering::Relaxed);
+    let connects = far.engine.jetstream.reads.client().statistics().connects.load(Ordering::Relaxed);
     assert_eq!(connects, 1, "{}", nats.last_words(0).unwrap());
 }

@@ -1,6 +1,6 @@
 //! Stamps of producers as they are written down and read back.
 
-use super::super::place;
+use super::super::lsn;
 use super::*;
 use futures::future::join_all;
 use hstream_store::producer_table::ProducerTable;
@@ -100,7 +100,7 @@ async fn stamps_are_read_back_without_reading_everything_behind_them() {
         assert!(all.iter().all(Result::is_ok), "{:?}", all[0]);
     }
     let next = world.node().await;
-    let read = || next.engine.wire.reads.client().statistics().in_bytes.load(Ordering::Relaxed);
+    let read = || next.engine.jetstream.reads.client().statistics().in_bytes.load(Ordering::Relaxed);
     let before = read();
     assert_eq!(next.append(1, stamped("a", 9, 0, 0)).await, Ok(Appended { repeat: true, ..stored }));
     let bytes = read() - before;
@@ -119,13 +119,13 @@ async fn stamps_that_were_read_back_are_written_down() {
     let next = world.node().await;
     assert_eq!(next.append(1, stamped("a", 9, 0, 0)).await, Ok(Appended { repeat: true, ..stored }));
     next.append(1, batch("x")).await.unwrap();
-    next.engine.cover_quiet(Duration::ZERO).await;
+    next.engine.snapshot_idle_shards(Duration::ZERO).await;
     next.close().await;
     // As the servers do it by themselves.
     let last = world.node().await;
     let shard = last.engine.directory.find(1).unwrap();
-    let stream = last.engine.wire.context().get_stream(&shard.lane.stream).await.unwrap();
-    stream.delete_message(place::seq(stored.lsn)).await.unwrap();
+    let stream = last.engine.jetstream.context().get_stream(&shard.lane.stream).await.unwrap();
+    stream.delete_message(lsn::seq(stored.lsn)).await.unwrap();
     let goes_on = last.append(1, stamped("b", 9, 0, 1)).await;
     assert!(goes_on.is_ok(), "{goes_on:?}");
 }
@@ -137,7 +137,7 @@ async fn stamps_that_outlived_their_frames_do_not_hide_later_ones() {
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
     let first = log.append(1, stamped("a", 9, 0, 0)).await.unwrap();
-    let lost = place::lsn(place::seq(first.lsn) + 300, 0);
+    let lost = lsn::lsn(lsn::seq(first.lsn) + 300, 0);
     let mut table = ProducerTable::default();
     table.record(&ProducerStamp { id: 9, epoch: 0, sequence: 1 }, lost, 1, u64::MAX);
     for (subject, payload) in log.engine.snapshots.messages(1, lost, &table) {

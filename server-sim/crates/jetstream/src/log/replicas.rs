@@ -1,10 +1,10 @@
 //! The copies of the lanes: which server has one, as the servers say, and which are missing.
 
-use super::answers::ApiFailure;
-use super::arrivals::Arrivals;
+use super::demux::Demux;
 use super::engine::Engine;
 use super::lane::{Lane, LaneId};
-use super::replica_status::{Copies, Fault, Place};
+use super::replica_status::{Fault, ReplicaHealth, ReplicaStatus};
+use super::responses::ApiFailure;
 use super::settings::LogSettings;
 use hstream_store::{MissingCopies, ShardId, ShardSpec};
 use serde_json::json;
@@ -15,9 +15,9 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// What is missing is told after so many pauses between two looks. Until then another server takes the lead, or a copy catches up.
-const PAUSES: u32 = 2;
+const GRACE_INTERVALS: u32 = 2;
 /// How long the creation of a shard waits to hear whether its lane can be reached.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 impl LogSettings {
     /// Copies of a new shard.
     pub(super) fn copies(&self, chosen: Option<u32>) -> u32 {
@@ -34,9 +34,9 @@ impl Lane {
     ///
     /// # Errors
     /// What the servers say, or that they do not answer: mostly because none of those that have it leads it.
-    pub async fn place(&self) -> Result<Place, ApiFailure> {
-        let info = self.wire.api_once(&format!("STREAM.INFO.{}", self.stream), &json!({})).await?;
-        Ok(Place::of(&info))
+    pub async fn place(&self) -> Result<ReplicaStatus, ApiFailure> {
+        let info = self.jetstream.api_once(&format!("STREAM.INFO.{}", self.stream), &json!({})).await?;
+        Ok(ReplicaStatus::of(&info))
     }
 
     #[cfg(test)]
@@ -49,7 +49,7 @@ impl Lane {
         if self.copies.lock().fault.as_ref().is_some_and(|fault| !fault.is_reachable) {
             return true;
         }
-        match timeout(ANSWERS_WITHIN, self.place()).await {
+        match timeout(STATUS_TIMEOUT, self.place()).await {
             // It is created with its first shard.
             Ok(Err(failure)) if failure.is_no_stream() => false,
             found => !self.note(found.ok().and_then(Result::ok)),
@@ -57,12 +57,12 @@ impl Lane {
     }
 
     /// Remembers what a look has found; whether the lane can be reached.
-    fn note(&self, found: Option<Place>) -> bool {
+    fn note(&self, found: Option<ReplicaStatus>) -> bool {
         let mut copies = self.copies.lock();
         let wanted = self.id.replicas as usize;
         let (is_reachable, servers) = match found.filter(|place| place.leader.is_some()) {
             None => (false, copies.servers.clone()),
-            Some(Place { servers, missing, copies: count, .. }) => {
+            Some(ReplicaStatus { servers, missing, copies: count, .. }) => {
                 // A new lane with one copy begins with more.
                 if count == wanted {
                     copies.servers = servers;
@@ -80,7 +80,7 @@ impl Lane {
     }
 
     /// Looks how its copies are. Gives it more if it was created while too few servers were there.
-    async fn look(&self, is_followed: bool) {
+    async fn check_replicas(&self, is_followed: bool) {
         let found = match self.place().await {
             // It has no shard yet, and was asked for while the servers did not answer.
             Err(failure) if failure.is_no_stream() && !is_followed => {
@@ -92,7 +92,7 @@ impl Lane {
         let configured = found.as_ref().filter(|place| place.leader.is_some()).map(|place| place.configured);
         self.note(found);
         if configured.is_some_and(|configured| configured < u64::from(self.id.replicas)) {
-            let raised = self.wire.raise_copies(&self.stream, self.id.replicas).await;
+            let raised = self.jetstream.raise_replicas(&self.stream, self.id.replicas).await;
             if let Err(failure) = raised {
                 tracing::debug!(stream = self.stream, "it gets no further copies yet: {failure}");
             }
@@ -122,9 +122,9 @@ impl Engine {
     /// Shards whose copies have been missing for a while.
     pub fn missing_copies(&self) -> Vec<MissingCopies> {
         let mut missing: BTreeMap<LaneId, MissingCopies> = BTreeMap::new();
-        let settled = self.settings.copies_interval.saturating_mul(PAUSES);
-        for arrivals in self.directory.lanes.all() {
-            let lane = &arrivals.lane;
+        let settled = self.settings.copies_interval.saturating_mul(GRACE_INTERVALS);
+        for demux in self.directory.lanes.all() {
+            let lane = &demux.lane;
             if let Some(fault) =
                 lane.copies.lock().fault.as_ref().filter(|fault| fault.since.elapsed() >= settled)
             {
@@ -153,17 +153,16 @@ pub(super) async fn watch(engine: Weak<Engine>, interval: Duration, end: Cancell
         }
         let Some(engine) = engine.upgrade() else { return };
         // Without a connection it is this node that is away.
-        if !engine.wire.is_connected() {
+        if !engine.jetstream.is_connected() {
             continue;
         }
         let lanes = engine.directory.lanes.all();
-        let is_watched = |arrivals: &&Arc<Arrivals>| {
-            arrivals.followed.initialized() || arrivals.lane.copies.lock().fault.is_some()
-        };
+        let is_watched =
+            |demux: &&Arc<Demux>| demux.followed.initialized() || demux.lane.copies.lock().fault.is_some();
         let looks = lanes
             .iter()
             .filter(is_watched)
-            .map(|arrivals| arrivals.lane.look(arrivals.followed.initialized()));
+            .map(|demux| demux.lane.check_replicas(demux.followed.initialized()));
         let looks = futures::future::join_all(looks);
         tokio::select! {
             () = end.cancelled() => return,

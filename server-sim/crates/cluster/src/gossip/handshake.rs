@@ -3,8 +3,8 @@
 //! Strangers part here, with a sentence about what is different. With a key nobody can pretend to be a node: the proof
 //! covers everything that was said, and the answer's covers the nonce of the question.
 
+use super::envelope::{ClusterIdentity, Run};
 use super::refusal::Refusal;
-use super::seal::{Circle, Run};
 use crate::NodeId;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstreamdb_proto::internal::{HelloRequest, HelloResponse, Introduction};
@@ -12,23 +12,23 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes of a nonce.
-const NONCE: usize = 16;
+const NONCE_BYTES: usize = 16;
 /// Longest name of a cluster that is looked at.
-const MAX_NAME: usize = 256;
+const MAX_CLUSTER_NAME_LEN: usize = 256;
 
-const QUESTION: &[u8] = b"HStG question";
-const ANSWER: &[u8] = b"HStG answer";
+const REQUEST_LABEL: &[u8] = b"HStG question";
+const RESPONSE_LABEL: &[u8] = b"HStG answer";
 
 /// A node as it introduces itself.
 #[derive(Debug)]
-pub struct Myself {
+pub struct LocalIdentity {
     id: NodeId,
     first_generation: u64,
     generation: AtomicU64,
     internal: SocketAddr,
     cluster_name: String,
     store_id: u128,
-    circle: Circle,
+    cluster_identity: ClusterIdentity,
 }
 
 /// A node of the same cluster that introduced itself.
@@ -42,7 +42,7 @@ pub struct Peer {
 
 /// Why somebody who introduced itself is none of us.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stranger {
+pub struct HandshakeError {
     /// Why, in short.
     pub why: Refusal,
     /// Its number, as it says.
@@ -51,12 +51,18 @@ pub struct Stranger {
     pub difference: String,
 }
 
-impl Myself {
+impl LocalIdentity {
     /// This run of this node, gossiping at `internal`, of that cluster over that store.
-    pub fn new(me: Run, internal: SocketAddr, cluster_name: String, store_id: u128, circle: Circle) -> Self {
+    pub fn new(
+        me: Run,
+        internal: SocketAddr,
+        cluster_name: String,
+        store_id: u128,
+        cluster_identity: ClusterIdentity,
+    ) -> Self {
         let Run { id, generation: first_generation } = me;
         let generation = AtomicU64::new(first_generation);
-        Myself { id, first_generation, generation, internal, cluster_name, store_id, circle }
+        LocalIdentity { id, first_generation, generation, internal, cluster_name, store_id, cluster_identity }
     }
 
     /// Which run of which node it is now.
@@ -75,36 +81,40 @@ impl Myself {
     }
 
     /// The question, with a nonce that was never used before.
-    pub fn ask(&self, nonce: [u8; NONCE]) -> HelloRequest {
+    pub fn ask(&self, nonce: [u8; NONCE_BYTES]) -> HelloRequest {
         let from = self.introduction();
-        let proof = self.prove(&statement(QUESTION, &from, "", &nonce));
+        let proof = self.prove(&statement(REQUEST_LABEL, &from, "", &nonce));
         HelloRequest { from: Some(from), nonce: Bytes::copy_from_slice(&nonce), proof }
     }
 
     /// Who asks.
     ///
     /// # Errors
-    /// [`Stranger`].
-    pub fn hear(&self, question: &HelloRequest) -> Result<Peer, Stranger> {
+    /// [`HandshakeError`].
+    pub fn hear(&self, question: &HelloRequest) -> Result<Peer, HandshakeError> {
         let from = question.from.as_ref();
-        self.recognize(from, &question.proof, |from| statement(QUESTION, from, "", &question.nonce))
+        self.recognize(from, &question.proof, |from| statement(REQUEST_LABEL, from, "", &question.nonce))
     }
 
     /// The answer to a question; `taken_by` is where another living node has the asking one's number.
     pub fn answer(&self, question: &HelloRequest, taken_by: Option<SocketAddr>) -> HelloResponse {
         let from = self.introduction();
         let taken_by = taken_by.map(|address| address.to_string()).unwrap_or_default();
-        let proof = self.prove(&statement(ANSWER, &from, &taken_by, &question.nonce));
+        let proof = self.prove(&statement(RESPONSE_LABEL, &from, &taken_by, &question.nonce));
         HelloResponse { from: Some(from), taken_by, proof }
     }
 
     /// Who answers the question with this nonce.
     ///
     /// # Errors
-    /// [`Stranger`].
-    pub fn hear_answer(&self, answer: &HelloResponse, nonce: [u8; NONCE]) -> Result<Peer, Stranger> {
+    /// [`HandshakeError`].
+    pub fn hear_answer(
+        &self,
+        answer: &HelloResponse,
+        nonce: [u8; NONCE_BYTES],
+    ) -> Result<Peer, HandshakeError> {
         let from = answer.from.as_ref();
-        self.recognize(from, &answer.proof, |from| statement(ANSWER, from, &answer.taken_by, &nonce))
+        self.recognize(from, &answer.proof, |from| statement(RESPONSE_LABEL, from, &answer.taken_by, &nonce))
     }
 
     fn introduction(&self) -> Introduction {
@@ -115,12 +125,12 @@ impl Myself {
             address: self.internal.to_string(),
             cluster: self.cluster_name.clone(),
             store: Bytes::copy_from_slice(&self.store_id.to_be_bytes()),
-            keyed: self.circle.has_key(),
+            keyed: self.cluster_identity.has_key(),
         }
     }
 
     fn prove(&self, statement: &[u8]) -> Bytes {
-        self.circle.prove(statement).map(|proof| Bytes::copy_from_slice(&proof)).unwrap_or_default()
+        self.cluster_identity.prove(statement).map(|proof| Bytes::copy_from_slice(&proof)).unwrap_or_default()
     }
 
     fn recognize(
@@ -128,16 +138,16 @@ impl Myself {
         from: Option<&Introduction>,
         proof: &[u8],
         statement: impl FnOnce(&Introduction) -> Bytes,
-    ) -> Result<Peer, Stranger> {
+    ) -> Result<Peer, HandshakeError> {
         let id = NodeId(from.map(|from| from.id).unwrap_or_default());
-        let stranger = |why: Refusal, difference: String| Stranger { why, id, difference };
+        let stranger = |why: Refusal, difference: String| HandshakeError { why, id, difference };
         let internal = from.and_then(|from| from.address.parse::<SocketAddr>().ok());
         let (Some(from), Some(internal)) = (from, internal) else {
             let text = "did not introduce itself; it runs another release, or is no node";
             return Err(stranger(Refusal::Malformed, text.to_owned()));
         };
         if from.cluster != self.cluster_name {
-            let theirs: String = from.cluster.chars().take(MAX_NAME).collect();
+            let theirs: String = from.cluster.chars().take(MAX_CLUSTER_NAME_LEN).collect();
             return Err(stranger(
                 Refusal::OtherCluster,
                 format!(
@@ -155,10 +165,10 @@ impl Myself {
                     .to_owned(),
             ));
         }
-        let key = match (from.keyed, self.circle.has_key()) {
+        let key = match (from.keyed, self.cluster_identity.has_key()) {
             (false, true) => Some((Refusal::NoKey, "has no gossip key and this node has one")),
             (true, false) => Some((Refusal::UnexpectedKey, "has a gossip key and this node has none")),
-            _ if !self.circle.is_proven(&statement(from), proof) => {
+            _ if !self.cluster_identity.is_proven(&statement(from), proof) => {
                 Some((Refusal::WrongKey, "has another gossip key than this node"))
             }
             _ => None,
@@ -190,11 +200,17 @@ mod tests {
     use super::super::key::GossipKey;
     use super::*;
 
-    fn node(id: u32, cluster: &str, store: u128, key: Option<u8>) -> Myself {
+    fn node(id: u32, cluster: &str, store: u128, key: Option<u8>) -> LocalIdentity {
         let key = key.map(|byte| GossipKey::new(&[byte; 16]).unwrap());
         let run = Run { id: NodeId(id), generation: u64::from(id) * 100 };
-        let circle = Circle::new(cluster, store, key.as_ref());
-        Myself::new(run, SocketAddr::from(([10, 0, 0, 1], 6571)), cluster.to_owned(), store, circle)
+        let cluster_identity = ClusterIdentity::new(cluster, store, key.as_ref());
+        LocalIdentity::new(
+            run,
+            SocketAddr::from(([10, 0, 0, 1], 6571)),
+            cluster.to_owned(),
+            store,
+            cluster_identity,
+        )
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Giving resources to other nodes: all of them before a planned stop, some to nodes that have less.
 
-use super::keeper::Fitness;
-use super::owners::State;
+use super::owners::OwnershipState;
 use super::placement::place_resource;
 use super::record::OwnerRecord;
 use super::resource::Resource;
+use super::resource_handler::Fitness;
 use crate::NodeId;
 use futures::stream::{self, StreamExt as _};
 use hstream_store::{Expect, StoreError};
@@ -15,13 +15,13 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 /// A node with more than its share gives some of it away this often …
-const SPREAD_EVERY: Duration = Duration::from_secs(5);
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// … so that it has its share after so many times, however much it has.
-const ROUNDS: usize = 8;
+const REBALANCE_ROUNDS: usize = 8;
 /// Resources given away at the same time.
-const GIVEN_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_HANDOVERS: usize = 16;
 /// Longest wait for what serves a resource to write what is to be kept.
-const LET_GO: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a node has too much.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Surplus {
     /// Whether something is to be given away, and how much of it now. It begins when there is clearly too much.
     fn goes_on(&self, pace: &mut usize) -> bool {
         if *pace > 0 || self.busy > 0 {
-            *pace = self.idle.div_ceil(ROUNDS).max(*pace);
+            *pace = self.idle.div_ceil(REBALANCE_ROUNDS).max(*pace);
         }
         *pace > 0
     }
@@ -99,10 +99,10 @@ pub(super) struct Movable {
     pub(super) takers: Vec<NodeId>,
 }
 
-impl State {
+impl OwnershipState {
     /// Gives resources away once this node has clearly more than its share, until it has no more than that.
     pub(super) async fn spread(&self) {
-        let mut round = interval_at(Instant::now() + SPREAD_EVERY, SPREAD_EVERY);
+        let mut round = interval_at(Instant::now() + REBALANCE_INTERVAL, REBALANCE_INTERVAL);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // How much moves in a round; 0 while nothing has to.
         let mut pace = 0;
@@ -139,7 +139,7 @@ impl State {
                 Err(error) => tracing::warn!(%resource, %to, %error, "cannot be given to another node"),
             }
         });
-        given.buffer_unordered(GIVEN_AT_ONCE).collect::<Vec<()>>().await;
+        given.buffer_unordered(MAX_CONCURRENT_HANDOVERS).collect::<Vec<()>>().await;
     }
 
     /// What this node owns and cannot serve while others can, and where it goes.
@@ -155,14 +155,14 @@ impl State {
     fn movable(&self, takers: &[NodeId]) -> impl Iterator<Item = Movable> {
         let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
         mine.into_iter().filter(|resource| self.may_move(resource)).map(|resource| Movable {
-            idle: self.keeper(resource.kind).is_none_or(|keeper| keeper.is_idle(&resource.id)),
+            idle: self.handler(resource.kind).is_none_or(|handler| handler.is_idle(&resource.id)),
             takers: self.able(&resource, takers),
             resource,
         })
     }
 
     fn may_move(&self, resource: &Resource) -> bool {
-        self.keeper(resource.kind).is_none_or(|keeper| keeper.may_move(&resource.id))
+        self.handler(resource.kind).is_none_or(|handler| handler.may_move(&resource.id))
     }
 
     /// Those of these nodes that can serve a resource.
@@ -191,7 +191,7 @@ impl State {
                     tracing::warn!(%resource, %to, %error, "cannot be given to another node; it takes it when this one has left");
                 }
             });
-            given.buffer_unordered(GIVEN_AT_ONCE).collect::<Vec<()>>().await;
+            given.buffer_unordered(MAX_CONCURRENT_HANDOVERS).collect::<Vec<()>>().await;
         };
         if tokio::time::timeout(patience, all).await.is_err() {
             tracing::warn!(
@@ -203,27 +203,27 @@ impl State {
     /// Gives a resource of ours to another node, which can serve it at once.
     pub(super) async fn hand_over(&self, resource: &Resource, to: NodeId) -> Result<(), StoreError> {
         self.leaving().insert(resource.clone(), to);
-        let _stays = Leaving { state: self, resource };
+        let _stays = HandoverGuard { state: self, resource };
         let held = self.claims().get(resource).cloned();
-        let keeper = self.keeper(resource.kind);
+        let handler = self.handler(resource.kind);
         if let Some(claim) = &held {
-            if let Some(keeper) = &keeper {
-                keeper.finish(&resource.id).await;
+            if let Some(handler) = &handler {
+                handler.finish(&resource.id).await;
             }
             // Once the claim has ended nothing leaves; what is to be kept can be written until the record changes.
-            let settled = tokio::time::timeout(LET_GO, self.settle(claim)).await;
+            let settled = tokio::time::timeout(RELEASE_TIMEOUT, self.settle(claim)).await;
             if !matches!(settled, Ok(Ok(()))) {
                 tracing::debug!(%resource, "moves although it is not known what was written last");
             }
             self.end(claim);
-            if let Some(keeper) = &keeper
-                && tokio::time::timeout(LET_GO, keeper.let_go(&resource.id)).await.is_err()
+            if let Some(handler) = &handler
+                && tokio::time::timeout(RELEASE_TIMEOUT, handler.let_go(&resource.id)).await.is_err()
             {
                 tracing::warn!(%resource, "moves before its last acknowledgements were written");
             }
         }
         let key = resource.key();
-        self.in_turn(resource, async |_: &Notify| {
+        self.with_write_lock(resource, async |_: &Notify| {
             let Some((record, version)) =
                 self.stored(&key).await?.filter(|(record, _)| record.node == self.me())
             else {
@@ -245,12 +245,12 @@ impl State {
 }
 
 /// Ends a hand-over, however it ends.
-struct Leaving<'a> {
-    state: &'a State,
+struct HandoverGuard<'a> {
+    state: &'a OwnershipState,
     resource: &'a Resource,
 }
 
-impl Drop for Leaving<'_> {
+impl Drop for HandoverGuard<'_> {
     fn drop(&mut self) {
         self.state.leaving().remove(self.resource);
     }
@@ -371,7 +371,7 @@ mod tests {
                     has.get_mut(&to).unwrap().push(thing);
                 }
                 rounds += 1;
-                prop_assert!(rounds <= ROUNDS + 3, "{rounds} rounds of five seconds");
+                prop_assert!(rounds <= REBALANCE_ROUNDS + 3, "{rounds} rounds of five seconds");
             }
             prop_assert!(has.values().all(|things| things.len() <= share + share / 10 + takers.len()));
         }

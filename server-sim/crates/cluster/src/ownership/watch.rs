@@ -1,7 +1,7 @@
 //! Following the leases and the owner records of others.
 
 use super::claim::Claim;
-use super::owners::State;
+use super::owners::OwnershipState;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
 use hstream_store::{Expect, MetaChange, MetaWatch, Seen, StoreError, background};
@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// Pause after the store failed.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-impl State {
+impl OwnershipState {
     /// Follows leases and owner records as long as the node lives.
     pub(super) async fn follow(self: Arc<Self>, mut leases: MetaWatch, mut owners: MetaWatch) {
         let mut terms = self.session.terms();
@@ -30,7 +30,7 @@ impl State {
                     Some(Seen::Missed) => {
                         while let Err(error) = self.leases.list(&*self.meta).await {
                             tracing::debug!(%error, "cannot list the leases, trying again");
-                            tokio::time::sleep(RETRY).await;
+                            tokio::time::sleep(RETRY_DELAY).await;
                         }
                     }
                     None => return,
@@ -64,11 +64,11 @@ impl State {
         };
         self.compare_one(&resource, record.as_ref(), change.version);
         if record.is_some_and(|record| record.node == self.me() && record.session.is_none())
-            && let Some(keeper) = self.keeper(resource.kind)
+            && let Some(handler) = self.handler(resource.kind)
         {
-            keeper.look();
+            handler.look();
         }
-        if let Some(turn) = self.turns().get(&resource) {
+        if let Some(turn) = self.write_locks().get(&resource) {
             turn.news.notify_one();
         }
     }
@@ -92,7 +92,7 @@ impl State {
         loop {
             let term = self.session.term();
             let done = self
-                .in_turn(&resource, async |_: &Notify| {
+                .with_write_lock(&resource, async |_: &Notify| {
                     let Some((record, version)) = self.stored(&key).await? else { return Ok(()) };
                     let ours = |previous: &Holder| self.is_ours(previous, &term);
                     if !record.previous.as_ref().is_some_and(ours) || self.held(&resource).is_some() {
@@ -108,7 +108,7 @@ impl State {
             match done {
                 Err(error) if term.is_valid() => {
                     tracing::debug!(%resource, %error, "cannot say that this was let go, trying again");
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Ok(()) | Err(_) => return,
             }
@@ -119,7 +119,7 @@ impl State {
     async fn compare_all(self: &Arc<Self>) {
         while let Err(error) = self.table.fresh().await {
             tracing::debug!(%error, "cannot list the owner records, trying again");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         let known = self.table().records().clone();
         let mut held: HashMap<Resource, Claim> = self.claims().clone();
@@ -133,7 +133,7 @@ impl State {
                 self.end(&claim);
             }
         }
-        for turn in self.turns().values() {
+        for turn in self.write_locks().values() {
             turn.news.notify_one();
         }
     }

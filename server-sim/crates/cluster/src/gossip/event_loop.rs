@@ -1,9 +1,9 @@
 //! The task that owns the membership: it alone reads the socket, the inbox and the clock.
 
-use super::exchange::Visitor;
+use super::envelope::{EnvelopeCodec, Kind, MAX_DATAGRAM, Run};
 use super::inbox::Message;
+use super::push_pull::SyncClient;
 use super::refusal::{Refusal, Refusals};
-use super::seal::{Kind, MAX_DATAGRAM, Run, Seal};
 use super::timers::Timers;
 use crate::Members;
 use crate::net::Datagrams;
@@ -21,23 +21,23 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Datagrams and messages that are taken before timers get their turn.
-const DATAGRAMS_AT_A_TIME: usize = 256;
-const MESSAGES_AT_A_TIME: usize = 16;
+const MAX_DATAGRAMS_PER_POLL: usize = 256;
+const MAX_MESSAGES_PER_POLL: usize = 16;
 /// How long sending what one input asks for may hold up everything; the rest is lost then, as datagrams may be.
-const SEND_WITHIN: Duration = Duration::from_millis(20);
+const SEND_TIMEOUT: Duration = Duration::from_millis(20);
 /// Pause after the socket failed.
-const SOCKET_PAUSE: Duration = Duration::from_millis(20);
+const SOCKET_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Visits that are under way at a time; when there are more, the next round has to do.
-const VISITS: usize = 8;
+const MAX_CONCURRENT_SYNCS: usize = 8;
 /// Who goes says so that often, since datagrams get lost.
-const GOODBYES: usize = 3;
-const GOODBYE_PAUSE: Duration = Duration::from_millis(30);
+const LEAVE_ANNOUNCEMENTS: usize = 3;
+const LEAVE_INTERVAL: Duration = Duration::from_millis(30);
 
 /// What the task has and what it shares.
 #[derive(Debug)]
-pub(super) struct Owner {
+pub(super) struct EventLoop {
     pub(super) membership: Membership,
-    pub(super) seal: Seal,
+    pub(super) codec: EnvelopeCodec,
     pub(super) socket: Datagrams,
     pub(super) session: Arc<Session>,
     pub(super) inbox: mpsc::Receiver<Message>,
@@ -47,16 +47,16 @@ pub(super) struct Owner {
     pub(super) counted: SwimStats,
     pub(super) stats: Arc<Mutex<SwimStats>>,
     pub(super) refusals: Arc<Refusals>,
-    pub(super) visitor: Arc<Visitor>,
+    pub(super) sync_client: Arc<SyncClient>,
     pub(super) visits: Arc<Semaphore>,
     pub(super) stop: CancellationToken,
     pub(super) lost: Notice,
     pub(super) doubles: Notice,
 }
 
-impl Owner {
-    pub(super) fn places_for_visits() -> Arc<Semaphore> {
-        Arc::new(Semaphore::new(VISITS))
+impl EventLoop {
+    pub(super) fn sync_permits() -> Arc<Semaphore> {
+        Arc::new(Semaphore::new(MAX_CONCURRENT_SYNCS))
     }
 
     /// Runs until the node leaves or is dropped.
@@ -69,19 +69,19 @@ impl Owner {
     }
 
     async fn work(&mut self, first: Output) {
-        self.carry_out(first).await;
+        self.apply_output(first).await;
         // One byte more than the largest: a datagram that fills it is too large.
         let mut buffer = [0; MAX_DATAGRAM + 1];
         loop {
             // What has come goes first: the timer that says that an answer is missing must not overtake the answer. After
             // a pause of the whole process both are due.
-            for _ in 0..DATAGRAMS_AT_A_TIME {
+            for _ in 0..MAX_DATAGRAMS_PER_POLL {
                 let Some(Ok((length, from))) = self.socket.recv_from(&mut buffer).now_or_never() else {
                     break;
                 };
                 self.datagram(buffer.get(..length).unwrap_or_default(), from).await;
             }
-            for _ in 0..MESSAGES_AT_A_TIME {
+            for _ in 0..MAX_MESSAGES_PER_POLL {
                 let Ok(message) = self.inbox.try_recv() else { break };
                 if self.message(message).await {
                     return;
@@ -104,7 +104,7 @@ impl Owner {
                     }
                     Err(error) => {
                         tracing::debug!(%error, "the gossip socket failed to receive");
-                        tokio::time::sleep(SOCKET_PAUSE).await;
+                        tokio::time::sleep(SOCKET_RETRY_DELAY).await;
                     }
                 },
                 message = self.inbox.recv() => match message {
@@ -125,7 +125,7 @@ impl Owner {
             return self.refusals.note(Refusal::TooLarge, None, from);
         }
         let packet = Bytes::copy_from_slice(bytes);
-        match self.seal.open(Kind::Datagram, &packet, Instant::now()) {
+        match self.codec.open(Kind::Datagram, &packet, Instant::now()) {
             Ok(opened) => {
                 self.session.heard();
                 if !self.handle(Input::Packet(&opened.content)).await {
@@ -141,7 +141,7 @@ impl Owner {
         // Whoever does not wait for the answer any more is gone; there is nobody to tell.
         match message {
             Message::Push { to, reply } => {
-                let _ = reply.send(self.all_we_know(Kind::Push, to));
+                let _ = reply.send(self.encode_state(Kind::Push, to));
             }
             Message::Pull { packet, from, reply } => {
                 let merged = self.merge(Kind::Pull, &packet, from).await;
@@ -149,13 +149,13 @@ impl Owner {
             }
             Message::Exchange { packet, from, reply } => {
                 let merged = self.merge(Kind::Push, &packet, from).await;
-                let _ = reply.send(merged.map(|sender| self.all_we_know(Kind::Pull, sender)));
+                let _ = reply.send(merged.map(|sender| self.encode_state(Kind::Pull, sender)));
             }
             Message::Phase(phase) => {
                 self.handle(Input::Phase(phase)).await;
             }
             Message::Generation(generation) => {
-                self.seal.renew(generation);
+                self.codec.renew(generation);
                 self.handle(Input::Generation(generation)).await;
             }
             Message::SessionOver(node, generation) => {
@@ -174,7 +174,7 @@ impl Owner {
     }
 
     async fn merge(&mut self, kind: Kind, packet: &Bytes, from: SocketAddr) -> Result<Run, Refusal> {
-        let opened = self.seal.open(kind, packet, Instant::now()).map_err(|refused| {
+        let opened = self.codec.open(kind, packet, Instant::now()).map_err(|refused| {
             self.refusals.note(refused.why, refused.sender, from);
             refused.why
         })?;
@@ -186,30 +186,30 @@ impl Owner {
         Ok(opened.from)
     }
 
-    fn all_we_know(&mut self, kind: Kind, to: Run) -> Bytes {
+    fn encode_state(&mut self, kind: Kind, to: Run) -> Bytes {
         let records = self.membership.records();
-        self.seal.close(kind, to, &records)
+        self.codec.close(kind, to, &records)
     }
 
     /// Whether the input could be read.
     async fn handle(&mut self, input: Input<'_>) -> bool {
         let before = self.counted.malformed;
         let output = self.membership.handle(input, Instant::now().into_std());
-        self.carry_out(output).await;
+        self.apply_output(output).await;
         self.counted.malformed == before
     }
 
-    async fn carry_out(&mut self, output: Output) {
+    async fn apply_output(&mut self, output: Output) {
         let now = Instant::now();
         for (after, token) in output.timers {
             self.timers.add(now + after, token);
         }
         self.send(&output.packets).await;
         for peer in output.push_pull {
-            self.visit(peer.internal);
+            self.sync(peer.internal);
         }
         for event in output.events {
-            self.tell(event);
+            self.log_event(event);
         }
         if output.members_changed {
             self.members.send_replace(self.membership.members());
@@ -219,10 +219,10 @@ impl Owner {
     }
 
     async fn send(&mut self, packets: &[Packet]) {
-        let patience = Instant::now() + SEND_WITHIN;
+        let patience = Instant::now() + SEND_TIMEOUT;
         for packet in packets {
             let to = Run { id: packet.to.id, generation: packet.to.generation };
-            let sealed = self.seal.close(Kind::Datagram, to, &packet.bytes);
+            let sealed = self.codec.close(Kind::Datagram, to, &packet.bytes);
             let sending = self.socket.send_to(&sealed, packet.to.internal);
             let lost = match tokio::time::timeout_at(patience, sending).await {
                 Ok(Ok(())) => continue,
@@ -236,21 +236,21 @@ impl Owner {
         }
     }
 
-    fn visit(&self, address: SocketAddr) {
+    fn sync(&self, address: SocketAddr) {
         let Ok(place) = self.visits.clone().try_acquire_owned() else { return };
-        let (visitor, stop) = (self.visitor.clone(), self.stop.clone());
+        let (sync_client, stop) = (self.sync_client.clone(), self.stop.clone());
         background::spawn(async move {
             let _place = place;
             tokio::select! {
                 () = stop.cancelled() => {}
-                outcome = visitor.visit(address) => if let Err(failure) = outcome {
+                outcome = sync_client.sync(address) => if let Err(failure) = outcome {
                     tracing::debug!("nothing was exchanged with {address}: {failure}");
                 }
             }
         });
     }
 
-    fn tell(&self, event: Event) {
+    fn log_event(&self, event: Event) {
         match event {
             Event::Up(peer) => tracing::info!("{peer} is up"),
             Event::Suspect(peer) => tracing::info!("{peer} does not answer"),
@@ -273,9 +273,9 @@ impl Owner {
     async fn leave(&mut self) {
         let farewell = self.membership.handle(Input::Leave, Instant::now().into_std());
         let packets = farewell.packets.clone();
-        self.carry_out(farewell).await;
-        for _ in 1..GOODBYES {
-            tokio::time::sleep(GOODBYE_PAUSE).await;
+        self.apply_output(farewell).await;
+        for _ in 1..LEAVE_ANNOUNCEMENTS {
+            tokio::time::sleep(LEAVE_INTERVAL).await;
             self.send(&packets).await;
         }
     }

@@ -1,7 +1,7 @@
 //! Nodes that have more than others give some of it away.
 
 use super::world::World;
-use crate::ownership::{Keeper, Kind};
+use crate::ownership::{Kind, ResourceHandler};
 use crate::{MemberState, NodeId};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
@@ -40,7 +40,7 @@ struct Consumers {
 }
 
 #[async_trait::async_trait]
-impl Keeper for Consumers {
+impl ResourceHandler for Consumers {
     fn is_idle(&self, id: &str) -> bool {
         !id.ends_with(['0', '4', '8'])
     }
@@ -59,8 +59,8 @@ fn a_minute_after_a_rolling_restart_all_have_as_much_however_much_there_is() {
     let names: Vec<String> = (0..COUNT).map(|number| format!("s{number:03}")).collect();
     let consumers = Arc::new(Consumers::default());
     let keep = |world: &World, node: u32| {
-        let keeper: Weak<Consumers> = Arc::downgrade(&consumers);
-        world.node(node).ownership().unwrap().keep(Kind::Subscription, keeper);
+        let handler: Weak<Consumers> = Arc::downgrade(&consumers);
+        world.node(node).ownership().unwrap().keep(Kind::Subscription, handler);
     };
     let claims: Vec<_> = names.iter().map(|name| (world.owner(1, name).unwrap(), name)).collect();
     let claims: Vec<_> = claims.into_iter().map(|(owner, name)| world.claim(owner, name)).collect();

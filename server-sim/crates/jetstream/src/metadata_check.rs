@@ -4,18 +4,18 @@
 //! listed first and the metadata are read second: if the metadata are still missing, no other node is founding the cluster.
 
 use crate::OpenError;
-use crate::attempt::Attempt;
+use crate::attempt::AttemptError;
 use crate::connection::Connection;
 use crate::failure::ApiFailure;
 use crate::inventory::{Inventory, marker_stream, metadata_stream, producers_stream};
-use crate::log::answers::NO_STREAM;
 use crate::log::directory::LANES;
+use crate::log::responses::NO_STREAM;
 use hstream_store::MetaStore;
 use serde_json::Value;
 use tokio::time::Instant;
 
 /// Checks a store before its bucket is created or written to.
-pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), Attempt> {
+pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), AttemptError> {
     let bucket = metadata_stream(connection.name());
     if messages_in(connection, &bucket).await?.is_some_and(|messages| messages > 0) {
         return Ok(());
@@ -29,15 +29,15 @@ pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), Attempt>
         // A restore has created it and stored nothing, or it was purged.
         Some(0) => Err(refusal.into()),
         Some(_) => Ok(()),
-        None => Err(Attempt::Again(format!("the stream {bucket} is being created"))),
+        None => Err(AttemptError::Again(format!("the stream {bucket} is being created"))),
     }
 }
 
 /// Checks the content of a bucket. Running nodes go on writing leases into one that was purged.
-pub(crate) async fn check_content(connection: &Connection, meta: &dyn MetaStore) -> Result<(), Attempt> {
+pub(crate) async fn check_content(connection: &Connection, meta: &dyn MetaStore) -> Result<(), AttemptError> {
     let is_founded = async || {
         let lanes = meta.get(LANES).await;
-        lanes.map(|lanes| lanes.is_some()).map_err(|error| Attempt::Again(error.to_string()))
+        lanes.map(|lanes| lanes.is_some()).map_err(|error| AttemptError::Again(error.to_string()))
     };
     if is_founded().await? {
         return Ok(());
@@ -58,7 +58,7 @@ fn refusal(connection: &Connection, found: &Inventory) -> Option<OpenError> {
     (!found.lanes.is_empty()).then_some(OpenError::NoMetadata { url, bucket, streams })
 }
 
-async fn inventory(connection: &Connection) -> Result<Inventory, Attempt> {
+async fn inventory(connection: &Connection) -> Result<Inventory, AttemptError> {
     let failure = match Inventory::read(connection).await {
         Ok(found) => return Ok(found),
         Err(failure) => failure,
@@ -66,7 +66,7 @@ async fn inventory(connection: &Connection) -> Result<Inventory, Attempt> {
     // The user of the nodes may lack the permission to list streams. Every store that had a node has the stream of the producers.
     for stream in [producers_stream(connection.name()), marker_stream(connection.name())] {
         if messages_in(connection, &stream).await?.is_some() {
-            return Err(Attempt::Again(format!(
+            return Err(AttemptError::Again(format!(
                 "the stream {stream} exists without metadata, and the other streams cannot be listed ($JS.API.STREAM.NAMES): {failure}"
             )));
         }
@@ -75,11 +75,11 @@ async fn inventory(connection: &Connection) -> Result<Inventory, Attempt> {
 }
 
 /// Messages in a stream; `None` if it does not exist.
-async fn messages_in(connection: &Connection, stream: &str) -> Result<Option<u64>, Attempt> {
+async fn messages_in(connection: &Connection, stream: &str) -> Result<Option<u64>, AttemptError> {
     let deadline = Instant::now() + connection.timeout();
     match connection.api::<Value>(&format!("STREAM.INFO.{stream}"), &Value::Null, deadline).await {
         Ok(info) => Ok(Some(info.pointer("/state/messages").and_then(Value::as_u64).unwrap_or(0))),
         Err(ApiFailure::Refused(error)) if error.err_code == NO_STREAM => Ok(None),
-        Err(failure) => Err(Attempt::Again(failure.to_string())),
+        Err(failure) => Err(AttemptError::Again(failure.to_string())),
     }
 }

@@ -1,12 +1,12 @@
 //! What a node knows of a shard from the messages that have come by. Pure.
 
-use super::front::Front;
-use super::place::{self, NOTHING};
+use super::frame_header::FrameHeader;
+use super::lsn::{self, EMPTY_TAIL};
 use hstream_store::Lsn;
 
 /// A shard as its messages tell it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Known {
+pub struct ShardState {
     /// Sequence of its last message: what the next one has to expect. 0 before any was seen.
     pub last: u64,
     /// LSN of its last batch.
@@ -37,16 +37,24 @@ pub enum Change {
     Trim,
 }
 
-impl Default for Known {
+impl Default for ShardState {
     fn default() -> Self {
-        Known { last: 0, tail: NOTHING, time_ms: 0, marked: false, stamped: 0, trimmed: NOTHING, trim_seq: 0 }
+        ShardState {
+            last: 0,
+            tail: EMPTY_TAIL,
+            time_ms: 0,
+            marked: false,
+            stamped: 0,
+            trimmed: EMPTY_TAIL,
+            trim_seq: 0,
+        }
     }
 }
 
-impl Known {
+impl ShardState {
     /// Takes in a message. Those of a shard come in the order of their sequences, perhaps more than once, perhaps not all.
-    pub fn apply(&mut self, seq: u64, front: &Front) -> Change {
-        if let Front::Trim(up_to) = front {
+    pub fn apply(&mut self, seq: u64, frame_header: &FrameHeader) -> Change {
+        if let FrameHeader::Trim(up_to) = frame_header {
             if seq <= self.trim_seq {
                 return Change::None;
             }
@@ -54,8 +62,8 @@ impl Known {
             self.trimmed = self.trimmed.max(*up_to);
             return Change::Trim;
         }
-        if seq <= self.last || matches!(front, Front::Fence { .. }) {
-            if let Front::Frame(frame) = front
+        if seq <= self.last || matches!(frame_header, FrameHeader::Fence { .. }) {
+            if let FrameHeader::Frame(frame) = frame_header
                 && seq == self.last
             {
                 // One of our own that comes by: only now it is known when the servers took it.
@@ -65,8 +73,8 @@ impl Known {
         }
         self.last = seq;
         let before = self.stamped;
-        match front {
-            Front::Frame(frame) => {
+        match frame_header {
+            FrameHeader::Frame(frame) => {
                 if frame.first {
                     self.trimmed = self.trimmed.max(frame.prev);
                 }
@@ -77,15 +85,15 @@ impl Known {
                 self.stamped = if frame.is_stamped() { seq } else { before.max(frame.stamped) };
                 Change::Next { skipped: frame.stamped > before }
             }
-            Front::Mark(mark) => {
-                self.tail = self.tail.max(mark.tail.unwrap_or_else(|| place::lsn(seq, 0)));
+            FrameHeader::Mark(mark) => {
+                self.tail = self.tail.max(mark.tail.unwrap_or_else(|| lsn::lsn(seq, 0)));
                 self.time_ms = self.time_ms.max(mark.time_ms);
                 self.marked = true;
                 self.trimmed = self.trimmed.max(self.tail);
                 self.stamped = before.max(mark.stamped);
                 Change::Next { skipped: mark.stamped > before }
             }
-            Front::Trim(_) | Front::Fence { .. } => Change::None,
+            FrameHeader::Trim(_) | FrameHeader::Fence { .. } => Change::None,
         }
     }
 
@@ -95,29 +103,29 @@ impl Known {
             return Change::None;
         }
         (self.last, self.stamped, self.marked) = (seq, seq, false);
-        self.tail = self.tail.max(place::lsn(seq, place::PLACES - 1));
+        self.tail = self.tail.max(lsn::lsn(seq, lsn::MAX_FRAME_BATCHES - 1));
         Change::Next { skipped: true }
     }
 
     /// Whether anything was ever heard of the shard.
-    pub fn is_heard(&self) -> bool {
+    pub fn is_initialised(&self) -> bool {
         self.last != 0
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::front::{Batch, Frame, Mark};
+    use super::super::frame_header::{Batch, Frame, Mark};
     use super::*;
     use hstream_store::ProducerStamp;
 
-    fn frame(stamped: u64, stamps: bool) -> Front {
+    fn frame(stamped: u64, stamps: bool) -> FrameHeader {
         let stamp = stamps.then_some(ProducerStamp { id: 1, epoch: 0, sequence: 0 });
         let batch = Batch { len: 1, crc: 0, records: 1, stamp };
-        Front::Frame(Frame {
+        FrameHeader::Frame(Frame {
             id: 1,
             first: false,
-            prev: NOTHING,
+            prev: EMPTY_TAIL,
             prev_ms: 0,
             time_ms: 9,
             stamped,
@@ -125,54 +133,54 @@ mod tests {
         })
     }
 
-    fn mark(tail: Option<Lsn>) -> Front {
-        Front::Mark(Mark { id: 1, tail, time_ms: 4, stamped: 0 })
+    fn mark(tail: Option<Lsn>) -> FrameHeader {
+        FrameHeader::Mark(Mark { id: 1, tail, time_ms: 4, stamped: 0 })
     }
 
     #[test]
     fn frames_move_the_tail_and_marks_say_that_nothing_is_left() {
-        let mut known = Known::default();
-        assert!(!known.is_heard());
-        assert_eq!(known.apply(3, &mark(Some(NOTHING))), Change::Next { skipped: false });
-        assert_eq!((known.tail, known.trimmed, known.marked), (NOTHING, NOTHING, true));
+        let mut known = ShardState::default();
+        assert!(!known.is_initialised());
+        assert_eq!(known.apply(3, &mark(Some(EMPTY_TAIL))), Change::Next { skipped: false });
+        assert_eq!((known.tail, known.trimmed, known.marked), (EMPTY_TAIL, EMPTY_TAIL, true));
         known.apply(5, &frame(0, false));
-        assert_eq!((known.tail, known.marked, known.time_ms), (place::lsn(5, 2), false, 9));
-        known.apply(8, &mark(Some(place::lsn(5, 2))));
-        assert_eq!((known.tail, known.trimmed, known.time_ms), (place::lsn(5, 2), place::lsn(5, 2), 9));
+        assert_eq!((known.tail, known.marked, known.time_ms), (lsn::lsn(5, 2), false, 9));
+        known.apply(8, &mark(Some(lsn::lsn(5, 2))));
+        assert_eq!((known.tail, known.trimmed, known.time_ms), (lsn::lsn(5, 2), lsn::lsn(5, 2), 9));
     }
 
     #[test]
     fn the_first_frame_behind_a_mark_tells_what_the_mark_said() {
-        let mut known = Known::default();
+        let mut known = ShardState::default();
         known.apply(5, &frame(0, false));
-        let Front::Frame(next) = frame(0, false) else { unreachable!() };
-        let first = Frame { first: true, prev: place::lsn(7, 1), ..next };
-        known.apply(9, &Front::Frame(first));
-        assert_eq!((known.trimmed, known.tail), (place::lsn(7, 1), place::lsn(9, 2)));
+        let FrameHeader::Frame(next) = frame(0, false) else { unreachable!() };
+        let first = Frame { first: true, prev: lsn::lsn(7, 1), ..next };
+        known.apply(9, &FrameHeader::Frame(first));
+        assert_eq!((known.trimmed, known.tail), (lsn::lsn(7, 1), lsn::lsn(9, 2)));
     }
 
     #[test]
     fn nothing_goes_back() {
-        let mut known = Known::default();
+        let mut known = ShardState::default();
         known.apply(5, &frame(0, false));
-        known.apply(6, &Front::Trim(place::lsn(5, 1)));
+        known.apply(6, &FrameHeader::Trim(lsn::lsn(5, 1)));
         let now = known;
         assert_eq!(known.apply(5, &frame(0, false)), Change::None);
-        assert_eq!(known.apply(6, &Front::Trim(place::lsn(2, 1))), Change::None);
-        assert_eq!(known.apply(7, &Front::Trim(place::lsn(2, 1))), Change::Trim);
-        assert_eq!(known, Known { trim_seq: 7, ..now });
+        assert_eq!(known.apply(6, &FrameHeader::Trim(lsn::lsn(2, 1))), Change::None);
+        assert_eq!(known.apply(7, &FrameHeader::Trim(lsn::lsn(2, 1))), Change::Trim);
+        assert_eq!(known, ShardState { trim_seq: 7, ..now });
         // A mark that was written by somebody who knew less.
-        known.apply(9, &mark(Some(NOTHING)));
+        known.apply(9, &mark(Some(EMPTY_TAIL)));
         assert_eq!(known.tail, now.tail);
     }
 
     #[test]
     fn the_time_is_that_of_the_last_frame_as_the_servers_tell_it() {
         let at = |time_ms| {
-            let Front::Frame(frame) = frame(0, false) else { unreachable!() };
-            Front::Frame(Frame { time_ms, ..frame })
+            let FrameHeader::Frame(frame) = frame(0, false) else { unreachable!() };
+            FrameHeader::Frame(Frame { time_ms, ..frame })
         };
-        let mut known = Known::default();
+        let mut known = ShardState::default();
         for (seq, time_ms) in [(5, 9000), (5, 400), (5, 9000), (6, 9000), (7, 500), (6, 300)] {
             known.apply(seq, &at(time_ms));
         }
@@ -183,14 +191,14 @@ mod tests {
 
     #[test]
     fn a_mark_without_a_tail_stands_above_all_that_was_before() {
-        let mut known = Known::default();
+        let mut known = ShardState::default();
         known.apply(100, &mark(None));
-        assert_eq!((known.tail, known.trimmed), (place::lsn(100, 0), place::lsn(100, 0)));
+        assert_eq!((known.tail, known.trimmed), (lsn::lsn(100, 0), lsn::lsn(100, 0)));
     }
 
     #[test]
     fn stamps_that_were_missed_are_noticed_and_others_are_not_missed() {
-        let mut known = Known::default();
+        let mut known = ShardState::default();
         assert_eq!(known.apply(5, &frame(0, true)), Change::Next { skipped: false });
         assert_eq!(known.stamped, 5);
         assert_eq!(known.apply(6, &frame(5, false)), Change::Next { skipped: false });

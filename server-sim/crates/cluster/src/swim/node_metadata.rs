@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Longest description in bytes: it has to fit into one packet, beside three identities. Some fifteen listeners do.
-pub const MAX_DESCRIPTION: usize = 900;
+pub const MAX_NODE_METADATA_BYTES: usize = 900;
 /// So many descriptions of runs that nobody has heard of are kept until the next sweep.
-const MAX_STRANGERS: usize = 64;
+const MAX_UNKNOWN_RUNS: usize = 64;
 
 /// What one run of a node says about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Description {
+pub struct NodeMetadata {
     /// Who says it.
     pub id: NodeId,
     /// Which run of it.
@@ -43,10 +43,10 @@ pub struct Description {
 /// A description that does not fit into a packet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "what this node tells others about itself takes {size} bytes, more than the {MAX_DESCRIPTION} that fit into a packet; \
+    "what this node tells others about itself takes {size} bytes, more than the {MAX_NODE_METADATA_BYTES} that fit into a packet; \
      use fewer or shorter advertised listeners"
 )]
-pub struct DescriptionTooLong {
+pub struct NodeMetadataTooLong {
     /// Its length in bytes.
     pub size: usize,
 }
@@ -54,9 +54,9 @@ pub struct DescriptionTooLong {
 /// Which run of which node.
 pub(super) type Run = (NodeId, u64);
 
-impl Description {
+impl NodeMetadata {
     pub(super) fn of(member: &Member) -> Self {
-        Description {
+        NodeMetadata {
             id: member.id,
             generation: member.generation,
             counter: 0,
@@ -77,47 +77,51 @@ impl Description {
     ///
     /// # Errors
     /// It is too long.
-    pub(super) fn encode(&self) -> Result<Vec<u8>, DescriptionTooLong> {
+    pub(super) fn encode(&self) -> Result<Vec<u8>, NodeMetadataTooLong> {
         // Not reached: a vector grows.
-        let mut bytes = postcard::to_stdvec(self).map_err(|_| DescriptionTooLong { size: usize::MAX })?;
+        let mut bytes = postcard::to_stdvec(self).map_err(|_| NodeMetadataTooLong { size: usize::MAX })?;
         bytes.extend(&self.more);
-        if bytes.len() <= MAX_DESCRIPTION { Ok(bytes) } else { Err(DescriptionTooLong { size: bytes.len() }) }
+        if bytes.len() <= MAX_NODE_METADATA_BYTES {
+            Ok(bytes)
+        } else {
+            Err(NodeMetadataTooLong { size: bytes.len() })
+        }
     }
 
     /// # Errors
     /// It is none.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, NotADescription> {
-        if bytes.len() > MAX_DESCRIPTION {
-            return Err(NotADescription);
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, InvalidMetadata> {
+        if bytes.len() > MAX_NODE_METADATA_BYTES {
+            return Err(InvalidMetadata);
         }
         let (description, more) =
-            postcard::take_from_bytes::<Description>(bytes).map_err(|_| NotADescription)?;
-        Ok(Description { more: more.to_vec(), ..description })
+            postcard::take_from_bytes::<NodeMetadata>(bytes).map_err(|_| InvalidMetadata)?;
+        Ok(NodeMetadata { more: more.to_vec(), ..description })
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("not a description of a node")]
-pub(super) struct NotADescription;
+pub(super) struct InvalidMetadata;
 
 /// The newest description of every run that is known.
 #[derive(Debug, Default)]
-pub(super) struct Descriptions {
+pub(super) struct MetadataTable {
     me: Option<Run>,
     known: BTreeSet<Run>,
-    of_runs: BTreeMap<Run, Description>,
+    of_runs: BTreeMap<Run, NodeMetadata>,
     changed: bool,
     /// Runs that said they go, since the last call that took them.
     leaving: Vec<Run>,
 }
 
-impl Descriptions {
-    pub fn get(&self, run: Run) -> Option<&Description> {
+impl MetadataTable {
+    pub fn get(&self, run: Run) -> Option<&NodeMetadata> {
         self.of_runs.get(&run)
     }
 
     /// This node is another run from now on; only it describes it.
-    pub fn set_me(&mut self, description: Description) {
+    pub fn set_me(&mut self, description: NodeMetadata) {
         if let Some(before) = self.me.replace(description.run()) {
             self.of_runs.remove(&before);
         }
@@ -139,14 +143,14 @@ impl Descriptions {
     }
 
     /// Keeps a description if it is news, and tells so.
-    pub fn take(&mut self, description: Description) -> bool {
+    pub fn take(&mut self, description: NodeMetadata) -> bool {
         let run = description.run();
         if self.me == Some(run) {
             return false;
         }
         let news = match self.of_runs.get(&run) {
             Some(known) => description.counter > known.counter,
-            None => self.known.contains(&run) || self.of_runs.len() < self.known.len() + MAX_STRANGERS,
+            None => self.known.contains(&run) || self.of_runs.len() < self.known.len() + MAX_UNKNOWN_RUNS,
         };
         if news {
             if description.left {
@@ -168,17 +172,17 @@ impl Descriptions {
         std::mem::take(&mut self.leaving)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Description> {
+    pub fn iter(&self) -> impl Iterator<Item = &NodeMetadata> {
         self.of_runs.values()
     }
 }
 
 /// The descriptions as foca's handler of rumours and the membership share them. Never contended: both are in one task.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Shared(Arc<Mutex<Descriptions>>);
+pub(super) struct SharedMetadata(Arc<Mutex<MetadataTable>>);
 
-impl Shared {
-    pub fn lock(&self) -> MutexGuard<'_, Descriptions> {
+impl SharedMetadata {
+    pub fn lock(&self) -> MutexGuard<'_, MetadataTable> {
         self.0.lock()
     }
 }
@@ -196,13 +200,13 @@ impl foca::Invalidates for Key {
     }
 }
 
-impl<T> foca::BroadcastHandler<T> for Shared {
+impl<T> foca::BroadcastHandler<T> for SharedMetadata {
     type Key = Key;
-    type Error = NotADescription;
+    type Error = InvalidMetadata;
 
     /// A rumour without a sender is one that this node starts to spread itself.
-    fn receive_item(&mut self, data: &[u8], sender: Option<&T>) -> Result<Option<Key>, NotADescription> {
-        let description = Description::decode(data)?;
+    fn receive_item(&mut self, data: &[u8], sender: Option<&T>) -> Result<Option<Key>, InvalidMetadata> {
+        let description = NodeMetadata::decode(data)?;
         let key = Key { run: description.run(), counter: description.counter };
         let spread = sender.is_none() || self.lock().take(description);
         Ok(spread.then_some(key))

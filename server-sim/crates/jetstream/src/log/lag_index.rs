@@ -1,13 +1,13 @@
 //! How many records of a shard came by and when, so that it can be said how many are behind a place. Pure.
 
-use super::front::Front;
-use super::known::Known;
-use super::place;
+use super::frame_header::FrameHeader;
+use super::lsn;
+use super::shard_state::ShardState;
 use hstream_store::{Lag, Lsn};
 use std::collections::VecDeque;
 
 /// Spans that are kept. Older ones are joined, so that the newest are exact and the memory of a shard is bounded.
-const SPANS: usize = 16;
+const MAX_SPANS: usize = 16;
 
 /// Records that followed each other: those of one frame, or of several that were joined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Span {
 
 /// What was there before the first frame that came by, as the servers tell it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Past {
+pub struct Backfill {
     /// Nothing is asked about what is up to here.
     pub after: Lsn,
     /// The first frame behind that.
@@ -54,7 +54,7 @@ pub struct Past {
 
 /// The records of a shard, from some place on.
 #[derive(Debug)]
-pub struct Trail {
+pub struct LagIndex {
     /// Everything behind this LSN is here.
     after: Lsn,
     /// Append time of the batch there.
@@ -64,41 +64,50 @@ pub struct Trail {
     frames: u64,
     records: u64,
     /// It is being found out what was before.
-    pub looks_back: bool,
+    pub backfill_permits: bool,
 }
 
-impl Trail {
+impl LagIndex {
     /// One that begins at the end of a shard.
-    pub fn at(known: &Known) -> Self {
-        Trail::from(known.tail, known.time_ms)
+    pub fn at(known: &ShardState) -> Self {
+        LagIndex::from(known.tail, known.time_ms)
     }
 
     fn from(after: Lsn, after_ms: u64) -> Self {
-        Trail { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, looks_back: false }
+        LagIndex { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, backfill_permits: false }
     }
 
     /// Takes in the next message of the shard, which is `known` with it. `missed`: others may have come and gone before it.
-    pub fn came(&mut self, seq: u64, front: Option<&Front>, missed: bool, known: &Known) {
-        let Some(Front::Frame(frame)) = front else {
+    pub fn observe(
+        &mut self,
+        seq: u64,
+        frame_header: Option<&FrameHeader>,
+        missed: bool,
+        known: &ShardState,
+    ) {
+        let Some(FrameHeader::Frame(frame)) = frame_header else {
             // A mark says that nothing before it is left; a frame that cannot be read delivers no records.
-            *self = Trail { looks_back: self.looks_back, ..Trail::at(known) };
+            *self = LagIndex { backfill_permits: self.backfill_permits, ..LagIndex::at(known) };
             return;
         };
         if missed {
-            *self = Trail { looks_back: self.looks_back, ..Trail::from(frame.prev, frame.prev_ms) };
+            *self = LagIndex {
+                backfill_permits: self.backfill_permits,
+                ..LagIndex::from(frame.prev, frame.prev_ms)
+            };
         }
         let records = frame.batches.iter().map(|batch| u64::from(batch.records)).sum();
         self.frames += 1;
         self.records += records;
-        if self.spans.len() >= SPANS {
+        if self.spans.len() >= MAX_SPANS {
             self.join();
         }
-        let (first, last) = (place::lsn(seq, 0), frame.last(seq));
+        let (first, last) = (lsn::lsn(seq, 0), frame.last(seq));
         self.spans.push_back(Span { first, last, records, first_ms: frame.time_ms, last_ms: frame.time_ms });
     }
 
     /// The time of the last frame, if it is our own, is known better once it comes by.
-    pub fn settle(&mut self, known: &Known) {
+    pub fn settle(&mut self, known: &ShardState) {
         if let Some(span) = self.spans.back_mut().filter(|span| span.last == known.tail) {
             (span.first_ms, span.last_ms) =
                 (span.first_ms.min(known.time_ms), span.last_ms.min(known.time_ms));
@@ -107,7 +116,7 @@ impl Trail {
 
     /// Joins pairs in the older half.
     fn join(&mut self) {
-        let newer = self.spans.split_off(SPANS / 2);
+        let newer = self.spans.split_off(MAX_SPANS / 2);
         let joined = self.spans.make_contiguous().chunks(2).filter_map(|pair| {
             let (first, last) = (pair.first()?, pair.last()?);
             let records = pair.iter().map(|span| span.records).sum();
@@ -122,7 +131,7 @@ impl Trail {
     }
 
     /// Takes in what was before. How many records that were is estimated from those frames that are known.
-    pub fn reach_back(&mut self, past: Past) {
+    pub fn reach_back(&mut self, past: Backfill) {
         if past.after >= self.after || past.first > self.after {
             return;
         }
@@ -142,14 +151,14 @@ impl Trail {
 #[cfg(test)]
 mod tests {
     use super::super::chunk::tests::part;
-    use super::super::front::{Frame, Mark};
+    use super::super::frame_header::{Frame, Mark};
     use super::*;
 
     /// One with so many batches of two records.
-    fn frame(seq: u64, prev: u64, batches: usize, time_ms: u64) -> Front {
+    fn frame(seq: u64, prev: u64, batches: usize, time_ms: u64) -> FrameHeader {
         let mut frame = Frame::clone(&part(seq, prev, batches, 10).frame);
         frame.batches.iter_mut().for_each(|batch| batch.records = 2);
-        Front::Frame(Frame { time_ms, prev_ms: time_ms - 10, ..frame })
+        FrameHeader::Frame(Frame { time_ms, prev_ms: time_ms - 10, ..frame })
     }
 
     fn lag(records: u64, oldest_ms: u64) -> Lag {
@@ -158,37 +167,37 @@ mod tests {
 
     /// A shard whose messages come by.
     #[derive(Default)]
-    struct Follower(Known);
+    struct Follower(ShardState);
 
     impl Follower {
-        fn came(&mut self, trail: &mut Trail, seq: u64, front: &Front, missed: bool) {
-            self.0.apply(seq, front);
-            trail.came(seq, Some(front), missed, &self.0);
+        fn observe(&mut self, lag_index: &mut LagIndex, seq: u64, frame_header: &FrameHeader, missed: bool) {
+            self.0.apply(seq, frame_header);
+            lag_index.observe(seq, Some(frame_header), missed, &self.0);
         }
     }
 
     #[test]
     fn what_came_by_is_counted_exactly_also_within_a_frame() {
-        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
-        shard.came(&mut trail, 5, &frame(5, 3, 4, 1_000), true);
-        shard.came(&mut trail, 9, &frame(9, 5, 3, 2_000), false);
-        assert_eq!(trail.behind(place::lsn(3, 0)), (lag(14, 1_000), true));
-        assert_eq!(trail.behind(place::lsn(5, 0)), (lag(12, 1_000), true));
-        assert_eq!(trail.behind(place::lsn(5, 3)), (lag(6, 2_000), true));
-        assert_eq!(trail.behind(place::lsn(9, 1)), (lag(2, 2_000), true));
-        assert_eq!(trail.behind(place::lsn(9, 2)), (Lag::default(), true));
-        assert_eq!(trail.behind(place::lsn(2, 0)), (lag(14, 1_000), false), "there may be more");
+        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
+        shard.observe(&mut lag_index, 5, &frame(5, 3, 4, 1_000), true);
+        shard.observe(&mut lag_index, 9, &frame(9, 5, 3, 2_000), false);
+        assert_eq!(lag_index.behind(lsn::lsn(3, 0)), (lag(14, 1_000), true));
+        assert_eq!(lag_index.behind(lsn::lsn(5, 0)), (lag(12, 1_000), true));
+        assert_eq!(lag_index.behind(lsn::lsn(5, 3)), (lag(6, 2_000), true));
+        assert_eq!(lag_index.behind(lsn::lsn(9, 1)), (lag(2, 2_000), true));
+        assert_eq!(lag_index.behind(lsn::lsn(9, 2)), (Lag::default(), true));
+        assert_eq!(lag_index.behind(lsn::lsn(2, 0)), (lag(14, 1_000), false), "there may be more");
     }
 
     #[test]
     fn a_long_trail_stays_small_and_nearly_right() {
-        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
+        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
         for seq in 1..=10_000 {
-            shard.came(&mut trail, seq, &frame(seq, seq - 1, 1, seq * 1_000), seq == 1);
+            shard.observe(&mut lag_index, seq, &frame(seq, seq - 1, 1, seq * 1_000), seq == 1);
         }
-        assert!(trail.spans.len() <= SPANS);
+        assert!(lag_index.spans.len() <= MAX_SPANS);
         for behind in [0, 1, 5, 10, 500, 5_000, 9_000] {
-            let (found, whole) = trail.behind(place::lsn(10_000 - behind, 0));
+            let (found, whole) = lag_index.behind(lsn::lsn(10_000 - behind, 0));
             let records = 2 * behind;
             assert!(whole && found.records.abs_diff(records) <= records / 100 + 2, "{behind}: {found:?}");
             let age = found.age(10_001_000).as_millis() as u64;
@@ -198,28 +207,28 @@ mod tests {
 
     #[test]
     fn what_was_missed_or_is_gone_is_not_counted() {
-        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
-        shard.came(&mut trail, 5, &frame(5, 3, 4, 1_000), true);
-        shard.came(&mut trail, 20, &frame(20, 15, 1, 9_000), true);
-        assert_eq!(trail.behind(place::lsn(5, 3)), (lag(2, 9_000), false));
-        let mark = Mark { id: 1, tail: Some(place::lsn(20, 0)), time_ms: 0, stamped: 0 };
-        shard.came(&mut trail, 21, &Front::Mark(mark), false);
-        assert_eq!(trail.behind(place::lsn(20, 0)).0, Lag::default());
+        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
+        shard.observe(&mut lag_index, 5, &frame(5, 3, 4, 1_000), true);
+        shard.observe(&mut lag_index, 20, &frame(20, 15, 1, 9_000), true);
+        assert_eq!(lag_index.behind(lsn::lsn(5, 3)), (lag(2, 9_000), false));
+        let mark = Mark { id: 1, tail: Some(lsn::lsn(20, 0)), time_ms: 0, stamped: 0 };
+        shard.observe(&mut lag_index, 21, &FrameHeader::Mark(mark), false);
+        assert_eq!(lag_index.behind(lsn::lsn(20, 0)).0, Lag::default());
     }
 
     #[test]
     fn the_past_is_estimated_from_the_number_of_its_frames() {
-        let (mut trail, mut shard) = (Trail::at(&Known::default()), Follower::default());
-        shard.came(&mut trail, 100, &frame(100, 99, 2, 50_000), true);
-        let after = place::lsn(10, 0);
-        let past = Past { after, first: place::lsn(11, 0), records: 4, time_ms: 1_000, frames: 10 };
-        trail.reach_back(past);
-        assert_eq!(trail.behind(after), (lag(40, 1_000), true));
-        let (half, whole) = trail.behind(place::lsn(55, 0));
+        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
+        shard.observe(&mut lag_index, 100, &frame(100, 99, 2, 50_000), true);
+        let after = lsn::lsn(10, 0);
+        let past = Backfill { after, first: lsn::lsn(11, 0), records: 4, time_ms: 1_000, frames: 10 };
+        lag_index.reach_back(past);
+        assert_eq!(lag_index.behind(after), (lag(40, 1_000), true));
+        let (half, whole) = lag_index.behind(lsn::lsn(55, 0));
         assert!(whole && (20..=24).contains(&half.records), "{half:?}");
-        trail.reach_back(past);
-        assert_eq!(trail.behind(after).0.records, 40, "known already");
-        shard.came(&mut trail, 101, &frame(101, 100, 2, 51_000), false);
-        assert_eq!(trail.behind(after).0.records, 44);
+        lag_index.reach_back(past);
+        assert_eq!(lag_index.behind(after).0.records, 40, "known already");
+        shard.observe(&mut lag_index, 101, &frame(101, 100, 2, 51_000), false);
+        assert_eq!(lag_index.behind(after).0.records, 44);
     }
 }

@@ -1,13 +1,13 @@
 //! What shards lose: trims, age, deletion; and what has to be done about it in time.
 
-use super::answers::unreachable;
+use super::api::{JetStreamApi, PublishError};
 use super::engine::Engine;
-use super::front::Front;
+use super::frame_header::FrameHeader;
 use super::lane::Lane;
-use super::place;
+use super::lsn;
+use super::responses::unreachable;
 use super::shard::Shard;
-use super::stamps::QUIET;
-use super::wire::{PublishError, Wire};
+use super::stamps::SNAPSHOT_AFTER_IDLE;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -18,22 +18,22 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How often it is asked what the account may still store: with a limit, and without one, as one may be set.
-const ACCOUNT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const ACCOUNT_POLL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// Shards that are worked on side by side.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_SHARDS: usize = 16;
 /// How often quiet shards are looked for whose stamps are to be written down.
-const STAMPS: Duration = Duration::from_secs(5);
+const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long messages of a shard that nobody knows are kept: it may be on its way.
-const STRANGERS: Duration = Duration::from_secs(3600);
+const UNKNOWN_SHARD_GRACE: Duration = Duration::from_secs(3600);
 /// What a frame lives longer than its shard keeps records, in seconds: at least, at most, and as a part of that.
-const LONGER: (u64, u64, u64) = (600, 3600, 8);
+const LIFETIME_MARGIN: (u64, u64, u64) = (600, 3600, 8);
 
 impl Engine {
     /// Seconds after which servers remove a frame by themselves. That is later than it may go: until then somebody has to put
     /// a mark in its place if it is the last one, and to write its stamps down.
     pub fn lifetime_secs(&self, shard: &Shard) -> Option<u64> {
         let retention = u64::from(shard.spec.retention_secs);
-        let (least, most, part) = LONGER;
+        let (least, most, part) = LIFETIME_MARGIN;
         (retention > 0).then(|| retention + (retention / part).clamp(least, most))
     }
 
@@ -45,7 +45,7 @@ impl Engine {
         if up_to <= shard.known()?.trimmed {
             return Ok(());
         }
-        self.cover_stamps(shard).await?;
+        self.snapshot_stamps(shard).await?;
         let known = shard.known()?;
         // Also to the end: of a mark nothing is left once two frames are behind it.
         self.record_trim(shard, up_to).await?;
@@ -53,10 +53,11 @@ impl Engine {
             return Ok(());
         }
         // The frame that holds `up_to` stays; it may hold more.
-        let (wire, stream, subject) = (self.wire.clone(), shard.lane.stream.clone(), shard.subject());
+        let (jetstream, stream, subject) =
+            (self.jetstream.clone(), shard.lane.stream.clone(), shard.subject());
         let shard = shard.spec.shard;
-        self.give_back(async move {
-            if let Err(error) = wire.purge(&stream, &subject, Some(place::seq(up_to))).await {
+        self.reclaim_space(async move {
+            if let Err(error) = jetstream.purge(&stream, &subject, Some(lsn::seq(up_to))).await {
                 tracing::warn!(shard, %error, "trimmed data takes room until the next trim");
             }
         })
@@ -65,7 +66,7 @@ impl Engine {
     }
 
     async fn record_trim(&self, shard: &Shard, up_to: Lsn) -> Result<()> {
-        let front = Front::Trim(up_to);
+        let frame_header = FrameHeader::Trim(up_to);
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
         let mut unreadable = None;
@@ -75,37 +76,41 @@ impl Engine {
                 return Ok(());
             }
             let after = unreadable.take().unwrap_or(known.trim_seq);
-            let mut headers = Lane::headers(&front, shard.spec.shard, after);
+            let mut headers = Lane::headers(&frame_header, shard.spec.shard, after);
             headers.insert("Nats-Rollup", "sub");
             let subject = shard.lane.trim_subject(shard.spec.shard);
-            let reason = match shard.lane.wire.publish_until(&subject, headers, Bytes::new(), deadline).await
-            {
-                Ok(seq) => {
-                    shard.apply(seq, Some(&front));
-                    return Ok(());
-                }
-                Err(PublishError::Wrong(last)) => {
-                    shard.lane.catch_up().await?;
-                    // A record that says nothing, or that the servers have lost. Ours only ever trims more.
-                    unreadable = (shard.known()?.trim_seq == known.trim_seq).then_some(last);
-                    "others trim at the same time".to_owned()
-                }
-                Err(error) => error.passing()?,
-            };
+            let reason =
+                match shard.lane.jetstream.publish_until(&subject, headers, Bytes::new(), deadline).await {
+                    Ok(seq) => {
+                        shard.apply(seq, Some(&frame_header));
+                        return Ok(());
+                    }
+                    Err(PublishError::Wrong(last)) => {
+                        shard.lane.catch_up().await?;
+                        // A record that says nothing, or that the servers have lost. Ours only ever trims more.
+                        unreadable = (shard.known()?.trim_seq == known.trim_seq).then_some(last);
+                        "others trim at the same time".to_owned()
+                    }
+                    Err(error) => error.passing()?,
+                };
             back_off(&mut backoff, deadline).await.map_err(|()| unreachable("trimming", &reason))?;
         }
     }
 
     /// Puts the first message of a new shard in its place.
     pub async fn begin(&self, lane: &Lane, shard: ShardId) -> Result<()> {
-        let mark =
-            super::front::Mark { id: rand::random(), tail: Some(place::NOTHING), time_ms: 0, stamped: 0 };
-        let (headers, subject) = (Lane::headers(&Front::Mark(mark), shard, 0), lane.subject(shard));
+        let mark = super::frame_header::Mark {
+            id: rand::random(),
+            tail: Some(lsn::EMPTY_TAIL),
+            time_ms: 0,
+            stamped: 0,
+        };
+        let (headers, subject) = (Lane::headers(&FrameHeader::Mark(mark), shard, 0), lane.subject(shard));
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
         loop {
             let reason =
-                match lane.wire.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await {
+                match lane.jetstream.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await {
                     // There already: an earlier try of this.
                     Ok(_) | Err(PublishError::Wrong(_)) => return Ok(()),
                     Err(error) => error.passing()?,
@@ -116,10 +121,10 @@ impl Engine {
 
     /// Removes the data of a shard that is gone.
     pub async fn purge(&self, lane: &Lane, shard: ShardId) -> Result<()> {
-        self.wire.purge(&lane.stream, &lane.subject(shard), None).await?;
+        self.jetstream.purge(&lane.stream, &lane.subject(shard), None).await?;
         // A node that has not heard of it may send a frame that expects the last message of the lane: that is another one now.
         lane.catch_up().await?;
-        self.wire.purge(&lane.stream, &lane.beside(shard), None).await?;
+        self.jetstream.purge(&lane.stream, &lane.beside(shard), None).await?;
         self.purge_snapshots(shard).await
     }
 
@@ -127,8 +132,9 @@ impl Engine {
     pub async fn enforce_retention(&self) {
         let old = |shard: &Arc<Shard>| {
             let known = shard.known();
-            known
-                .is_ok_and(|known| known.is_heard() && !known.marked && self.is_expired(shard, known.time_ms))
+            known.is_ok_and(|known| {
+                known.is_initialised() && !known.marked && self.is_expired(shard, known.time_ms)
+            })
         };
         let old: Vec<Arc<Shard>> = self.directory.all().into_iter().filter(old).collect();
         let trims = futures::stream::iter(old).map(|shard| async move {
@@ -146,7 +152,7 @@ impl Engine {
                 }
                 // Before the stamps: what comes meanwhile is not covered, and stays.
                 let known = shard.known()?;
-                self.cover_stamps(shard).await?;
+                self.snapshot_stamps(shard).await?;
                 if !known.marked && self.is_expired(shard, known.time_ms) {
                     self.mark(shard, Some(known.tail), known.last).await?;
                 }
@@ -157,11 +163,11 @@ impl Engine {
                 tracing::debug!(shard = shard.spec.shard, %error, "old batches stay for now");
             }
         });
-        trims.buffer_unordered(AT_A_TIME).collect::<()>().await;
+        trims.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
     }
 
     /// Writes stamps down of shards that have been quiet for so long. Forgets producers, also where only others append.
-    pub async fn cover_quiet(&self, quiet: Duration) {
+    pub async fn snapshot_idle_shards(&self, quiet: Duration) {
         let now_ms = (self.settings.clock)();
         let due = |shard: &Arc<Shard>| {
             let mut state = shard.state();
@@ -172,24 +178,24 @@ impl Engine {
         };
         let due: Vec<Arc<Shard>> = self.directory.all().into_iter().filter(due).collect();
         let snapshots = futures::stream::iter(due).map(|shard| async move {
-            if let Err(error) = self.cover_stamps(&shard).await {
+            if let Err(error) = self.snapshot_stamps(&shard).await {
                 tracing::debug!(shard = shard.spec.shard, %error, "stamps of producers were not written down");
             }
         });
-        snapshots.buffer_unordered(AT_A_TIME).collect::<()>().await;
+        snapshots.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
     }
 
     /// Removes messages of shards that were never finished or are long gone.
-    async fn remove_strangers(&self) -> Result<()> {
-        let Some(before) = Instant::now().checked_sub(STRANGERS) else { return Ok(()) };
-        for arrivals in self.directory.lanes.all() {
-            let strangers = arrivals.strangers(before);
-            if strangers.is_empty() {
+    async fn purge_unknown_shards(&self) -> Result<()> {
+        let Some(before) = Instant::now().checked_sub(UNKNOWN_SHARD_GRACE) else { return Ok(()) };
+        for demux in self.directory.lanes.all() {
+            let unknown_shards = demux.unknown_shards(before);
+            if unknown_shards.is_empty() {
                 continue;
             }
-            for shard in self.directory.unlisted(strangers).await? {
-                self.purge(&arrivals.lane, shard).await?;
-                arrivals.leave(shard);
+            for shard in self.directory.unlisted(unknown_shards).await? {
+                self.purge(&demux.lane, shard).await?;
+                demux.leave(shard);
             }
         }
         Ok(())
@@ -197,43 +203,45 @@ impl Engine {
 }
 
 /// Asks what the account may still store; when to ask again.
-pub async fn look_at_account(wire: &Wire) -> Duration {
-    match wire.account().await {
-        Ok(account) if wire.quota.learn(&account) => wire.quota.ask_again().unwrap_or(ACCOUNT.0),
-        Ok(_) => ACCOUNT.1,
+pub async fn refresh_quota(jetstream: &JetStreamApi) -> Duration {
+    match jetstream.account().await {
+        Ok(account) if jetstream.quota.learn(&account) => {
+            jetstream.quota.refresh().unwrap_or(ACCOUNT_POLL_INTERVALS.0)
+        }
+        Ok(_) => ACCOUNT_POLL_INTERVALS.1,
         Err(error) => {
             tracing::debug!(%error, "the NATS servers do not say what the account may still store");
-            ACCOUNT.0
+            ACCOUNT_POLL_INTERVALS.0
         }
     }
 }
 
 /// Asks that again and again.
-pub async fn watch_account(wire: Wire, mut pause: Duration, end: CancellationToken) {
+pub async fn watch_account(jetstream: JetStreamApi, mut delay: Duration, end: CancellationToken) {
     loop {
         tokio::select! {
             () = end.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
-        pause = look_at_account(&wire).await;
+        delay = refresh_quota(&jetstream).await;
     }
 }
 
 /// Looks after an engine until it is gone.
-pub async fn look_after(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
+pub async fn run_maintenance(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
     let mut next = Instant::now() + interval;
     loop {
         tokio::select! {
             () = end.cancelled() => return,
-            () = tokio::time::sleep(STAMPS.min(interval)) => {}
+            () = tokio::time::sleep(SNAPSHOT_CHECK_INTERVAL.min(interval)) => {}
         }
         let Some(engine) = engine.upgrade() else { return };
         let work = async {
-            engine.cover_quiet(QUIET).await;
+            engine.snapshot_idle_shards(SNAPSHOT_AFTER_IDLE).await;
             if Instant::now() >= next {
                 next = Instant::now() + interval;
                 engine.enforce_retention().await;
-                if let Err(error) = engine.remove_strangers().await {
+                if let Err(error) = engine.purge_unknown_shards().await {
                     tracing::debug!(%error, "messages of unknown shards stay for now");
                 }
             }

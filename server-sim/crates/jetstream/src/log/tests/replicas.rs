@@ -1,6 +1,6 @@
 //! Copies that are missing because a server is away.
 
-use super::super::place;
+use super::super::lsn;
 use super::*;
 use hstream_store::{MissingCopies, ShardId};
 use serde_json::json;
@@ -93,7 +93,7 @@ async fn a_lane_with_too_few_copies_gets_the_others_once_there_are_servers() {
     let log = world.node().await;
     log.create_shards(&[copied(1)]).await.unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
-    lane.wire.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(2)).await.unwrap();
+    lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(2)).await.unwrap();
     eventually("three copies", SOON, || async {
         lane.place().await.is_ok_and(|place| place.configured == 3 && place.copies == 3).then_some(())
     })
@@ -119,6 +119,6 @@ async fn copies_are_back_after_a_dead_server_was_replaced() {
     .await;
     eventually("the new copy leads", SOON, || async { lane.lead("peer-2").await.then_some(()) }).await;
     let last = json!({ "last_by_subj": lane.subject(1) });
-    let stored = lane.wire.api(&format!("STREAM.MSG.GET.{}", lane.stream), &last).await.unwrap();
-    assert_eq!(stored["message"]["seq"], place::seq(first.lsn));
+    let stored = lane.jetstream.api(&format!("STREAM.MSG.GET.{}", lane.stream), &last).await.unwrap();
+    assert_eq!(stored["message"]["seq"], lsn::seq(first.lsn));
 }

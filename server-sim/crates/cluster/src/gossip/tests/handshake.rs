@@ -26,17 +26,17 @@ async fn refused(spec: Spec, there: Refusal, words: &str) {
 
 /// Sends a push that is sealed with what this stranger has, through both ways in.
 async fn forge(stranger: &TestNode, spec: &Spec, node: &TestNode) {
-    use super::super::seal::{Circle, Kind, Run, Seal};
+    use super::super::envelope::{ClusterIdentity, EnvelopeCodec, Kind, Run};
     use hstreamdb_proto::internal::Sealed;
     use hstreamdb_proto::internal::node_client::NodeClient;
     let me = Run { id: NodeId(spec.id), generation: spec.generation };
     let to = Run { id: NodeId(1), generation: 1000 };
-    let mut seal = Seal::new(Circle::new(spec.cluster, spec.store, spec.key.as_ref()), me);
+    let mut codec = EnvelopeCodec::new(ClusterIdentity::new(spec.cluster, spec.store, spec.key.as_ref()), me);
     let socket = stranger.net.datagrams("127.0.0.1:0".parse().unwrap()).unwrap();
     let before: u64 = node.gossip.stats().refused.iter().map(|(_, count)| count).sum();
-    socket.send_to(&seal.close(Kind::Datagram, to, b"x"), node.address).await.unwrap();
+    socket.send_to(&codec.close(Kind::Datagram, to, b"x"), node.address).await.unwrap();
     let mut client = NodeClient::connect(format!("http://{}", node.address)).await.unwrap();
-    let status = client.push_pull(Sealed { packet: seal.close(Kind::Push, to, b"x") }).await.unwrap_err();
+    let status = client.push_pull(Sealed { packet: codec.close(Kind::Push, to, b"x") }).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status}");
     poll("both are refused", || {
         node.gossip.stats().refused.iter().map(|(_, count)| count).sum::<u64>() >= before + 2

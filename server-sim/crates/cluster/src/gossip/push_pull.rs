@@ -1,9 +1,9 @@
 //! Visiting another node: who are you, and here is all I know, what do you know?
 
+use super::envelope::Run;
 use super::error::GossipError;
-use super::hello::{Myself, Peer, Stranger};
+use super::handshake::{HandshakeError, LocalIdentity, Peer};
 use super::inbox::{Inbox, Message};
-use super::seal::Run;
 use crate::net::Net;
 use crate::swim::MAX_RECORDS;
 use bytes::Bytes;
@@ -20,17 +20,17 @@ use tokio::sync::oneshot;
 use tonic::transport::{Channel, Endpoint};
 
 /// Largest push or pull: the longest records, sealed and wrapped.
-pub(super) const MAX_EXCHANGE: usize = MAX_RECORDS + 1024;
+pub(super) const MAX_PUSH_PULL_BYTES: usize = MAX_RECORDS + 1024;
 /// An answer to a hello is small.
-const MAX_HELLO: usize = 16 * 1024;
+const MAX_HELLO_BYTES: usize = 16 * 1024;
 /// How long a visit may take, whatever the other side does.
-const VISIT_WITHIN: Duration = Duration::from_secs(5);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a connection and a hello may take: a node that is there answers at once.
-const HELLO_WITHIN: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a visit ended that led to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Visit {
+pub(super) enum SyncOutcome {
     /// That node knows what we know, and we know what it knows.
     Done(Peer),
     /// It was ourselves.
@@ -39,39 +39,41 @@ pub(super) enum Visit {
 
 /// Why a visit led to nothing.
 #[derive(Debug, Clone)]
-pub(super) enum Failure {
+pub(super) enum SyncError {
     /// Nobody is there, or it does not answer; this may change.
     Absent(String),
     /// Somebody is there who is none of us.
-    Stranger(Stranger),
+    Stranger(HandshakeError),
     /// A living node has our number.
     SameId(SocketAddr),
     /// A node that has our number is believed to live, and does not answer us.
     IdLives(SocketAddr),
 }
 
-impl Failure {
+impl SyncError {
     /// What it means for a start, if it will not pass by itself.
-    pub(super) fn verdict(&self, at: SocketAddr, me: &Myself) -> Option<GossipError> {
+    pub(super) fn verdict(&self, at: SocketAddr, me: &LocalIdentity) -> Option<GossipError> {
         match self {
-            Failure::Absent(_) | Failure::IdLives(_) => None,
-            Failure::Stranger(stranger) => Some(GossipError::Stranger {
+            SyncError::Absent(_) | SyncError::IdLives(_) => None,
+            SyncError::Stranger(stranger) => Some(GossipError::Stranger {
                 address: at,
                 id: stranger.id,
                 difference: stranger.difference.clone(),
             }),
-            Failure::SameId(address) => Some(GossipError::DuplicateId { id: me.run().id, address: *address }),
+            SyncError::SameId(address) => {
+                Some(GossipError::DuplicateId { id: me.run().id, address: *address })
+            }
         }
     }
 }
 
-impl std::fmt::Display for Failure {
+impl std::fmt::Display for SyncError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Failure::Absent(reason) => f.write_str(reason),
-            Failure::Stranger(stranger) => write!(f, "it {}", stranger.difference),
-            Failure::SameId(address) => write!(f, "the node at {address} has the number of this one"),
-            Failure::IdLives(address) => {
+            SyncError::Absent(reason) => f.write_str(reason),
+            SyncError::Stranger(stranger) => write!(f, "it {}", stranger.difference),
+            SyncError::SameId(address) => write!(f, "the node at {address} has the number of this one"),
+            SyncError::IdLives(address) => {
                 write!(
                     f,
                     "the cluster believes that this node lives at {address}; it waits until that one is down"
@@ -83,19 +85,19 @@ impl std::fmt::Display for Failure {
 
 /// Visits other nodes on behalf of this one.
 #[derive(Debug)]
-pub(super) struct Visitor {
+pub(super) struct SyncClient {
     net: Net,
-    pub(super) me: Arc<Myself>,
+    pub(super) me: Arc<LocalIdentity>,
     inbox: Inbox,
     nonces: Mutex<StdRng>,
     visits: AtomicU64,
     failed: AtomicU64,
 }
 
-impl Visitor {
-    pub(super) fn new(net: Net, me: Arc<Myself>, inbox: Inbox, nonces: StdRng) -> Self {
+impl SyncClient {
+    pub(super) fn new(net: Net, me: Arc<LocalIdentity>, inbox: Inbox, nonces: StdRng) -> Self {
         let (visits, failed) = (AtomicU64::new(0), AtomicU64::new(0));
-        Visitor { net, me, inbox, nonces: Mutex::new(nonces), visits, failed }
+        SyncClient { net, me, inbox, nonces: Mutex::new(nonces), visits, failed }
     }
 
     /// How many visits there were, and how many of them led to nothing.
@@ -104,66 +106,66 @@ impl Visitor {
     }
 
     /// Introduces this node and exchanges what both know. Takes at most five seconds.
-    pub(super) async fn visit(&self, address: SocketAddr) -> Result<Visit, Failure> {
+    pub(super) async fn sync(&self, address: SocketAddr) -> Result<SyncOutcome, SyncError> {
         self.visits.fetch_add(1, Ordering::Relaxed);
-        let outcome = self.try_visit(address).await;
+        let outcome = self.try_sync(address).await;
         if outcome.is_err() {
             self.failed.fetch_add(1, Ordering::Relaxed);
         }
         outcome
     }
 
-    async fn try_visit(&self, address: SocketAddr) -> Result<Visit, Failure> {
-        within(VISIT_WITHIN, async {
+    async fn try_sync(&self, address: SocketAddr) -> Result<SyncOutcome, SyncError> {
+        within(SYNC_TIMEOUT, async {
             let mut client = self.connect(address).await?;
             let (peer, taken_by) = self.hello(&mut client).await?;
             if self.me.is_me(peer.run) {
-                return Ok(Visit::Myself);
+                return Ok(SyncOutcome::Myself);
             }
             if peer.run.id == self.me.run().id {
-                return Err(Failure::SameId(address));
+                return Err(SyncError::SameId(address));
             }
             if let Some(other) = taken_by {
-                return Err(self.who_is_it(other).await);
+                return Err(self.identify(other).await);
             }
             self.exchange(&mut client, peer.run, address).await?;
-            Ok(Visit::Done(peer))
+            Ok(SyncOutcome::Done(peer))
         })
         .await
     }
 
     /// Whether a node has our number really lives there.
-    async fn who_is_it(&self, address: SocketAddr) -> Failure {
+    async fn identify(&self, address: SocketAddr) -> SyncError {
         let asked = async {
             let mut client = self.connect(address).await?;
             self.hello(&mut client).await
         };
         match asked.await {
             Ok((peer, _)) if peer.run.id == self.me.run().id && !self.me.is_me(peer.run) => {
-                Failure::SameId(address)
+                SyncError::SameId(address)
             }
-            _ => Failure::IdLives(address),
+            _ => SyncError::IdLives(address),
         }
     }
 
-    async fn connect(&self, address: SocketAddr) -> Result<NodeClient<Channel>, Failure> {
-        let unusable = |error: tonic::transport::Error| Failure::Absent(reason(&error));
+    async fn connect(&self, address: SocketAddr) -> Result<NodeClient<Channel>, SyncError> {
+        let unusable = |error: tonic::transport::Error| SyncError::Absent(reason(&error));
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(unusable)?;
-        let channel = within(HELLO_WITHIN, async {
+        let channel = within(HANDSHAKE_TIMEOUT, async {
             endpoint.connect_with_connector(self.net.connector()).await.map_err(unusable)
         });
-        Ok(NodeClient::new(channel.await?).max_decoding_message_size(MAX_EXCHANGE))
+        Ok(NodeClient::new(channel.await?).max_decoding_message_size(MAX_PUSH_PULL_BYTES))
     }
 
-    async fn hello(&self, client: &mut NodeClient<Channel>) -> Result<(Peer, Option<SocketAddr>), Failure> {
+    async fn hello(&self, client: &mut NodeClient<Channel>) -> Result<(Peer, Option<SocketAddr>), SyncError> {
         let nonce = self.nonces.lock().random();
         let question: HelloRequest = self.me.ask(nonce);
-        let answer: HelloResponse = within(HELLO_WITHIN, async {
-            let mut client = client.clone().max_decoding_message_size(MAX_HELLO);
+        let answer: HelloResponse = within(HANDSHAKE_TIMEOUT, async {
+            let mut client = client.clone().max_decoding_message_size(MAX_HELLO_BYTES);
             Ok(client.hello(question).await.map_err(|status| refused(&status))?.into_inner())
         })
         .await?;
-        let peer = self.me.hear_answer(&answer, nonce).map_err(Failure::Stranger)?;
+        let peer = self.me.hear_answer(&answer, nonce).map_err(SyncError::Stranger)?;
         Ok((peer, answer.taken_by.parse().ok()))
     }
 
@@ -172,28 +174,31 @@ impl Visitor {
         client: &mut NodeClient<Channel>,
         peer: Run,
         address: SocketAddr,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), SyncError> {
         let packet: Bytes = self.ask(|reply| Message::Push { to: peer, reply }).await?;
         let answer = client.push_pull(Sealed { packet }).await.map_err(|status| refused(&status))?;
         let packet = answer.into_inner().packet;
         let merged = self.ask(|reply| Message::Pull { packet, from: address, reply }).await?;
-        merged.map_err(|refusal| Failure::Absent(format!("its answer is of no use: {refusal}")))
+        merged.map_err(|refusal| SyncError::Absent(format!("its answer is of no use: {refusal}")))
     }
 
-    async fn ask<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Result<T, Failure> {
-        self.inbox.ask(message).await.ok_or_else(|| Failure::Absent("this node is stopping".to_owned()))
+    async fn ask<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Result<T, SyncError> {
+        self.inbox.ask(message).await.ok_or_else(|| SyncError::Absent("this node is stopping".to_owned()))
     }
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, SyncError>>,
+) -> Result<T, SyncError> {
     match tokio::time::timeout(limit, work).await {
         Ok(outcome) => outcome,
-        Err(_) => Err(Failure::Absent(format!("no answer within {limit:?}"))),
+        Err(_) => Err(SyncError::Absent(format!("no answer within {limit:?}"))),
     }
 }
 
-fn refused(status: &tonic::Status) -> Failure {
-    Failure::Absent(format!("it answered {:?}: {}", status.code(), status.message()))
+fn refused(status: &tonic::Status) -> SyncError {
+    SyncError::Absent(format!("it answered {:?}: {}", status.code(), status.message()))
 }
 
 /// The last cause says what happened; what is around it says that something happened.

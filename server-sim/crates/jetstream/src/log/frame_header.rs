@@ -7,7 +7,7 @@
 //! A later release may add numbers at the end, which this one passes over. The first release takes such a front for damage, and
 //! all releases one with another version or kind.
 
-use super::place::{self, NOTHING, PLACES};
+use super::lsn::{self, EMPTY_TAIL, MAX_FRAME_BATCHES};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use hstream_store::append_time::is_ahead;
@@ -19,7 +19,7 @@ const VERSION: u8 = 1;
 
 /// What a message of a lane is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Front {
+pub enum FrameHeader {
     /// Batches.
     Frame(Frame),
     /// No data: everything before it is gone. It is the only message of its shard and goes when a frame comes.
@@ -78,7 +78,7 @@ pub struct Mark {
 impl Frame {
     /// LSN of its last batch.
     pub fn last(&self, seq: u64) -> Lsn {
-        place::lsn(seq, self.batches.len().saturating_sub(1))
+        lsn::lsn(seq, self.batches.len().saturating_sub(1))
     }
 
     /// Whether any of its batches has a stamp.
@@ -92,27 +92,27 @@ impl Frame {
     }
 }
 
-impl Front {
+impl FrameHeader {
     /// The header's value.
     pub fn encode(&self, shard: ShardId) -> String {
         let mut out = vec![VERSION];
         match self {
-            Front::Frame(frame) => {
+            FrameHeader::Frame(frame) => {
                 out.push(if frame.first { 4 } else { 0 });
                 encode_frame(frame, &mut out);
             }
-            Front::Mark(mark) => {
+            FrameHeader::Mark(mark) => {
                 out.push(if mark.tail.is_some() { 1 } else { 2 });
                 out.extend(mark.id.to_le_bytes());
-                put_lsn(&mut out, mark.tail.unwrap_or(NOTHING));
+                put_lsn(&mut out, mark.tail.unwrap_or(EMPTY_TAIL));
                 varint::put(&mut out, mark.time_ms);
                 varint::put(&mut out, mark.stamped);
             }
-            Front::Trim(up_to) => {
+            FrameHeader::Trim(up_to) => {
                 out.push(3);
                 put_lsn(&mut out, *up_to);
             }
-            Front::Fence { producer, epoch } => {
+            FrameHeader::Fence { producer, epoch } => {
                 out.push(5);
                 out.extend(producer.to_le_bytes());
                 varint::put(&mut out, u64::from(*epoch));
@@ -124,7 +124,7 @@ impl Front {
     }
 
     /// Reads a header's value; `None` if it is damaged, of another shard or of a later version.
-    pub fn decode(value: &str, shard: ShardId) -> Option<Front> {
+    pub fn decode(value: &str, shard: ShardId) -> Option<FrameHeader> {
         let bytes = BASE64.decode(value).ok()?;
         let (mut input, stored) = bytes.split_last_chunk::<4>()?;
         if u32::from_le_bytes(*stored) != crc(input, shard) {
@@ -132,15 +132,15 @@ impl Front {
         }
         let [VERSION, kind] = take::<2>(&mut input)? else { return None };
         Some(match kind {
-            0 | 4 => Front::Frame(decode_frame(&mut input, kind == 4)?),
+            0 | 4 => FrameHeader::Frame(decode_frame(&mut input, kind == 4)?),
             1 | 2 => {
                 let id = u128::from_le_bytes(take(&mut input)?);
                 let tail = Some(take_lsn(&mut input)?).filter(|_| kind == 1);
                 let (time_ms, stamped) = (varint::take(&mut input)?, varint::take(&mut input)?);
-                Front::Mark(Mark { id, tail, time_ms, stamped })
+                FrameHeader::Mark(Mark { id, tail, time_ms, stamped })
             }
-            3 => Front::Trim(take_lsn(&mut input)?),
-            5 => Front::Fence {
+            3 => FrameHeader::Trim(take_lsn(&mut input)?),
+            5 => FrameHeader::Fence {
                 producer: u128::from_le_bytes(take(&mut input)?),
                 epoch: varint::take_u32(&mut input)?,
             },
@@ -151,9 +151,9 @@ impl Front {
 
 /// The message with the times that it should have, given when the servers took it. The clock of a node may have been ahead, and up to
 /// release 0.6 all further frames of the shard got that time.
-pub fn dated(mut front: Front, taken_ms: u64) -> Front {
-    match &mut front {
-        Front::Frame(frame) => {
+pub fn dated(mut frame_header: FrameHeader, taken_ms: u64) -> FrameHeader {
+    match &mut frame_header {
+        FrameHeader::Frame(frame) => {
             if is_ahead(frame.time_ms, taken_ms) {
                 frame.time_ms = taken_ms;
             }
@@ -161,10 +161,10 @@ pub fn dated(mut front: Front, taken_ms: u64) -> Front {
                 frame.prev_ms = 0;
             }
         }
-        Front::Mark(mark) if is_ahead(mark.time_ms, taken_ms) => mark.time_ms = taken_ms,
-        Front::Mark(_) | Front::Trim(_) | Front::Fence { .. } => {}
+        FrameHeader::Mark(mark) if is_ahead(mark.time_ms, taken_ms) => mark.time_ms = taken_ms,
+        FrameHeader::Mark(_) | FrameHeader::Trim(_) | FrameHeader::Fence { .. } => {}
     }
-    front
+    frame_header
 }
 
 fn encode_frame(frame: &Frame, out: &mut Vec<u8>) {
@@ -204,7 +204,8 @@ fn decode_frame(input: &mut &[u8], first: bool) -> Option<Frame> {
     let time_ms = varint::take(input)?;
     let prev_ms = time_ms.checked_sub(varint::take(input)?)?;
     let stamped = varint::take(input)?;
-    let count = usize::try_from(varint::take(input)?).ok().filter(|count| (1..=PLACES).contains(count))?;
+    let count =
+        usize::try_from(varint::take(input)?).ok().filter(|count| (1..=MAX_FRAME_BATCHES).contains(count))?;
     let mut batches = Vec::with_capacity(count);
     let mut producers: Vec<(u128, u32)> = Vec::new();
     for _ in 0..count {
@@ -228,11 +229,11 @@ fn decode_frame(input: &mut &[u8], first: bool) -> Option<Frame> {
 }
 
 fn put_lsn(out: &mut Vec<u8>, lsn: Lsn) {
-    varint::put(out, lsn.saturating_sub(NOTHING));
+    varint::put(out, lsn.saturating_sub(EMPTY_TAIL));
 }
 
 fn take_lsn(input: &mut &[u8]) -> Option<Lsn> {
-    NOTHING.checked_add(varint::take(input)?)
+    EMPTY_TAIL.checked_add(varint::take(input)?)
 }
 
 fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
@@ -250,10 +251,10 @@ mod tests {
     use super::*;
     use hstream_store::FIRST_LSN;
 
-    fn frame() -> Front {
+    fn frame() -> FrameHeader {
         let stamp = |id, sequence| Some(ProducerStamp { id, epoch: 3, sequence });
         let batch = |records, stamp| Batch { len: 1000, crc: 0xdead_beef, records, stamp };
-        Front::Frame(Frame {
+        FrameHeader::Frame(Frame {
             id: 1 << 100,
             first: false,
             prev: FIRST_LSN + 5,
@@ -280,25 +281,26 @@ mod tests {
 
     #[test]
     fn fronts_are_those_of_the_first_release_and_may_grow_at_the_end() {
-        let written: Vec<String> = all().iter().map(|front| front.encode(4)).collect();
+        let written: Vec<String> = all().iter().map(|frame_header| frame_header.encode(4)).collect();
         assert_eq!(written, FIRST_RELEASE);
-        for (front, text) in all().into_iter().zip(FIRST_RELEASE) {
-            assert_eq!(Front::decode(text, 4), Some(front.clone()));
+        for (frame_header, text) in all().into_iter().zip(FIRST_RELEASE) {
+            assert_eq!(FrameHeader::decode(text, 4), Some(frame_header.clone()));
             let mut bytes = BASE64.decode(text).unwrap();
             bytes.truncate(bytes.len() - 4);
             bytes.extend(b"more");
             let crc = crc(&bytes, 4);
             bytes.extend(crc.to_le_bytes());
-            assert_eq!(Front::decode(&BASE64.encode(bytes), 4), Some(front));
+            assert_eq!(FrameHeader::decode(&BASE64.encode(bytes), 4), Some(frame_header));
         }
     }
 
     #[test]
     fn times_that_are_ahead_of_the_servers_become_theirs() {
-        let Front::Frame(frame) = frame() else { unreachable!() };
+        let FrameHeader::Frame(frame) = frame() else { unreachable!() };
         let (taken, later) = (1_800_000_000_000, 2_100_000_000_000);
         let of = |prev_ms, time_ms| {
-            let Front::Frame(frame) = dated(Front::Frame(Frame { prev_ms, time_ms, ..frame.clone() }), taken)
+            let FrameHeader::Frame(frame) =
+                dated(FrameHeader::Frame(Frame { prev_ms, time_ms, ..frame.clone() }), taken)
             else {
                 unreachable!()
             };
@@ -307,7 +309,7 @@ mod tests {
         assert_eq!(of(taken - 9, taken + 9), (taken - 9, taken + 9));
         assert_eq!(of(taken - 9, later), (taken - 9, taken));
         assert_eq!(of(later, later), (0, taken));
-        let mark = |time_ms| Front::Mark(Mark { id: 5, tail: None, time_ms, stamped: 0 });
+        let mark = |time_ms| FrameHeader::Mark(Mark { id: 5, tail: None, time_ms, stamped: 0 });
         assert_eq!(dated(mark(later), taken), mark(taken));
         assert_eq!(dated(mark(later), 0), mark(later), "the servers' time is not known");
     }
@@ -315,54 +317,59 @@ mod tests {
     /// A node of release 0.6 reads no frame whose time is below that of the batch before it.
     #[test]
     fn a_time_that_steps_back_is_written_so_that_all_releases_read_it() {
-        let Front::Frame(frame) = frame() else { unreachable!() };
+        let FrameHeader::Frame(frame) = frame() else { unreachable!() };
         let back = Frame { prev_ms: frame.time_ms + 1, ..frame.clone() };
-        let read = Front::decode(&Front::Frame(back).encode(4), 4);
-        assert_eq!(read, Some(Front::Frame(Frame { prev_ms: frame.time_ms, ..frame })));
+        let read = FrameHeader::decode(&FrameHeader::Frame(back).encode(4), 4);
+        assert_eq!(read, Some(FrameHeader::Frame(Frame { prev_ms: frame.time_ms, ..frame })));
     }
 
-    fn all() -> Vec<Front> {
-        let Front::Frame(first) = frame() else { unreachable!() };
+    fn all() -> Vec<FrameHeader> {
+        let FrameHeader::Frame(first) = frame() else { unreachable!() };
         vec![
             frame(),
-            Front::Frame(Frame { first: true, ..first }),
-            Front::Mark(Mark { id: 5, tail: Some(FIRST_LSN + 77), time_ms: 8, stamped: 0 }),
-            Front::Mark(Mark { id: 6, tail: None, time_ms: 0, stamped: 3 }),
-            Front::Trim(FIRST_LSN + 3),
+            FrameHeader::Frame(Frame { first: true, ..first }),
+            FrameHeader::Mark(Mark { id: 5, tail: Some(FIRST_LSN + 77), time_ms: 8, stamped: 0 }),
+            FrameHeader::Mark(Mark { id: 6, tail: None, time_ms: 0, stamped: 3 }),
+            FrameHeader::Trim(FIRST_LSN + 3),
         ]
     }
 
     #[test]
     fn fronts_survive_and_no_flipped_bit_or_cut_does() {
-        for front in all().into_iter().chain([Front::Fence { producer: u128::MAX - 5, epoch: 300 }]) {
-            let text = front.encode(4);
-            assert_eq!(Front::decode(&text, 4), Some(front.clone()));
-            assert_eq!(Front::decode(&text, 5), None, "of another shard");
+        for frame_header in
+            all().into_iter().chain([FrameHeader::Fence { producer: u128::MAX - 5, epoch: 300 }])
+        {
+            let text = frame_header.encode(4);
+            assert_eq!(FrameHeader::decode(&text, 4), Some(frame_header.clone()));
+            assert_eq!(FrameHeader::decode(&text, 5), None, "of another shard");
             let bytes = BASE64.decode(&text).unwrap();
             for bit in 0..bytes.len() * 8 {
                 let mut flipped = bytes.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
-                assert_eq!(Front::decode(&BASE64.encode(flipped), 4), None, "bit {bit}");
+                assert_eq!(FrameHeader::decode(&BASE64.encode(flipped), 4), None, "bit {bit}");
             }
             for len in 0..bytes.len() {
-                assert_eq!(Front::decode(&BASE64.encode(&bytes[..len]), 4), None);
+                assert_eq!(FrameHeader::decode(&BASE64.encode(&bytes[..len]), 4), None);
             }
         }
     }
 
     #[test]
     fn a_producer_is_written_once_in_a_frame() {
-        let Front::Frame(mut front) = frame() else { unreachable!() };
-        let before = Front::Frame(front.clone()).encode(1).len();
-        let batch = *front.batches.last().unwrap();
-        front.batches.push(batch);
-        assert!(Front::Frame(front).encode(1).len() - before < 16);
+        let FrameHeader::Frame(mut frame_header) = frame() else { unreachable!() };
+        let before = FrameHeader::Frame(frame_header.clone()).encode(1).len();
+        let batch = *frame_header.batches.last().unwrap();
+        frame_header.batches.push(batch);
+        assert!(FrameHeader::Frame(frame_header).encode(1).len() - before < 16);
     }
 
     #[test]
     fn what_claims_more_batches_than_a_frame_holds_is_refused() {
-        let Front::Frame(front) = frame() else { unreachable!() };
-        let batches = vec![front.batches[1]; PLACES + 1];
-        assert_eq!(Front::decode(&Front::Frame(Frame { batches, ..front }).encode(1), 1), None);
+        let FrameHeader::Frame(frame_header) = frame() else { unreachable!() };
+        let batches = vec![frame_header.batches[1]; MAX_FRAME_BATCHES + 1];
+        assert_eq!(
+            FrameHeader::decode(&FrameHeader::Frame(Frame { batches, ..frame_header }).encode(1), 1),
+            None
+        );
     }
 }

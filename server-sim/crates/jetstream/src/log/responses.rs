@@ -1,6 +1,6 @@
 //! What answers of JetStream mean.
 
-use super::front::{self, Front, HEADER};
+use super::frame_header::{self, FrameHeader, HEADER};
 use crate::failure::{ApiError, NO_SUITABLE_PEERS};
 use async_nats::Message;
 use base64::Engine as _;
@@ -21,7 +21,7 @@ pub struct Stored {
     /// Its sequence in the stream.
     pub seq: u64,
     /// Our header, as it stands there.
-    pub front: Option<String>,
+    pub frame_header: Option<String>,
     /// When the servers took it, in milliseconds since 1970; 0 if they do not say.
     pub taken_ms: u64,
     /// Its data.
@@ -32,15 +32,15 @@ pub struct Stored {
 
 impl Stored {
     /// What stands before its batches, with times that are right; `None` if it cannot be read.
-    pub fn front(&self, shard: ShardId) -> Option<Front> {
-        let front = Front::decode(self.front.as_deref()?, shard)?;
-        Some(front::dated(front, self.taken_ms))
+    pub fn frame_header(&self, shard: ShardId) -> Option<FrameHeader> {
+        let frame_header = FrameHeader::decode(self.frame_header.as_deref()?, shard)?;
+        Some(frame_header::dated(frame_header, self.taken_ms))
     }
 }
 
 /// An answer of the JetStream API.
 #[derive(Debug, Deserialize)]
-pub struct Answer {
+pub struct Response {
     pub error: Option<ApiError>,
     #[serde(default)]
     pub seq: u64,
@@ -58,17 +58,17 @@ pub enum ApiFailure {
 }
 
 /// What an answer of the API says.
-pub fn read_answer(answer: &Message) -> Result<serde_json::Map<String, Value>, ApiFailure> {
+pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>, ApiFailure> {
     if let Some(status) = answer.status {
         return Err(ApiFailure::Transient(format!("the answer is {status}")));
     }
-    let Ok(answer) = serde_json::from_slice::<Answer>(&answer.payload) else {
+    let Ok(answer) = serde_json::from_slice::<Response>(&answer.payload) else {
         return Err(ApiFailure::Transient("the answer cannot be read".into()));
     };
     match answer.error {
         None => Ok(answer.rest),
         // A server that is down is no peer for a new stream until it is back.
-        Some(error) if error.is_passing() || error.err_code == NO_SUITABLE_PEERS => {
+        Some(error) if error.is_transient() || error.err_code == NO_SUITABLE_PEERS => {
             Err(ApiFailure::Transient(error.description))
         }
         Some(error) => Err(ApiFailure::Said(error)),
@@ -77,7 +77,7 @@ pub fn read_answer(answer: &Message) -> Result<serde_json::Map<String, Value>, A
 
 impl ApiFailure {
     /// Whether it may be different in a moment.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, ApiFailure::Transient(_))
     }
 
@@ -118,12 +118,12 @@ pub fn unreachable(what: &str, reason: &str) -> StoreError {
 pub fn stored(message: &Message) -> Option<Stored> {
     let headers = message.headers.as_ref()?;
     let seq = headers.get("Nats-Sequence")?.as_str().parse().ok()?;
-    let front = headers.get(HEADER).map(|value| value.as_str().to_owned());
+    let frame_header = headers.get(HEADER).map(|value| value.as_str().to_owned());
     let taken_ms = millis(headers.get("Nats-Time-Stamp").map(|value| value.as_str()));
     let behind = headers.get("Nats-Num-Pending").and_then(|value| value.as_str().parse().ok());
     Some(Stored {
         seq,
-        front,
+        frame_header,
         taken_ms,
         payload: message.payload.clone(),
         behind: behind.unwrap_or_default(),
@@ -146,7 +146,7 @@ pub fn stored_json(message: &Value) -> Option<Stored> {
     let ours = headers.split("\r\n").find_map(|line| line.strip_prefix(HEADER)?.strip_prefix(':'));
     Some(Stored {
         seq: message.get("seq").and_then(Value::as_u64)?,
-        front: ours.map(|value| value.trim().to_owned()),
+        frame_header: ours.map(|value| value.trim().to_owned()),
         taken_ms: millis(message.get("time").and_then(Value::as_str)),
         payload: Bytes::from(bytes("data")?),
         behind: 0,
@@ -164,7 +164,10 @@ mod tests {
         let time = "2027-01-15T08:00:00.123456789Z";
         let message = json!({ "subject": "s", "seq": 7, "hdrs": hdrs, "data": "eHl6", "time": time });
         let found = stored_json(&message).unwrap();
-        assert_eq!((found.seq, found.front.as_deref(), &found.payload[..]), (7, Some("abc="), &b"xyz"[..]));
+        assert_eq!(
+            (found.seq, found.frame_header.as_deref(), &found.payload[..]),
+            (7, Some("abc="), &b"xyz"[..])
+        );
         assert_eq!(found.taken_ms, 1_800_000_000_123);
         assert!(stored_json(&json!({ "seq": 7, "data": "?" })).is_none());
         assert!(stored_json(&Value::Null).is_none());

@@ -6,7 +6,7 @@
 
 use super::key::GossipKey;
 use super::refusal::Refusal;
-use super::replay::Heard;
+use super::replay::ReplayFilter;
 use crate::NodeId;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// Largest datagram: fits into an Ethernet frame with room for tunnels.
 pub const MAX_DATAGRAM: usize = 1400;
 /// What the envelope adds to its content.
-pub const OVERHEAD: usize = HEADER + TAG;
+pub const OVERHEAD: usize = HEADER_BYTES + TAG_BYTES;
 /// Largest content of a datagram.
 const MAX_DATAGRAM_CONTENT: usize = MAX_DATAGRAM - OVERHEAD;
 const _: () = assert!(crate::swim::MAX_PACKET <= MAX_DATAGRAM_CONTENT);
@@ -24,10 +24,10 @@ const _: () = assert!(crate::swim::MAX_PACKET <= MAX_DATAGRAM_CONTENT);
 const MAGIC: [u8; 4] = *b"HStG";
 const VERSION: u8 = 1;
 /// Magic, version, kind, cluster, store, sender, receiver, counter.
-const HEADER: usize = 4 + 1 + 1 + 8 + 16 + RUN + RUN + 8;
-const RUN: usize = 4 + 8;
+const HEADER_BYTES: usize = 4 + 1 + 1 + 8 + 16 + RUN_BYTES + RUN_BYTES + 8;
+const RUN_BYTES: usize = 4 + 8;
 /// Bytes of the authenticator; half of HMAC-SHA256 (RFC 2104, section 5).
-pub(super) const TAG: usize = 16;
+pub(super) const TAG_BYTES: usize = 16;
 /// Bit of the kind that says that there is an authenticator at the end.
 const AUTHENTICATED: u8 = 0x80;
 
@@ -53,7 +53,7 @@ pub struct Run {
 
 /// What was in an envelope.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Opened {
+pub struct OpenedEnvelope {
     /// Who sent it.
     pub from: Run,
     /// The content.
@@ -71,21 +71,21 @@ pub struct Refused {
 
 /// What distinguishes a cluster from all others, and its key.
 #[derive(Debug, Clone)]
-pub struct Circle {
+pub struct ClusterIdentity {
     cluster: u64,
     store: u128,
     /// The first is the one to prove with.
     keys: Vec<Hmac<Sha256>>,
 }
 
-impl Circle {
+impl ClusterIdentity {
     /// Nodes of this cluster over this store, holders of this key.
     pub fn new(cluster_name: &str, store_id: u128, key: Option<&GossipKey>) -> Self {
         let cluster = xxhash_rust::xxh3::xxh3_64(cluster_name.as_bytes());
         // HMAC takes keys of any length.
         let keys = key.into_iter().flat_map(GossipKey::each);
         let keys = keys.filter_map(|key| Hmac::new_from_slice(key).ok()).collect();
-        Circle { cluster, store: store_id, keys }
+        ClusterIdentity { cluster, store: store_id, keys }
     }
 
     /// Whether its members authenticate what they say.
@@ -94,7 +94,7 @@ impl Circle {
     }
 
     /// Authenticates this, or nothing without a key.
-    pub fn prove(&self, what: &[u8]) -> Option<[u8; TAG]> {
+    pub fn prove(&self, what: &[u8]) -> Option<[u8; TAG_BYTES]> {
         let mac = self.keys.first()?.clone().chain_update(what).finalize().into_bytes();
         mac.first_chunk().copied()
     }
@@ -105,25 +105,25 @@ impl Circle {
             return proof.is_empty();
         }
         let fits = |key: &Hmac<Sha256>| key.clone().chain_update(what).verify_truncated_left(proof).is_ok();
-        proof.len() == TAG && self.keys.iter().any(fits)
+        proof.len() == TAG_BYTES && self.keys.iter().any(fits)
     }
 }
 
 /// Closes and opens the envelopes of one node.
 #[derive(Debug)]
-pub struct Seal {
-    circle: Circle,
+pub struct EnvelopeCodec {
+    cluster_identity: ClusterIdentity,
     me: Run,
     /// The first generation of this process; packets to all since then are for it.
     first: u64,
     sent: u64,
-    heard: Heard,
+    heard: ReplayFilter,
 }
 
-impl Seal {
+impl EnvelopeCodec {
     /// For a run of a node that has sent nothing yet.
-    pub fn new(circle: Circle, me: Run) -> Self {
-        Seal { circle, me, first: me.generation, sent: 0, heard: Heard::default() }
+    pub fn new(cluster_identity: ClusterIdentity, me: Run) -> Self {
+        EnvelopeCodec { cluster_identity, me, first: me.generation, sent: 0, heard: ReplayFilter::default() }
     }
 
     /// Goes on as a later run. What is on its way to an earlier run of this process still counts.
@@ -137,14 +137,14 @@ impl Seal {
         let mut packet = BytesMut::with_capacity(OVERHEAD + content.len());
         packet.put_slice(&MAGIC);
         packet.put_u8(VERSION);
-        packet.put_u8(kind as u8 | if self.circle.has_key() { AUTHENTICATED } else { 0 });
-        packet.put_u64(self.circle.cluster);
-        packet.put_u128(self.circle.store);
+        packet.put_u8(kind as u8 | if self.cluster_identity.has_key() { AUTHENTICATED } else { 0 });
+        packet.put_u64(self.cluster_identity.cluster);
+        packet.put_u128(self.cluster_identity.store);
         put_run(&mut packet, self.me);
         put_run(&mut packet, to);
         packet.put_u64(self.sent);
         packet.put_slice(content);
-        if let Some(tag) = self.circle.prove(&packet) {
+        if let Some(tag) = self.cluster_identity.prove(&packet) {
             packet.put_slice(&tag);
         }
         packet.freeze()
@@ -154,7 +154,7 @@ impl Seal {
     ///
     /// # Errors
     /// [`Refused`]; nothing has changed.
-    pub fn open(&mut self, kind: Kind, packet: &Bytes, now: Instant) -> Result<Opened, Refused> {
+    pub fn open(&mut self, kind: Kind, packet: &Bytes, now: Instant) -> Result<OpenedEnvelope, Refused> {
         let mut sender = None;
         self.check(kind, packet, now, &mut sender).map_err(|why| Refused { why, sender })
     }
@@ -165,7 +165,7 @@ impl Seal {
         packet: &Bytes,
         now: Instant,
         sender: &mut Option<NodeId>,
-    ) -> Result<Opened, Refusal> {
+    ) -> Result<OpenedEnvelope, Refusal> {
         let mut header = Fields(packet);
         if header.take::<4>()? != MAGIC {
             return Err(Refusal::Alien);
@@ -182,25 +182,25 @@ impl Seal {
         let counter = u64::from_be_bytes(header.take()?);
         *sender = Some(from.id);
         // Before the key, which strangers do not have: the reason must be the one that helps.
-        if cluster != self.circle.cluster {
+        if cluster != self.cluster_identity.cluster {
             return Err(Refusal::OtherCluster);
         }
-        if store != self.circle.store {
+        if store != self.cluster_identity.store {
             return Err(Refusal::OtherStore);
         }
-        let end = match (flags & AUTHENTICATED != 0, self.circle.has_key()) {
+        let end = match (flags & AUTHENTICATED != 0, self.cluster_identity.has_key()) {
             (false, false) => packet.len(),
             (false, true) => return Err(Refusal::NoKey),
             (true, false) => return Err(Refusal::UnexpectedKey),
             (true, true) => {
-                let (signed, tag) = packet.split_last_chunk::<TAG>().ok_or(Refusal::Alien)?;
-                if !self.circle.is_proven(signed, tag) {
+                let (signed, tag) = packet.split_last_chunk::<TAG_BYTES>().ok_or(Refusal::Alien)?;
+                if !self.cluster_identity.is_proven(signed, tag) {
                     return Err(Refusal::WrongKey);
                 }
                 signed.len()
             }
         };
-        if end < HEADER {
+        if end < HEADER_BYTES {
             return Err(Refusal::Alien);
         }
         if to.id != self.me.id || !(self.first..=self.me.generation).contains(&to.generation) {
@@ -210,7 +210,7 @@ impl Seal {
             return Err(Refusal::SameId);
         }
         self.heard.note(from.id, from.generation, counter, now)?;
-        Ok(Opened { from, content: packet.slice(HEADER..end) })
+        Ok(OpenedEnvelope { from, content: packet.slice(HEADER_BYTES..end) })
     }
 }
 
@@ -247,16 +247,16 @@ mod tests {
         GossipKey::new(&[byte; 32]).unwrap()
     }
 
-    fn seal(me: Run, cluster: &str, store: u128, key: Option<GossipKey>) -> Seal {
-        Seal::new(Circle::new(cluster, store, key.as_ref()), me)
+    fn codec(me: Run, cluster: &str, store: u128, key: Option<GossipKey>) -> EnvelopeCodec {
+        EnvelopeCodec::new(ClusterIdentity::new(cluster, store, key.as_ref()), me)
     }
 
-    fn keyed(me: Run) -> Seal {
-        seal(me, "c", STORE, Some(key(1)))
+    fn keyed(me: Run) -> EnvelopeCodec {
+        codec(me, "c", STORE, Some(key(1)))
     }
 
-    fn open(seal: &mut Seal, packet: &Bytes) -> Result<Bytes, Refusal> {
-        let opened = seal.open(Kind::Datagram, packet, Instant::now());
+    fn open(codec: &mut EnvelopeCodec, packet: &Bytes) -> Result<Bytes, Refusal> {
+        let opened = codec.open(Kind::Datagram, packet, Instant::now());
         opened.map(|opened| opened.content).map_err(|refused| refused.why)
     }
 
@@ -264,10 +264,10 @@ mod tests {
     fn what_is_sealed_is_read_by_whom_it_is_for() {
         for key in [None, Some(key(1))] {
             let tagged = key.is_some();
-            let (mut alice, mut bob) = (seal(ALICE, "c", STORE, key.clone()), seal(BOB, "c", STORE, key));
+            let (mut alice, mut bob) = (codec(ALICE, "c", STORE, key.clone()), codec(BOB, "c", STORE, key));
             for content in [&b"hello"[..], b"", &[7; MAX_DATAGRAM_CONTENT]] {
                 let packet = alice.close(Kind::Datagram, BOB, content);
-                assert_eq!(packet.len(), HEADER + content.len() + if tagged { TAG } else { 0 });
+                assert_eq!(packet.len(), HEADER_BYTES + content.len() + if tagged { TAG_BYTES } else { 0 });
                 assert!(packet.len() <= MAX_DATAGRAM);
                 let opened = bob.open(Kind::Datagram, &packet, Instant::now()).unwrap();
                 assert_eq!((opened.from, &opened.content[..]), (ALICE, content));
@@ -295,10 +295,10 @@ mod tests {
     fn a_packet_that_was_cut_or_made_longer_is_refused() {
         for with_key in [true, false] {
             let key = with_key.then(|| key(1));
-            let (mut alice, mut bob) = (seal(ALICE, "c", STORE, key.clone()), seal(BOB, "c", STORE, key));
+            let (mut alice, mut bob) = (codec(ALICE, "c", STORE, key.clone()), codec(BOB, "c", STORE, key));
             let packet = alice.close(Kind::Datagram, BOB, b"node 3 is down");
             // Without a key, what is left of the content cannot be told from a whole one.
-            let told_apart = if with_key { packet.len() } else { HEADER };
+            let told_apart = if with_key { packet.len() } else { HEADER_BYTES };
             for length in 0..told_apart {
                 assert!(open(&mut bob, &packet.slice(..length)).is_err(), "{length} bytes, key: {with_key}");
             }
@@ -354,20 +354,20 @@ mod tests {
     fn strangers_are_told_apart_by_what_is_wrong_with_them() {
         let mut bob = keyed(BOB);
         for (mut stranger, why) in [
-            (seal(ALICE, "d", STORE, Some(key(1))), Refusal::OtherCluster),
-            (seal(ALICE, "d", 78, None), Refusal::OtherCluster),
-            (seal(ALICE, "c", 78, Some(key(1))), Refusal::OtherStore),
-            (seal(ALICE, "c", STORE, None), Refusal::NoKey),
-            (seal(ALICE, "c", STORE, Some(key(2))), Refusal::WrongKey),
+            (codec(ALICE, "d", STORE, Some(key(1))), Refusal::OtherCluster),
+            (codec(ALICE, "d", 78, None), Refusal::OtherCluster),
+            (codec(ALICE, "c", 78, Some(key(1))), Refusal::OtherStore),
+            (codec(ALICE, "c", STORE, None), Refusal::NoKey),
+            (codec(ALICE, "c", STORE, Some(key(2))), Refusal::WrongKey),
         ] {
             let packet = stranger.close(Kind::Datagram, BOB, b"x");
             let refused = bob.open(Kind::Datagram, &packet, Instant::now()).unwrap_err();
             assert_eq!(refused, Refused { why, sender: Some(ALICE.id) });
         }
         let packet = keyed(ALICE).close(Kind::Datagram, BOB, b"x");
-        assert_eq!(open(&mut seal(BOB, "c", STORE, None), &packet), Err(Refusal::UnexpectedKey));
+        assert_eq!(open(&mut codec(BOB, "c", STORE, None), &packet), Err(Refusal::UnexpectedKey));
         // Taking the authenticator off does not help.
-        let mut stripped = packet[..packet.len() - TAG].to_vec();
+        let mut stripped = packet[..packet.len() - TAG_BYTES].to_vec();
         stripped[5] &= !AUTHENTICATED;
         assert_eq!(open(&mut bob, &stripped.into()), Err(Refusal::NoKey));
         let mut newer = packet.to_vec();
@@ -385,8 +385,8 @@ mod tests {
         // Old; the new one behind it; the new one first; new. Neighbours understand each other both ways.
         let steps = [&[1][..], &[1, 2], &[2, 1], &[2]].map(ring);
         let hears = |from: usize, to: usize| {
-            let packet = seal(ALICE, "c", STORE, Some(steps[from].clone())).close(Kind::Datagram, BOB, b"x");
-            open(&mut seal(BOB, "c", STORE, Some(steps[to].clone())), &packet).is_ok()
+            let packet = codec(ALICE, "c", STORE, Some(steps[from].clone())).close(Kind::Datagram, BOB, b"x");
+            open(&mut codec(BOB, "c", STORE, Some(steps[to].clone())), &packet).is_ok()
         };
         for step in 0..3 {
             assert!(hears(step, step + 1) && hears(step + 1, step), "{step}");
@@ -396,8 +396,9 @@ mod tests {
 
     #[test]
     fn a_key_does_not_show_in_what_holds_it() {
-        let circle = Circle::new("c", 1, Some(&GossipKey::new(b"0123456789abcdef").unwrap()));
-        let shown = format!("{circle:?}");
+        let cluster_identity =
+            ClusterIdentity::new("c", 1, Some(&GossipKey::new(b"0123456789abcdef").unwrap()));
+        let shown = format!("{cluster_identity:?}");
         assert!(!shown.contains("48, 49") && !shown.contains("0123"), "{shown}");
     }
 

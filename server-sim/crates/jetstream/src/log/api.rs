@@ -1,11 +1,11 @@
 //! Requests to JetStream, as they stand on the wire.
 
-use super::answers::{Answer, ApiFailure, NO_STREAM, read_answer, unreachable};
 use super::quota::Quota;
 use super::reads::Reads;
+use super::responses::{ApiFailure, NO_STREAM, Response, parse_response, unreachable};
 use super::settings::LogSettings;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
-use crate::failure::{ApiError, UNSAVED};
+use crate::failure::{ApiError, WRITE_FAILED};
 use async_nats::connection::State;
 use async_nats::jetstream::Context;
 use async_nats::{Client, HeaderMap, Request, RequestErrorKind};
@@ -17,16 +17,16 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// One try of a request; an answer that takes longer is taken for lost.
-const ONE_TRY: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same with the time until the connection takes it, which can be full of others.
-const TAKEN_AND_ANSWERED: Duration = Duration::from_secs(4);
+const QUEUED_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Headers that a message has, at most.
-const HEADERS: usize = 64 << 10;
+const MAX_HEADER_BYTES: usize = 64 << 10;
 /// Error codes of JetStream.
 mod code {
     pub const WRONG_LAST: u32 = 10071;
     /// The same while another message of the subject is under way; of a lone server never.
-    pub const UNDER_WAY: u32 = 10164;
+    pub const WRONG_LAST_IN_FLIGHT: u32 = 10164;
     pub const STREAM_EXISTS: u32 = 10058;
     /// Messages that are to be stored all or none: the stream does not take such, or some did not arrive.
     pub const NO_BATCH: [u32; 2] = [10174, 10176];
@@ -77,11 +77,11 @@ impl PublishError {
         let ApiError { code, err_code, description } = error;
         match (err_code, last) {
             (code::WRONG_LAST, Some(last)) => PublishError::Wrong(last),
-            (code::WRONG_LAST | code::UNDER_WAY, _) => PublishError::Busy(description),
+            (code::WRONG_LAST | code::WRONG_LAST_IN_FLIGHT, _) => PublishError::Busy(description),
             (code::TOO_LARGE, _) => PublishError::Refused(format!(
                 "{description}: max_msg_size of its stream is less than the largest batch"
             )),
-            (UNSAVED, _) => PublishError::Unsaved(description),
+            (WRITE_FAILED, _) => PublishError::Unsaved(description),
             (code, _) if code::NO_BATCH.contains(&code) => PublishError::NotSent(description),
             _ if is_full => PublishError::Full(description),
             // Dropped before it was passed on to the others.
@@ -103,7 +103,7 @@ pub struct LogConnections {
 
 /// JetStream as a log uses it.
 #[derive(Debug, Clone)]
-pub struct Wire {
+pub struct JetStreamApi {
     context: Context,
     client: Client,
     /// What is read.
@@ -114,14 +114,14 @@ pub struct Wire {
     pub timeout: Duration,
 }
 
-impl Wire {
+impl JetStreamApi {
     pub fn new(connections: LogConnections, settings: &LogSettings) -> Self {
         let LogConnections { writes: context, reads } = connections;
         let (client, timeout) = (context.client(), settings.timeout);
-        let largest = settings.frame_bytes.max(settings.max_batch_bytes).saturating_add(HEADERS);
+        let largest = settings.frame_bytes.max(settings.max_batch_bytes).saturating_add(MAX_HEADER_BYTES);
         let largest = largest.min(client.server_info().max_payload);
         let reads = Reads::new(reads, settings.read_bytes, largest, timeout);
-        Wire { client, context, reads, quota: Arc::default(), timeout }
+        JetStreamApi { client, context, reads, quota: Arc::default(), timeout }
     }
 
     /// One that leads nowhere.
@@ -133,7 +133,7 @@ impl Wire {
         let connections =
             LogConnections { writes: async_nats::jetstream::new(client.clone()), reads: client };
         let settings = LogSettings { timeout: Duration::from_secs(1), ..LogSettings::new("n") };
-        Wire::new(connections, &settings)
+        JetStreamApi::new(connections, &settings)
     }
 
     pub fn client(&self) -> &Client {
@@ -170,8 +170,9 @@ impl Wire {
         if !self.is_connected() {
             return Err(PublishError::NotSent("there is no connection to the servers".into()));
         }
-        let request = Request::new().headers(headers).payload(payload).timeout(Some(ONE_TRY));
-        let sent = timeout(TAKEN_AND_ANSWERED, self.client.send_request(subject.to_owned(), request)).await;
+        let request = Request::new().headers(headers).payload(payload).timeout(Some(ATTEMPT_TIMEOUT));
+        let sent =
+            timeout(QUEUED_ATTEMPT_TIMEOUT, self.client.send_request(subject.to_owned(), request)).await;
         let answer = match sent {
             Ok(Ok(answer)) => answer,
             Err(_) => return Err(PublishError::Unclear("the connection to the servers is stuck".into())),
@@ -186,7 +187,7 @@ impl Wire {
                 });
             }
         };
-        let Ok(answer) = serde_json::from_slice::<Answer>(&answer.payload) else {
+        let Ok(answer) = serde_json::from_slice::<Response>(&answer.payload) else {
             return Err(PublishError::Unclear("the answer cannot be read".into()));
         };
         let Some(error) = answer.error else { return Ok(answer.seq) };
@@ -206,10 +207,10 @@ impl Wire {
     }
 
     /// Sends a message without data; whether it is stored is not told.
-    pub async fn tell(&self, subject: &str, headers: HeaderMap) -> Result<(), PublishError> {
+    pub async fn publish_unacked(&self, subject: &str, headers: HeaderMap) -> Result<(), PublishError> {
         let sent = self.client.publish_with_headers(subject.to_owned(), headers, Bytes::new());
         let stuck = |_| PublishError::Unclear("the connection to the servers is stuck".into());
-        let sent = timeout(TAKEN_AND_ANSWERED, sent).await.map_err(stuck)?;
+        let sent = timeout(QUEUED_ATTEMPT_TIMEOUT, sent).await.map_err(stuck)?;
         sent.map_err(|error| PublishError::Unclear(error.to_string()))
     }
 
@@ -257,7 +258,7 @@ impl Wire {
         let wanted = config.get("num_replicas").and_then(Value::as_u64).unwrap_or_default();
         let found = info.get("config").and_then(|config| config.get("num_replicas")).and_then(Value::as_u64);
         if found < Some(wanted)
-            && let Err(failure) = self.raise_copies(name, u32::try_from(wanted).unwrap_or(1)).await
+            && let Err(failure) = self.raise_replicas(name, u32::try_from(wanted).unwrap_or(1)).await
         {
             tracing::warn!("the stream {name} has fewer than {wanted} copies: {failure}");
         }
@@ -285,7 +286,7 @@ impl Wire {
     ///
     /// # Errors
     /// Why not: mostly there are too few servers now.
-    pub async fn raise_copies(&self, stream: &str, wanted: u32) -> Result<(), ApiFailure> {
+    pub async fn raise_replicas(&self, stream: &str, wanted: u32) -> Result<(), ApiFailure> {
         let info = self.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await?;
         let Some(Value::Object(config)) = info.get("config") else { return Ok(()) };
         let mut config = config.clone();
@@ -387,13 +388,13 @@ impl Wire {
         if !self.is_connected() {
             return Err(ApiFailure::Transient("there is no connection to the servers".into()));
         }
-        let request = Request::new().payload(Bytes::from(request.to_string())).timeout(Some(ONE_TRY));
+        let request = Request::new().payload(Bytes::from(request.to_string())).timeout(Some(ATTEMPT_TIMEOUT));
         let answer =
-            timeout(TAKEN_AND_ANSWERED, self.client.send_request(format!("$JS.API.{what}"), request));
+            timeout(QUEUED_ATTEMPT_TIMEOUT, self.client.send_request(format!("$JS.API.{what}"), request));
         let stuck = |_| ApiFailure::Transient("the connection to the servers is stuck".into());
         let answer =
             answer.await.map_err(stuck)?.map_err(|error| ApiFailure::Transient(error.to_string()))?;
-        read_answer(&answer)
+        parse_response(&answer)
     }
 
     /// What the account of this node may use and has used, once.

@@ -2,11 +2,11 @@
 
 use super::claim::{Claim, ClaimError};
 use super::decision::{Decision, decide};
-use super::owners::State;
+use super::owners::OwnershipState;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
 use super::term::Term;
-use super::timing::wait_for;
+use super::timing::with_drift;
 use hstream_store::{Expect, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// How long a store may take over one answer of a claim.
-const STORE_PATIENCE: Duration = Duration::from_secs(5);
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl State {
+impl OwnershipState {
     pub(super) async fn claim(
         self: Arc<Self>,
         resource: Resource,
@@ -24,7 +24,8 @@ impl State {
     ) -> Result<Claim, ClaimError> {
         // In a task: a caller that goes away must not leave a claim behind that nobody knows of.
         let work = async move {
-            self.in_turn(&resource, async |news: &Notify| self.take(&resource, insist, news).await).await
+            self.with_write_lock(&resource, async |news: &Notify| self.take(&resource, insist, news).await)
+                .await
         };
         background::spawn(work)
             .await
@@ -34,7 +35,7 @@ impl State {
     /// Takes a resource if it may be taken; the caller has its turn.
     async fn take(&self, resource: &Resource, insist: bool, news: &Notify) -> Result<Claim, ClaimError> {
         let key = resource.key();
-        let wait = wait_for(self.session.term().lease());
+        let wait = with_drift(self.session.term().lease());
         let give_up = Instant::now() + wait * 3;
         // The record's version, and since when this claim has seen it.
         let mut seen: Option<(Option<u64>, Instant)> = None;
@@ -199,7 +200,7 @@ impl State {
 
     pub(super) async fn forget(&self, claim: &Claim) -> Result<(), StoreError> {
         let key = claim.resource().key();
-        self.in_turn(claim.resource(), async |_: &Notify| {
+        self.with_write_lock(claim.resource(), async |_: &Notify| {
             self.end(claim);
             let Some((record, version)) = self.stored(&key).await? else { return Ok(()) };
             if !record.holder().is_some_and(|holder| self.is_ours(&holder, claim.term())) {
@@ -215,10 +216,10 @@ impl State {
 }
 
 async fn bounded<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-    match tokio::time::timeout(STORE_PATIENCE, work).await {
+    match tokio::time::timeout(STORE_TIMEOUT, work).await {
         Ok(done) => done,
         Err(_) => Err(StoreError::Io(format!(
-            "the metadata store has not answered within {STORE_PATIENCE:?}; the change may have been applied"
+            "the metadata store has not answered within {STORE_TIMEOUT:?}; the change may have been applied"
         ))),
     }
 }

@@ -5,8 +5,8 @@
 //! of its leader, and the leader can be chosen. So a new lane begins with a copy on every server, lets the one lead whose turn it is,
 //! and gives up the others before anything is stored in it.
 
-use super::answers::ApiFailure;
 use super::lane::Lane;
+use super::responses::ApiFailure;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::background;
 use serde_json::json;
@@ -15,12 +15,12 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// Most copies that NATS keeps of a stream.
-const MAX_COPIES: u32 = 5;
+const MAX_REPLICAS: u32 = 5;
 /// Longest wait for a new lane to be where it belongs. It can be used before, and goes there meanwhile.
-const WITHIN: Duration = Duration::from_secs(3);
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for a server to take over the lead after a request, and how many there are.
-const ELECTION: Duration = Duration::from_secs(2);
-const REQUESTS: usize = 2;
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_STEP_DOWNS: usize = 2;
 
 impl Lane {
     /// Creates the stream of a lane with one copy on the server whose turn it is. Does nothing if the stream exists and is used.
@@ -39,18 +39,22 @@ impl Lane {
                 );
             }
         });
-        let _ = timeout(WITHIN, settling).await;
+        let _ = timeout(PLACEMENT_TIMEOUT, settling).await;
     }
 
     async fn settle(&self, copies: u32) -> Result<(), ApiFailure> {
-        let wire = &self.wire;
-        for copies in [MAX_COPIES, copies] {
+        let jetstream = &self.jetstream;
+        for copies in [MAX_REPLICAS, copies] {
             // Mostly the stream exists, or there are fewer servers.
-            if wire.api_once(&format!("STREAM.CREATE.{}", self.stream), &self.config(copies)).await.is_ok() {
+            if jetstream
+                .api_once(&format!("STREAM.CREATE.{}", self.stream), &self.config(copies))
+                .await
+                .is_ok()
+            {
                 break;
             }
         }
-        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + wire.timeout());
+        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
         let place = loop {
             // Another node may have just asked for the stream: its name is taken, and it is not there yet.
             let failure = match self.place().await {
@@ -73,8 +77,8 @@ impl Lane {
             // Other nodes that do the same choose the same server.
             self.lead(server).await;
         }
-        wire.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
-        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + wire.timeout());
+        jetstream.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
+        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
         while !self.place().await.is_ok_and(|place| place.leader.is_some() && place.copies == 1) {
             if back_off(&mut backoff, deadline).await.is_err() {
                 break;
@@ -87,10 +91,10 @@ impl Lane {
     pub async fn lead(&self, server: &str) -> bool {
         let wanted = json!({ "placement": { "preferred": server } });
         // Each request ends the lead of another server, and without a leader the stream stands still.
-        for _ in 0..REQUESTS {
+        for _ in 0..MAX_STEP_DOWNS {
             let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
-            let _ = self.wire.api_once(&what, &wanted).await;
-            let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION);
+            let _ = self.jetstream.api_once(&what, &wanted).await;
+            let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION_TIMEOUT);
             loop {
                 if self.place().await.is_ok_and(|place| place.leader.as_deref() == Some(server)) {
                     return true;

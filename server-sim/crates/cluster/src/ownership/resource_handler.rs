@@ -26,7 +26,7 @@ pub enum Fitness {
 
 /// What serves the resources of one kind on this node.
 #[async_trait]
-pub trait Keeper: Send + Sync + fmt::Debug + 'static {
+pub trait ResourceHandler: Send + Sync + fmt::Debug + 'static {
     /// What a node can do for a resource, whether that exists or not. By default every node serves everything. All nodes have to
     /// come to the same answer, a moment later at the latest.
     fn fitness(&self, _id: &str, _node: Candidate) -> Fitness {

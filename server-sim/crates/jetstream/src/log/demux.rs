@@ -1,0 +1,148 @@
+//! What comes by in a lane, and which shards it is for.
+
+use super::fences::Fence;
+use super::frame_header::{self, FrameHeader};
+use super::lane::{Lane, SubjectKind};
+use super::shard::Shard;
+use super::shard_state::ShardState;
+use hstream_store::ShardId;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+/// The shards of a lane, as far as anything was heard of them.
+#[derive(Debug)]
+pub struct Demux {
+    pub lane: Arc<Lane>,
+    /// Set once the lane is followed.
+    pub followed: OnceCell<()>,
+    routes: Mutex<HashMap<ShardId, Route>>,
+}
+
+/// Of whom messages came by.
+#[derive(Debug)]
+enum Route {
+    Shard(Arc<Shard>),
+    /// Nobody we know, or not yet; since when.
+    Stranger(ShardState, Instant),
+}
+
+impl Route {
+    fn unknown_shard() -> Route {
+        Route::Stranger(ShardState::default(), Instant::now())
+    }
+}
+
+impl Demux {
+    pub fn new(lane: Arc<Lane>) -> Arc<Demux> {
+        Arc::new(Demux { lane, followed: OnceCell::new(), routes: Mutex::default() })
+    }
+
+    /// A shard is there from now on; it begins with what has come by. `make` is given that.
+    pub fn enter(&self, id: ShardId, make: impl FnOnce(ShardState) -> Arc<Shard>) -> Arc<Shard> {
+        let mut routes = self.routes.lock();
+        let known = match routes.get(&id) {
+            Some(Route::Shard(shard)) => return Arc::clone(shard),
+            Some(Route::Stranger(known, _)) => *known,
+            None => ShardState::default(),
+        };
+        let shard = make(known);
+        routes.insert(id, Route::Shard(Arc::clone(&shard)));
+        shard
+    }
+
+    /// A shard is gone.
+    pub fn leave(&self, id: ShardId) {
+        self.lane.fences.leave(id);
+        self.routes.lock().remove(&id);
+    }
+
+    /// Shards of which messages have come by for at least so long, and of which nothing else is known.
+    pub fn unknown_shards(&self, before: Instant) -> Vec<ShardId> {
+        let routes = self.routes.lock();
+        let old = |routes: &Route| matches!(routes, Route::Stranger(_, since) if *since <= before);
+        routes.iter().filter(|(_, routes)| old(routes)).map(|(id, _)| *id).collect()
+    }
+
+    /// Takes in a message that came by and that the servers took at this time. The lane's follower says how far it is, with
+    /// [`Demux::reached`].
+    pub fn observe(&self, subject: &str, seq: u64, frame_header: Option<&str>, taken_ms: u64) {
+        self.lane.note_time(taken_ms);
+        let about = self.lane.about(subject);
+        if let Some(SubjectKind::Fence(id)) = about
+            && let Some(FrameHeader::Fence { producer, epoch }) =
+                frame_header.and_then(|frame_header| FrameHeader::decode(frame_header, id))
+        {
+            self.lane.fences.observe(id, Fence { producer, epoch, seq });
+            // Of a shard that is gone it is removed one day.
+            self.routes.lock().entry(id).or_insert_with(Route::unknown_shard);
+        }
+        if let Some(SubjectKind::Shard(id)) = about {
+            let frame_header = frame_header.and_then(|frame_header| FrameHeader::decode(frame_header, id));
+            let frame_header = frame_header.map(|frame_header| frame_header::dated(frame_header, taken_ms));
+            if frame_header.is_none() {
+                let stream = &self.lane.stream;
+                tracing::error!(stream, seq, "a message of the log is damaged, or of a newer version");
+            }
+            if let Some(FrameHeader::Frame(frame)) = &frame_header {
+                self.lane.jetstream.quota.observe(self.lane.id.replicas, frame.body_len());
+            }
+            // An unreadable trim record says nothing.
+            if frame_header.is_some() || subject == self.lane.subject(id) {
+                self.take(id, seq, frame_header.as_ref());
+            }
+        }
+    }
+
+    /// Everything up to this sequence has come by.
+    pub fn reached(&self, seq: u64) {
+        self.lane.position.send_if_modified(|position| {
+            let moved = seq > *position;
+            *position = seq.max(*position);
+            moved
+        });
+    }
+
+    fn take(&self, id: ShardId, seq: u64, frame_header: Option<&FrameHeader>) {
+        let shard = {
+            let mut routes = self.routes.lock();
+            match routes.entry(id).or_insert_with(Route::unknown_shard) {
+                Route::Shard(shard) => Arc::clone(shard),
+                Route::Stranger(known, _) => {
+                    match frame_header {
+                        Some(frame_header) => known.apply(seq, frame_header),
+                        None => known.apply_unreadable(seq),
+                    };
+                    return;
+                }
+            }
+        };
+        shard.apply(seq, frame_header);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::api::JetStreamApi;
+    use super::super::lane::LaneId;
+    use super::super::lsn;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_shard_begins_with_what_came_by_before_it_was_known() {
+        let lane = Lane::new("n.1", LaneId { replicas: 3, number: 7 }, JetStreamApi::detached().await);
+        let demux = Demux::new(Arc::clone(&lane));
+        let trim = FrameHeader::Trim(lsn::lsn(4, 0)).encode(9);
+        demux.observe(&lane.trim_subject(9), 12, Some(&trim), 0);
+        assert_eq!(*demux.lane.position.borrow(), 0);
+        demux.reached(12);
+        assert_eq!(*demux.lane.position.borrow(), 12);
+        assert_eq!(demux.unknown_shards(Instant::now()), [9]);
+        let spec = hstream_store::ShardSpec { shard: 9, retention_secs: 0, replicas: 3 };
+        let shard = demux.enter(9, |known| Shard::new(spec, lane, known));
+        assert_eq!(shard.known().unwrap().trim_seq, 12);
+        assert_eq!(demux.unknown_shards(Instant::now()), [0; 0]);
+    }
+}
