@@ -6,7 +6,7 @@ use super::placement;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{Definition, NewQuery, Queries, Shown, wrong_sql};
+use crate::query::{Definition, NewQuery, Queries, QueryDetails, invalid_sql};
 use crate::stream::check_name;
 use hstream_query::engine::Statement;
 use hstream_streams::status::status;
@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 pub(super) fn queries(node: &Access) -> Result<&Arc<Queries>> {
     node.cluster()?;
     let queries = &node.as_server().queries;
-    queries.foundation().engine()?;
+    queries.context().engine()?;
     Ok(queries)
 }
 
@@ -131,8 +131,8 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> 
 
 /// The view that a SELECT reads, for clients that look for its node.
 pub(super) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Result<wire::ParseSqlResponse> {
-    let engine = queries(node)?.foundation().engine()?;
-    match engine.read(&request.sql).map_err(|error| wrong_sql(&error))? {
+    let engine = queries(node)?.context().engine()?;
+    match engine.read(&request.sql).map_err(|error| invalid_sql(&error))? {
         Statement::Select { query, emits: false, .. } => {
             let view = query.sources.into_iter().next().unwrap_or_default();
             let sql = wire::parse_sql_response::Sql::EvqSql(wire::ExecuteViewQuerySql { view });
@@ -142,7 +142,7 @@ pub(super) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Resu
     }
 }
 
-pub(super) fn state(shown: &Shown) -> TaskStatusPb {
+pub(super) fn state(shown: &QueryDetails) -> TaskStatusPb {
     shown.report.state(shown.definition.intent, shown.definition.terminated)
 }
 
@@ -150,7 +150,7 @@ pub(super) fn kind(definition: &Definition) -> QueryType {
     if definition.is_view { QueryType::CreateViewAs } else { QueryType::CreateStreamAs }
 }
 
-fn to_wire(shown: &Shown) -> wire::Query {
+fn to_wire(shown: &QueryDetails) -> wire::Query {
     let definition = &shown.definition;
     wire::Query {
         id: definition.id.clone(),
@@ -165,7 +165,7 @@ fn to_wire(shown: &Shown) -> wire::Query {
 }
 
 /// The message in JSON, with what it has no fields for.
-pub(super) fn to_json(shown: &Shown) -> Value {
+pub(super) fn to_json(shown: &QueryDetails) -> Value {
     let (query, report) = (to_wire(shown), &shown.report);
     let dropped = report.dropped.iter().map(|(reason, dropped)| {
         serde_json::json!({"reason": reason, "rows": dropped.rows, "last": dropped.last, "why": dropped.why})

@@ -9,7 +9,7 @@ use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, no_shard};
 use crate::node::append::append;
-use crate::query::{NewQuery, wrong_sql};
+use crate::query::{NewQuery, invalid_sql};
 use crate::records::encoder::Batch;
 use hstream_query::engine::{Kind, Options, Output, Query, Statement};
 use hstream_streams::status::status;
@@ -42,11 +42,11 @@ pub(super) async fn execute(
 }
 
 fn read(node: &Access, text: &str) -> Result<Statement> {
-    let engine = queries(node)?.foundation().engine()?;
+    let engine = queries(node)?.context().engine()?;
     if text.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
-    engine.read(text).map_err(|error| wrong_sql(&error))
+    engine.read(text).map_err(|error| invalid_sql(&error))
 }
 
 /// The other node that serves what a statement changes, if one does.
@@ -127,8 +127,8 @@ async fn run(node: &Access, statement: Statement, text: String) -> Result<Vec<Va
         Statement::Pause(_, id) => done(query::pause(node, wire::PauseQueryRequest { id }).await),
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {
-            let engine = queries(node).and_then(|queries| queries.foundation().engine()).map_err(status)?;
-            let text = engine.explain(&query).map_err(|error| status(wrong_sql(&error)))?;
+            let engine = queries(node).and_then(|queries| queries.context().engine()).map_err(status)?;
+            let text = engine.explain(&query).map_err(|error| status(invalid_sql(&error)))?;
             Ok(vec![json!({"explain": text})])
         }
         Statement::Select { emits: true, .. } => {

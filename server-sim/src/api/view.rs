@@ -7,7 +7,7 @@ use super::query::{queries, state};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{Shown, wrong_sql};
+use crate::query::{QueryDetails, invalid_sql};
 use crate::stream::check_name;
 use hstream_query::engine::{Query, Statement};
 use hstream_streams::status::status;
@@ -107,8 +107,8 @@ fn answer(results: Vec<prost_types::Struct>) -> Response<wire::ExecuteViewQueryR
 
 /// What is asked for, and of which view.
 fn read(node: &Access, sql: &str, namespace: &str) -> Result<(Query, String)> {
-    let engine = queries(node)?.foundation().engine()?;
-    match engine.read(sql).map_err(|error| wrong_sql(&error))? {
+    let engine = queries(node)?.context().engine()?;
+    match engine.read(sql).map_err(|error| invalid_sql(&error))? {
         Statement::Select { query, emits: false, .. } if query.sources.len() == 1 => {
             let view = format!("{namespace}{}", query.sources.concat());
             Ok((query, view))
@@ -134,7 +134,7 @@ pub(super) async fn rows(node: &Access, view: &str, select: &Query) -> Result<Ve
     Ok(rows.collect())
 }
 
-pub(super) fn to_wire(shown: &Shown) -> wire::View {
+pub(super) fn to_wire(shown: &QueryDetails) -> wire::View {
     let definition = &shown.definition;
     wire::View {
         view_id: definition.result.name.clone(),

@@ -1,7 +1,7 @@
 //! Backing up and restoring a store on NATS, and what the commands say meanwhile.
 
 use super::command::Command;
-use crate::query::{Requested, journals};
+use crate::query::{QuiesceRequest, journals};
 use crate::signals::Signals;
 use crate::store::Backoff;
 use crate::store::jetstream::JetStreamOptions;
@@ -88,11 +88,11 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
         let has_queries = !journals(&*meta).await?.is_empty();
         let since = Instant::now();
         let moment = if has_queries {
-            let requested = Requested::new(meta.clone()).await?;
+            let requested = QuiesceRequest::new(meta.clone()).await?;
             // Nodes do not answer: the journals show whether it was long enough.
             sleep(delay).await;
             let moment = backup.moment(is_number_of_run).await;
-            requested.take_back().await?;
+            requested.withdraw().await?;
             print_line(&format!("queries stood still for {:.2} s", since.elapsed().as_secs_f32()));
             moment?
         } else {
@@ -100,7 +100,7 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
         };
         let journals = journals(&*meta).await?;
         let is_still = backup.complete(&moment, &journals).await?;
-        if is_still && (journals.is_empty() || Requested::journals_are_kept(since)) {
+        if is_still && (journals.is_empty() || QuiesceRequest::journals_are_kept(since)) {
             return Ok(moment);
         }
         if delay >= MAX_QUIESCE_DELAY {

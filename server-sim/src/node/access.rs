@@ -190,7 +190,7 @@ impl Access {
     ///
     /// # Errors
     /// As [`Access::query`].
-    pub(crate) async fn visible_query(&self, id: &str) -> Result<query::Shown> {
+    pub(crate) async fn visible_query(&self, id: &str) -> Result<query::QueryDetails> {
         let queries = self.query_for(id, query::Definition::check_see).await?;
         Ok(queries.get(id).await?.for_caller(&self.caller))
     }
@@ -206,7 +206,7 @@ impl Access {
     }
 
     /// The queries that the caller may see, in name order.
-    pub(crate) async fn visible_queries(&self) -> Vec<query::Shown> {
+    pub(crate) async fn visible_queries(&self) -> Vec<query::QueryDetails> {
         let queries = self.node.as_server().queries.list().await.into_iter();
         let seen = queries.filter(|shown| shown.definition.check_see(&self.caller).is_ok());
         seen.map(|shown| shown.for_caller(&self.caller)).collect()

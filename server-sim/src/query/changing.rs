@@ -1,9 +1,9 @@
 //! What users do with queries that exist.
 
 use super::definition::Definition;
-use super::queries::{PATIENCE, Queries};
+use super::manager::{Queries, STOP_GRACE};
 use crate::error::{Class, Result, ServerError};
-use crate::task::{Activity, ServedTask as _, Wanted};
+use crate::task::{Activity, DesiredState, TaskHandle as _};
 
 impl Queries {
     /// Ends a query, which keeps its place. It can be deleted then, or go on with [`Queries::resume`].
@@ -37,16 +37,16 @@ impl Queries {
         if definition.terminated || (self.has_failed(&definition) && for_good) {
             return Err(ServerError::new(Class::QueryNotRunning, id));
         }
-        if definition.intent.wanted == Wanted::Paused && !for_good {
+        if definition.intent.wanted == DesiredState::Paused && !for_good {
             return Ok(());
         }
         let change = query.change(&claim, |definition| {
-            definition.intent.want(Wanted::Paused);
+            definition.intent.want(DesiredState::Paused);
             definition.terminated = for_good;
             Ok(())
         });
         change.await?;
-        query.end(PATIENCE).await;
+        query.end(STOP_GRACE).await;
         Ok(())
     }
 
@@ -55,21 +55,21 @@ impl Queries {
     /// # Errors
     /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if there is no result stream and none can be made; what the stores report.
     pub async fn resume(&self, id: &str) -> Result<()> {
-        self.foundation.engine()?;
+        self.context.engine()?;
         self.manager.find(id).await?;
         let query = self.manager.entry(id);
         let _turn = query.turn.lock().await;
         let claim = self.manager.claim(id).await?;
         let mut definition = (*self.manager.find(id).await?).clone();
         let runs = query.is_active() && self.report_of(id).task.activity != Activity::Failed;
-        if runs && definition.intent.wanted == Wanted::Running {
+        if runs && definition.intent.wanted == DesiredState::Running {
             return Ok(());
         }
-        query.end(PATIENCE).await;
+        query.end(STOP_GRACE).await;
         self.renew_targets(&mut definition).await?;
         let change = query.change(&claim, |stored| {
             (stored.result, stored.dead_letters) = (definition.result, definition.dead_letters);
-            stored.intent.want(Wanted::Running);
+            stored.intent.want(DesiredState::Running);
             stored.terminated = false;
             Ok(())
         });
@@ -108,18 +108,18 @@ impl Queries {
             let _turn = query.turn.lock().await;
             let claim = self.manager.claim(id).await?;
             let definition = self.manager.find(id).await?;
-            if definition.intent.wanted == Wanted::Running && !self.has_failed(&definition) && !runs {
+            if definition.intent.wanted == DesiredState::Running && !self.has_failed(&definition) && !runs {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
             }
             // From here on it is deleted, whatever happens to this node.
             let change = query.change(&claim, |definition| {
-                definition.intent.want(Wanted::Deleted);
+                definition.intent.want(DesiredState::Deleted);
                 Ok(())
             });
             let definition = change.await?;
-            query.end(PATIENCE).await;
+            query.end(STOP_GRACE).await;
             self.remove(&query, &definition, &claim).await?;
-            if let Err(error) = self.foundation.ownership.forget(&claim).await {
+            if let Err(error) = self.context.ownership.forget(&claim).await {
                 tracing::warn!(query = id, %error, "who owned a deleted query is still written");
             }
         }

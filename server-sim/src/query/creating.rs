@@ -4,11 +4,11 @@
 //! that is seen, whenever and wherever the first run begins. How that goes together with the deletion of a source on another node is told
 //! in [`Streams`]'s module.
 
+use super::context::QueryContext;
 use super::definition::{Definition, PUSH_RESULTS, Source, Target};
-use super::foundation::QueriesStart;
-use super::queries::{PATIENCE, Queries, Shown};
-use super::served::ServedQuery;
-use super::statement::{Into, NewQuery, NewStatement, wrong_sql};
+use super::handle::QueryHandle;
+use super::manager::{Queries, QueryDetails, STOP_GRACE};
+use super::statement::{NewQuery, NewStatement, QueryTarget, invalid_sql};
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
@@ -16,12 +16,12 @@ use crate::store::{Lsn, ShardId, ShardSpec, now_ms};
 #[cfg(doc)]
 use crate::stream::Streams;
 use crate::stream::{NewStream, Stream, StreamId, check_name, check_shard_count};
-use crate::task::{ServedTask as _, Status, Wanted};
+use crate::task::{DesiredState, Status, TaskHandle as _};
 use hstream_query::engine::{Options, SqlError};
 use std::time::Duration;
 
 /// How long a stream that is made for a query keeps records, unless the statement says otherwise.
-const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
+const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Queries {
     /// Creates a query, or gives the one of this name another statement if that says `OR REPLACE`. What is appended to its sources after
@@ -30,8 +30,8 @@ impl Queries {
     /// # Errors
     /// [`Class::QueryExists`], [`Class::InvalidQuerySql`], [`Class::WrongExecutionPlan`], [`Class::StreamNotFound`],
     /// [`Class::StreamExists`], [`Class::PermissionDenied`]; what the stores report.
-    pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<Shown> {
-        self.foundation.engine()?;
+    pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<QueryDetails> {
+        self.context.engine()?;
         let query = self.manager.entry(&new.id);
         let created = {
             let _turn = query.turn.lock().await;
@@ -48,7 +48,7 @@ impl Queries {
                     let read = self.read(&new)?;
                     let made = self.make(caller, &new, read, &query, claim.clone()).await;
                     if made.is_err()
-                        && let Err(error) = self.foundation.ownership.forget(&claim).await
+                        && let Err(error) = self.context.ownership.forget(&claim).await
                     {
                         tracing::debug!(query = new.id, %error, "who owned a query that was not made is still written");
                     }
@@ -69,10 +69,10 @@ impl Queries {
         caller: &Principal,
         new: &NewQuery,
         read: NewStatement,
-        query: &Arc<ServedQuery>,
+        query: &Arc<QueryHandle>,
         claim: Claim,
     ) -> Result<()> {
-        let streams = &self.foundation.streams;
+        let streams = &self.context.streams;
         self.check_nodes()?;
         let sources = self.sources(caller, &read, &[]).await?;
         let (task, journal) = Definition::new_journal();
@@ -80,8 +80,8 @@ impl Queries {
         definition.sources = sources;
         definition.dead_letters = self.dead_letters(caller, &read).await?;
         definition.result.name = read.result.clone();
-        definition.result.made = (read.into == Into::NewStream).then(|| made_as(&read.options));
-        definition.is_view = read.into == Into::View;
+        definition.result.made = (read.into == QueryTarget::NewStream).then(|| made_as(&read.options));
+        definition.is_view = read.into == QueryTarget::View;
         definition.check_create(caller)?;
         definition.belongs_to(caller);
         match read.into {
@@ -90,25 +90,25 @@ impl Queries {
                 definition.result.name = format!("{PUSH_RESULTS}{}", definition.task);
                 definition.result.made = Some(made_as(&Options { shards: None, ..read.options.clone() }));
             }
-            Into::View => {
+            QueryTarget::View => {
                 check_name(Class::InvalidViewId, &read.result)?;
                 self.check_view(&definition)?;
             }
-            Into::NewStream => {
+            QueryTarget::NewStream => {
                 check_name(Class::InvalidStreamName, &read.result)?;
                 check_shard_count(read.options.shards.unwrap_or(1))?;
             }
-            Into::Stream => {
+            QueryTarget::Stream => {
                 let Some(stream) = streams.find(&read.result).await? else {
                     return Err(ServerError::new(Class::StreamNotFound, read.result));
                 };
                 definition.result.stream = stream.id;
             }
         }
-        self.check_circle(&definition)?;
+        self.check_cycle(&definition)?;
         let made = match read.into {
-            Into::NewStream => Some(make_stream(&self.foundation, &mut definition.result).await?),
-            Into::Stream | Into::View => None,
+            QueryTarget::NewStream => Some(make_stream(&self.context, &mut definition.result).await?),
+            QueryTarget::Stream | QueryTarget::View => None,
         };
         let written = async {
             let new = NewStream {
@@ -119,11 +119,11 @@ impl Queries {
                 shard_count: 1,
             };
             definition.journal = streams.create(new).await?.id;
-            self.foundation.write(&claim, &definition).await?;
+            self.context.write(&claim, &definition).await?;
             self.confirm(&definition).await
         };
         if let Err(error) = written.await {
-            self.take_back(&definition, made, query, &claim).await;
+            self.roll_back(&definition, made, query, &claim).await;
             return Err(error);
         }
         self.manager.start(query, claim, Status::default(), definition.intent.revision);
@@ -137,7 +137,7 @@ impl Queries {
         caller: &Principal,
         new: &NewQuery,
         read: NewStatement,
-        query: &Arc<ServedQuery>,
+        query: &Arc<QueryHandle>,
         claim: Claim,
     ) -> Result<()> {
         self.check_nodes()?;
@@ -150,12 +150,12 @@ impl Queries {
         after.check_create(caller)?;
         after.belongs_to(caller);
         after.terminated = false;
-        self.check_circle(&after)?;
+        self.check_cycle(&after)?;
         // Its journal knows how far it is once the run has ended.
-        query.end(PATIENCE).await;
+        query.end(STOP_GRACE).await;
         let changed = query.change(&claim, |definition| {
             after.intent = definition.intent;
-            after.intent.want(Wanted::Running);
+            after.intent.want(DesiredState::Running);
             *definition = after;
             Ok(())
         });
@@ -185,12 +185,12 @@ impl Queries {
 
     /// Refuses queries while nodes are there that would let clients trim journals.
     fn check_nodes(&self) -> Result<()> {
-        let ownership = &self.foundation.ownership;
+        let ownership = &self.context.ownership;
         if ownership.session().is_exclusive() {
             return Ok(());
         }
-        let catalogue = self.foundation.catalogue.read();
-        let earlier = ownership.present().into_iter().filter(|node| catalogue.word(*node).is_none());
+        let catalog = self.context.catalog.read();
+        let earlier = ownership.present().into_iter().filter(|node| catalog.capability(*node).is_none());
         let earlier: Vec<String> = earlier.map(|node| node.node.to_string()).collect();
         if earlier.is_empty() {
             return Ok(());
@@ -212,7 +212,7 @@ impl Queries {
         let mut sources = Vec::with_capacity(read.query.sources.len());
         for name in &read.query.sources {
             caller.check(Right::Read, name)?;
-            let Some(stream) = self.foundation.streams.find(name).await? else {
+            let Some(stream) = self.context.streams.find(name).await? else {
                 return Err(ServerError::new(Class::StreamNotFound, name.clone()));
             };
             let known = before.iter().find(|source| source.stream == stream.id);
@@ -227,7 +227,7 @@ impl Queries {
 
     /// The first batch to be read of each shard.
     pub(super) async fn start_of(&self, stream: &Stream, from_earliest: bool) -> Result<Vec<(ShardId, Lsn)>> {
-        let log = &self.foundation.records;
+        let log = &self.context.records;
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
         log.catch_up(&shards).await?;
         let first = |shard: ShardId| match from_earliest {
@@ -242,31 +242,31 @@ impl Queries {
     async fn dead_letters(&self, caller: &Principal, read: &NewStatement) -> Result<Option<Target>> {
         let Some(name) = read.options.dead_letters.clone() else { return Ok(None) };
         caller.check(Right::Write, &name)?;
-        match self.foundation.streams.find(&name).await? {
+        match self.context.streams.find(&name).await? {
             Some(stream) => Ok(Some(Target { name, stream: stream.id, made: None })),
             None => Err(ServerError::new(Class::StreamNotFound, name)),
         }
     }
 
     /// Refuses a query that would read what it writes.
-    fn check_circle(&self, query: &Definition) -> Result<()> {
+    fn check_cycle(&self, query: &Definition) -> Result<()> {
         let read: Vec<StreamId> = query.sources.iter().map(|source| source.stream).collect();
         let written: Vec<StreamId> = query.written().collect();
         let through = match written.iter().any(|stream| read.contains(stream)) {
             true => "itself".to_owned(),
-            false => match self.foundation.catalogue.read().circle(written, &read) {
+            false => match self.context.catalog.read().cycle(written, &read) {
                 Some(query) => format!("query {query}"),
                 None => return Ok(()),
             },
         };
         let text =
             format!("the query would read its own results, through {through}, and never come to an end");
-        Err(wrong_sql(&SqlError { class: "Codegen", at: None, text }))
+        Err(invalid_sql(&SqlError { class: "Codegen", at: None, text }))
     }
 
     /// Refuses a second view of one name.
     fn check_view(&self, query: &Definition) -> Result<()> {
-        match self.foundation.catalogue.read().views(&query.result.name).any(|one| one.id != query.id) {
+        match self.context.catalog.read().views(&query.result.name).any(|one| one.id != query.id) {
             true => Err(ServerError::new(Class::ViewExists, query.result.name.as_str())),
             false => Ok(()),
         }
@@ -276,23 +276,23 @@ impl Queries {
     /// made at the same time which closes a circle with it or fills its view.
     async fn confirm(&self, definition: &Definition) -> Result<()> {
         for source in &definition.sources {
-            if !self.foundation.streams.confirm(&source.name, source.stream).await? {
+            if !self.context.streams.confirm(&source.name, source.stream).await? {
                 return Err(ServerError::new(Class::StreamNotFound, source.name.clone()));
             }
         }
-        self.foundation.catalogue.fresh().await?;
+        self.context.catalog.fresh().await?;
         if definition.is_view {
             self.check_view(definition)?;
         }
-        self.check_circle(definition)
+        self.check_cycle(definition)
     }
 
     /// Takes back what was made for a query that could not be created.
-    async fn take_back(
+    async fn roll_back(
         &self,
         definition: &Definition,
         made: Option<StreamId>,
-        query: &Arc<ServedQuery>,
+        query: &Arc<QueryHandle>,
         claim: &Claim,
     ) {
         let taken = async {
@@ -312,7 +312,7 @@ impl Queries {
     /// # Errors
     /// [`Class::StreamNotFound`] if there is none of the name and none can be made; what the stores report.
     pub(super) async fn renew_targets(&self, definition: &mut Definition) -> Result<()> {
-        let streams = &self.foundation.streams;
+        let streams = &self.context.streams;
         let is_there = |target: &Target| streams.by_id(target.stream).is_some_and(|stream| !stream.archived);
         if let Some(target) = definition.dead_letters.as_mut().filter(|target| !is_there(target)) {
             let Some(stream) = streams.find(&target.name).await? else {
@@ -326,7 +326,7 @@ impl Queries {
         match streams.find(&definition.result.name).await? {
             Some(stream) => definition.result.stream = stream.id,
             None if definition.result.made.is_some() => {
-                make_stream(&self.foundation, &mut definition.result).await?;
+                make_stream(&self.context, &mut definition.result).await?;
             }
             None => return Err(ServerError::new(Class::StreamNotFound, definition.result.name.clone())),
         }
@@ -336,14 +336,14 @@ impl Queries {
 
 /// Copies, seconds and shards of a stream that is made.
 fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
-    let kept = options.duration.unwrap_or(KEPT).as_secs();
+    let kept = options.duration.unwrap_or(DEFAULT_RETENTION).as_secs();
     let kept = u32::try_from(kept.max(1)).unwrap_or(u32::MAX);
     (options.replicate, kept, options.shards.unwrap_or(1))
 }
 
-async fn make_stream(foundation: &QueriesStart, target: &mut Target) -> Result<StreamId> {
+async fn make_stream(context: &QueryContext, target: &mut Target) -> Result<StreamId> {
     let (replication_factor, backlog_secs, shard_count) = target.made.unwrap_or((None, 0, 1));
     let new = NewStream { name: target.name.clone(), replication_factor, backlog_secs, shard_count };
-    target.stream = foundation.streams.create(new).await?.id;
+    target.stream = context.streams.create(new).await?.id;
     Ok(target.stream)
 }

@@ -187,7 +187,7 @@ pub(super) const JOURNALS: &str = ".journal-";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::Wanted;
+    use crate::task::DesiredState;
     use serde_json::json;
 
     fn definition() -> Definition {
@@ -205,7 +205,7 @@ mod tests {
         let mut written: Value = serde_json::from_slice(&stored.encode().unwrap()).unwrap();
         written["colour"] = json!("blue");
         let mut read = Definition::decode("k", written.to_string().as_bytes()).unwrap();
-        read.intent.want(Wanted::Paused);
+        read.intent.want(DesiredState::Paused);
         let again: Value = serde_json::from_slice(&read.encode().unwrap()).unwrap();
         assert_eq!((&again["colour"], &again["wanted"]), (&json!("blue"), &json!("paused")));
     }

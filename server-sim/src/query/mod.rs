@@ -5,7 +5,7 @@
 //!
 //! | file | what |
 //! | --- | --- |
-//! | `queries` | the queries of the store: look-ups, what they leave, closing |
+//! | `manager` | the queries of the store: look-ups, what they leave, closing |
 //! | `statement` | what a text says that makes a query |
 //! | `creating`, `changing` | what users do with them |
 //! | `views` | reads of views |
@@ -13,34 +13,34 @@
 //! | `rights` | the rights that all of this takes |
 //! | `push` | push queries: hidden queries whose rows go to one client |
 //! | `temporary` | push queries of published and earlier clients, which create a query, a stream and a subscription |
-//! | `watching` | results for a caller that waits for them |
-//! | `standstill` | a moment in which no query writes, for a backup |
-//! | `served`, `runs` | one query on the node that owns it; one run after the other |
+//! | `transient` | results for a caller that waits for them |
+//! | `quiesce` | a moment in which no query writes, for a backup |
+//! | `handle`, `run_loop` | one query on the node that owns it; one run after the other |
 //! | `definition`, `report` | what is stored about one; what it tells about itself |
-//! | `catalogue`, `foundation` | all of them in memory; what they share |
+//! | `catalog`, `context` | all of them in memory; what they share |
 
-mod catalogue;
+mod catalog;
 mod changing;
+mod context;
 mod creating;
 mod definition;
-mod foundation;
+mod handle;
+mod manager;
 mod push;
-mod queries;
+mod quiesce;
 mod report;
 mod rights;
-mod runs;
-mod served;
-mod standstill;
+mod run_loop;
 mod statement;
 mod supervision;
 mod temporary;
+mod transient;
 mod views;
-mod watching;
 
-pub(crate) use catalogue::QueryReaders;
+pub(crate) use catalog::QueryReaders;
+pub(crate) use context::QueryContext;
 pub(crate) use definition::Definition;
-pub(crate) use foundation::QueriesStart;
+pub(crate) use manager::{Queries, QueryDetails};
 pub(crate) use push::{PushId, PushResults};
-pub(crate) use queries::{Queries, Shown};
-pub(crate) use standstill::{Requested, journals};
-pub(crate) use statement::{NewQuery, wrong_sql};
+pub(crate) use quiesce::{QuiesceRequest, journals};
+pub(crate) use statement::{NewQuery, invalid_sql};

@@ -4,16 +4,16 @@
 //! client from that stream and trims what the client has received. The owner deletes the query when the client has closed it or when
 //! no node has served it for four minutes; see `supervision`.
 
-use super::catalogue::closed_key;
+use super::catalog::closed_key;
+use super::context::QueryContext;
 use super::definition::{Definition, PUSH_QUERIES};
-use super::foundation::QueriesStart;
-use super::queries::Queries;
+use super::manager::Queries;
 use super::statement::{NewQuery, PUSH_PREFIX};
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::reader::ShardRange;
 use crate::store::{Expect, Lsn, ShardId};
-use crate::task::Wanted;
+use crate::task::DesiredState;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
@@ -28,7 +28,7 @@ const TOKEN_BYTES: RangeInclusive<usize> = 16..=64;
 /// Push queries of one token that does not have all rights. Each has two hidden streams, and outlives a lost connection.
 const MAX_PER_TOKEN: usize = 1024;
 /// Interval at which a call trims received rows and checks its query.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a close waits for the owner to delete the query.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -60,7 +60,7 @@ impl Queries {
     /// [`Class::Unimplemented`] while the cluster has nodes without push queries; [`Class::ResourceExhausted`]; those of
     /// [`Queries::create`].
     pub async fn start_push(&self, caller: &Principal, PushId(id): &PushId, select: &str) -> Result<()> {
-        self.foundation.engine()?;
+        self.context.engine()?;
         match self.manager.find(id).await {
             Err(error) if error.class() == Some(Class::QueryNotFound) => {}
             found => return found.map(drop),
@@ -77,9 +77,12 @@ impl Queries {
 
     /// A client may resume at any node, so all nodes must know push queries.
     fn check_push_support(&self) -> Result<()> {
-        let present = self.foundation.ownership.present();
-        let catalogue = self.foundation.catalogue.read();
-        match present.into_iter().find(|node| catalogue.word(*node).is_some_and(|word| !word.push)) {
+        let present = self.context.ownership.present();
+        let catalog = self.context.catalog.read();
+        match present
+            .into_iter()
+            .find(|node| catalog.capability(*node).is_some_and(|capability| !capability.push))
+        {
             Some(earlier) => {
                 let text = format!(
                     "node {} runs an earlier release, which does not have the call PushQuery",
@@ -93,7 +96,7 @@ impl Queries {
 
     fn check_push_limit(&self, caller: &Principal) -> Result<()> {
         let is_own = |one: &&Arc<Definition>| one.is_push() && one.maker.as_deref() == Some(caller.name());
-        if self.foundation.catalogue.read().definitions().filter(is_own).count() < MAX_PER_TOKEN {
+        if self.context.catalog.read().definitions().filter(is_own).count() < MAX_PER_TOKEN {
             return Ok(());
         }
         let text = format!(
@@ -105,7 +108,7 @@ impl Queries {
 
     /// The number of push queries in the cluster.
     pub fn push_count(&self) -> usize {
-        self.foundation.catalogue.read().definitions().filter(|one| one.is_push()).count()
+        self.context.catalog.read().definitions().filter(|one| one.is_push()).count()
     }
 
     /// The rows of a push query, for a caller that may read its sources.
@@ -117,7 +120,7 @@ impl Queries {
         caller: &Principal,
         PushId(id): &PushId,
     ) -> Result<PushResults> {
-        let QueriesStart { streams, journals, .. } = &*self.foundation;
+        let QueryContext { streams, journals, .. } = &*self.context;
         let definition = match self.manager.find(id).await {
             Err(error) if error.class() == Some(Class::QueryNotFound) => return Err(gone()),
             found => found?,
@@ -139,16 +142,16 @@ impl Queries {
     /// # Errors
     /// [`Class::ServerNotAvailable`] if the owner does not delete it in time; what the store reports.
     pub async fn close_push(&self, PushId(id): &PushId) -> Result<()> {
-        let catalogue = &self.foundation.catalogue;
-        let mut changes = catalogue.changes();
-        if catalogue.fetch(&Definition::key(id)).await?.is_none() {
+        let catalog = &self.context.catalog;
+        let mut changes = catalog.changes();
+        if catalog.fetch(&Definition::key(id)).await?.is_none() {
             return Ok(());
         }
         // The marker outlives this node and the owner.
         let marker = closed_key(id);
-        catalogue.put(&marker, Bytes::from_static(b"closed"), Expect::Any).await?;
+        catalog.put(&marker, Bytes::from_static(b"closed"), Expect::Any).await?;
         let deleted = async {
-            while catalogue.read().definition(id).is_some() {
+            while catalog.read().definition(id).is_some() {
                 // It cannot fail: this node holds the catalogue.
                 let _ = changes.changed().await;
             }
@@ -196,7 +199,7 @@ impl PushResults {
     /// What the store reports.
     pub fn unreceived(&self) -> Result<(ShardId, ShardRange)> {
         let start = match self.received.load(Ordering::Relaxed) {
-            0 => self.queries.foundation.journals.trim_point(self.shard)?,
+            0 => self.queries.context.journals.trim_point(self.shard)?,
             received => received.saturating_add(1),
         };
         Ok((self.shard, ShardRange { start, end: None }))
@@ -207,8 +210,8 @@ impl PushResults {
     pub async fn maintain(&self) -> ServerError {
         let mut trimmed = 0;
         loop {
-            sleep(UPKEEP_INTERVAL).await;
-            match self.upkeep(&mut trimmed).await {
+            sleep(MAINTENANCE_INTERVAL).await;
+            match self.maintenance(&mut trimmed).await {
                 Ok(None) => {}
                 Ok(Some(end)) => return end,
                 Err(error) => {
@@ -219,10 +222,11 @@ impl PushResults {
     }
 
     /// One round of [`PushResults::maintain`]; gives the reason if the query has ended.
-    async fn upkeep(&self, trimmed: &mut Lsn) -> Result<Option<ServerError>> {
-        let QueriesStart { catalogue, journals, tokens, .. } = &*self.queries.foundation;
+    async fn maintenance(&self, trimmed: &mut Lsn) -> Result<Option<ServerError>> {
+        let QueryContext { catalog, journals, tokens, .. } = &*self.queries.context;
         let id = &self.definition.id;
-        if catalogue.read().definition(id).is_none_or(|current| current.intent.wanted == Wanted::Deleted) {
+        if catalog.read().definition(id).is_none_or(|current| current.intent.wanted == DesiredState::Deleted)
+        {
             return Ok(Some(gone()));
         }
         if let Err(why) = self.definition.check_maker(tokens) {

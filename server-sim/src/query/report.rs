@@ -1,7 +1,7 @@
 //! What a query tells about itself, as its owner stores it and as others read it.
 
 use crate::store::{Lsn, ShardId, StoreError};
-use crate::task::{Activity, Intent, Status, Wanted};
+use crate::task::{Activity, DesiredState, Intent, Status};
 use bytes::Bytes;
 use hstream_query as engine;
 use hstreamdb_proto::api::TaskStatusPb;
@@ -41,8 +41,8 @@ pub struct Dropped {
 
 impl Report {
     /// What a run tells at this moment.
-    pub fn now(task: Status, figures: &engine::Figures) -> Report {
-        let now = figures.now();
+    pub fn now(task: Status, stats: &engine::Figures) -> Report {
+        let now = stats.now();
         let dropped = now.dropped.into_iter().map(|(reason, loss)| {
             let last = loss.last.map(|(shard, batch, index)| format!("{shard}-{batch}-{index}"));
             (reason, Dropped { rows: loss.rows, last, why: loss.why })
@@ -71,13 +71,13 @@ impl Report {
     /// The state as clients know it.
     pub fn state(&self, intent: Intent, terminated: bool) -> TaskStatusPb {
         match (intent.wanted, self.task.activity) {
-            (Wanted::Paused, _) if terminated => TaskStatusPb::TaskTerminated,
-            (Wanted::Deleted, _) => TaskStatusPb::TaskTerminated,
-            (Wanted::Paused, _) => TaskStatusPb::TaskPaused,
-            (Wanted::Running, _) if self.task.revision != intent.revision => TaskStatusPb::TaskResuming,
-            (Wanted::Running, Activity::Failed) if self.task.is_final() => TaskStatusPb::TaskAborted,
-            (Wanted::Running, Activity::Failed | Activity::Stranded) => TaskStatusPb::TaskResuming,
-            (Wanted::Running, _) => TaskStatusPb::TaskRunning,
+            (DesiredState::Paused, _) if terminated => TaskStatusPb::TaskTerminated,
+            (DesiredState::Deleted, _) => TaskStatusPb::TaskTerminated,
+            (DesiredState::Paused, _) => TaskStatusPb::TaskPaused,
+            (DesiredState::Running, _) if self.task.revision != intent.revision => TaskStatusPb::TaskResuming,
+            (DesiredState::Running, Activity::Failed) if self.task.is_final() => TaskStatusPb::TaskAborted,
+            (DesiredState::Running, Activity::Failed | Activity::Stranded) => TaskStatusPb::TaskResuming,
+            (DesiredState::Running, _) => TaskStatusPb::TaskRunning,
         }
     }
 

@@ -1,9 +1,9 @@
 //! What a text says that makes a query.
 
 use super::definition::{Definition, is_push};
-use super::queries::Queries;
+use super::manager::Queries;
 use crate::error::{Class, Result, ServerError};
-use crate::task::Wanted;
+use crate::task::DesiredState;
 use hstream_query::engine::{Options, Query, SqlError, Statement};
 use std::sync::Arc;
 
@@ -28,14 +28,14 @@ pub(super) struct NewStatement {
     pub query: Query,
     /// The name of the stream or view that it fills.
     pub result: String,
-    pub into: Into,
+    pub into: QueryTarget,
     pub options: Options,
     or_replace: bool,
 }
 
 /// What a query fills.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Into {
+pub(super) enum QueryTarget {
     /// A stream that exists.
     Stream,
     /// A stream that is made for it.
@@ -45,7 +45,7 @@ pub(super) enum Into {
 }
 
 /// What the author of a text is told that is no SQL, or none that runs.
-pub(crate) fn wrong_sql(error: &SqlError) -> ServerError {
+pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
     ServerError::new(Class::InvalidQuerySql, error.to_string())
 }
 
@@ -62,13 +62,13 @@ impl NewStatement {
     fn of(statement: Statement) -> Option<NewStatement> {
         let (query, result, into, options, or_replace) = match statement {
             Statement::CreateStreamAs { name, query, options, or_replace } => {
-                (query, name, Into::NewStream, options, or_replace)
+                (query, name, QueryTarget::NewStream, options, or_replace)
             }
             Statement::InsertSelect { stream, query, options } => {
-                (query, stream, Into::Stream, options, false)
+                (query, stream, QueryTarget::Stream, options, false)
             }
             Statement::CreateView { name, query, options, or_replace } => {
-                (query, name, Into::View, options, or_replace)
+                (query, name, QueryTarget::View, options, or_replace)
             }
             _ => return None,
         };
@@ -78,9 +78,9 @@ impl NewStatement {
     /// Whether it gives this query another statement.
     pub fn replaces(&self, existing: &Definition) -> bool {
         let is_same = match self.into {
-            Into::Stream => false,
-            Into::NewStream => existing.result.made.is_some(),
-            Into::View => existing.is_view,
+            QueryTarget::Stream => false,
+            QueryTarget::NewStream => existing.result.made.is_some(),
+            QueryTarget::View => existing.is_view,
         };
         self.or_replace && is_same && existing.result.name == self.result
     }
@@ -92,9 +92,9 @@ impl Queries {
     /// # Errors
     /// What is wrong with it.
     pub(super) fn read(&self, new: &NewQuery) -> Result<NewStatement> {
-        let engine = self.foundation.engine()?;
+        let engine = self.context.engine()?;
         let prefix = if is_push(&new.id) { PUSH_PREFIX.len() } else { 0 };
-        let wrong = |error| wrong_sql(&without_prefix(error, prefix));
+        let wrong = |error| invalid_sql(&without_prefix(error, prefix));
         let statement = engine.read(&new.sql).map_err(wrong)?;
         let mut read = NewStatement::of(statement).ok_or_else(|| {
             let text = "a query is made by CREATE STREAM … AS SELECT …, CREATE VIEW … AS SELECT … or INSERT INTO … SELECT …";
@@ -108,17 +108,18 @@ impl Queries {
         }
         if read.query.sources.len() > MAX_SOURCES {
             let text = format!("a query reads at most {MAX_SOURCES} streams");
-            return Err(wrong_sql(&SqlError { class: "Codegen", at: None, text }));
+            return Err(invalid_sql(&SqlError { class: "Codegen", at: None, text }));
         }
         Ok(read)
     }
 
     /// The query that a statement with `OR REPLACE` is about: the one that fills its stream or view.
     pub fn replaced_by(&self, sql: &str, namespace: &str) -> Option<String> {
-        let mut read = NewStatement::of(self.foundation.engine().ok()?.read(sql).ok()?)?;
+        let mut read = NewStatement::of(self.context.engine().ok()?.read(sql).ok()?)?;
         read.result.insert_str(0, namespace);
-        let catalogue = self.foundation.catalogue.read();
-        let is_replaced = |one: &&Arc<Definition>| read.replaces(one) && one.intent.wanted != Wanted::Deleted;
-        catalogue.definitions().find(is_replaced).map(|definition| definition.id.clone())
+        let catalog = self.context.catalog.read();
+        let is_replaced =
+            |one: &&Arc<Definition>| read.replaces(one) && one.intent.wanted != DesiredState::Deleted;
+        catalog.definitions().find(is_replaced).map(|definition| definition.id.clone())
     }
 }

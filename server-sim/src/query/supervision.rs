@@ -1,21 +1,21 @@
 //! Queries that this node is to run.
 
+use super::context::QueryContext;
 use super::definition::{Definition, JOURNALS, PUSH_RESULTS};
-use super::foundation::QueriesStart;
-use super::queries::Queries;
-use super::{standstill, temporary};
+use super::manager::Queries;
+use super::{quiesce, temporary};
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
 use crate::store::{Expect, background, now_ms};
-use crate::task::{ServedTask as _, Tasks, Wanted};
+use crate::task::{DesiredState, TaskHandle as _, Tasks};
 use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A journal without a query is left by a creation that never came to its end once it is this old.
-const LEFT_AFTER: Duration = Duration::from_secs(600);
+const ORPHAN_AGE: Duration = Duration::from_secs(600);
 /// How often a node says again what it can run.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Queries {
     /// Runs what this node owns from now on, until it is closed.
@@ -23,16 +23,11 @@ impl Queries {
         let closed = self.manager.closed();
         background::spawn(self.manager.supervise(Arc::downgrade(self)));
         background::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
-        let QueriesStart { meta, standstill, .. } = &*self.foundation;
-        background::spawn(standstill::follow(
-            meta.watch(standstill::REQUEST),
-            standstill.clone(),
-            closed.clone(),
-        ));
+        let QueryContext { meta, quiesce, .. } = &*self.context;
+        background::spawn(quiesce::follow(meta.watch(quiesce::REQUEST), quiesce.clone(), closed.clone()));
         let queries = Arc::downgrade(self);
         background::spawn(async move {
-            let Some(mut terms) = queries.upgrade().map(|own| own.foundation.ownership.session().terms())
-            else {
+            let Some(mut terms) = queries.upgrade().map(|own| own.context.ownership.session().terms()) else {
                 return;
             };
             if let Some(queries) = queries.upgrade()
@@ -43,14 +38,14 @@ impl Queries {
             loop {
                 terms.mark_unchanged();
                 let Some(queries) = queries.upgrade() else { return };
-                if let Err(error) = queries.tell().await {
+                if let Err(error) = queries.publish_capabilities().await {
                     tracing::debug!(%error, "what this node can run is not written, trying again");
                 }
                 drop(queries);
                 tokio::select! {
                     () = closed.cancelled() => return,
                     Ok(()) = terms.changed() => {}
-                    () = tokio::time::sleep(TELL_EVERY) => {}
+                    () = tokio::time::sleep(PUBLISH_INTERVAL) => {}
                 }
             }
         });
@@ -58,28 +53,28 @@ impl Queries {
 
     /// Removes hidden streams whose query was never made, and keys whose query is gone.
     async fn clean(&self) -> Result<()> {
-        let QueriesStart { streams, catalogue, .. } = &*self.foundation;
-        let old = now_ms().saturating_sub(u64::try_from(LEFT_AFTER.as_millis()).unwrap_or(u64::MAX));
+        let QueryContext { streams, catalog, .. } = &*self.context;
+        let old = now_ms().saturating_sub(u64::try_from(ORPHAN_AGE.as_millis()).unwrap_or(u64::MAX));
         let hidden = [JOURNALS, PUSH_RESULTS].into_iter().flat_map(|prefix| streams.with_prefix(prefix));
         let hidden: Vec<String> =
             hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
-        catalogue.fresh().await?;
+        catalog.fresh().await?;
         for stream in hidden {
-            let is_used = catalogue.read().definitions().any(|one| one.owns(&stream));
+            let is_used = catalog.read().definitions().any(|one| one.owns(&stream));
             if !is_used {
                 self.drop_stream(&stream).await?;
             }
         }
-        let orphans = catalogue.read().orphaned_keys();
+        let orphans = catalog.read().orphaned_keys();
         for key in orphans {
-            catalogue.delete(&key, Expect::Any).await?;
+            catalog.delete(&key, Expect::Any).await?;
         }
         Ok(())
     }
 
     /// Whether a query is a push query that was closed or has expired.
     fn is_finished_push(&self, definition: &Definition) -> bool {
-        definition.is_push() && self.foundation.catalogue.read().is_over(definition)
+        definition.is_push() && self.context.catalog.read().is_over(definition)
     }
 
     /// Whether something is to be done about a query by the node that owns it.
@@ -95,11 +90,11 @@ impl Tasks for Queries {
     const KIND: Kind = Kind::Query;
 
     fn ownership(&self) -> &Ownership {
-        &self.foundation.ownership
+        &self.context.ownership
     }
 
     fn to_do(&self) -> Vec<String> {
-        if self.foundation.engine.is_none() {
+        if self.context.engine.is_none() {
             return Vec::new();
         }
         let definitions = self.manager.definitions();
@@ -116,16 +111,16 @@ impl Tasks for Queries {
         };
         if self.is_finished_push(&definition) {
             let delete = |definition: &mut Definition| {
-                definition.intent.want(Wanted::Deleted);
+                definition.intent.want(DesiredState::Deleted);
                 Ok(())
             };
             definition = query.change(&claim, delete).await?;
         }
         // A run that lost its claim may still be ending.
         query.end(Duration::ZERO).await;
-        if definition.intent.wanted == Wanted::Deleted {
+        if definition.intent.wanted == DesiredState::Deleted {
             self.remove(&query, &definition, &claim).await?;
-            self.foundation.ownership.forget(&claim).await?;
+            self.context.ownership.forget(&claim).await?;
             drop(turn);
             self.manager.forget(&query);
             return Ok(());

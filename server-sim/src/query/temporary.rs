@@ -3,9 +3,9 @@
 //! Such a query is of use while a consumer is attached to its results. Each node writes that down for those that it serves consumers of. The
 //! owner removes a query that was of no use for a while, with its stream and the subscriptions to that.
 
-use super::catalogue::use_key;
+use super::catalog::use_key;
 use super::definition::Definition;
-use super::queries::Queries;
+use super::manager::Queries;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result};
 use crate::store::{Expect, now_ms};
@@ -15,17 +15,17 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// How often a node looks after such queries.
-const LOOK_EVERY: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 15 });
+const SWEEP_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 15 });
 
 pub(super) async fn sweep(queries: Weak<Queries>, closed: CancellationToken) {
     loop {
         tokio::select! {
             () = closed.cancelled() => return,
-            () = sleep(LOOK_EVERY) => {}
+            () = sleep(SWEEP_INTERVAL) => {}
         }
         let Some(queries) = queries.upgrade() else { return };
         for definition in queries.temporary() {
-            if let Err(error) = queries.look_after(&definition).await {
+            if let Err(error) = queries.maintain_temporary(&definition).await {
                 tracing::debug!(query = definition.id, %error, "a temporary query could not be looked after");
             }
         }
@@ -34,22 +34,22 @@ pub(super) async fn sweep(queries: Weak<Queries>, closed: CancellationToken) {
 
 impl Queries {
     fn temporary(&self) -> Vec<Arc<Definition>> {
-        let catalogue = self.foundation.catalogue.read();
-        catalogue.definitions().filter(|definition| definition.is_temporary()).cloned().collect()
+        let catalog = self.context.catalog.read();
+        catalog.definitions().filter(|definition| definition.is_temporary()).cloned().collect()
     }
 
     /// Records that a temporary or push query is still in use, if the last record is old.
     pub(super) async fn renew_use(&self, definition: &Definition) -> Result<()> {
-        let catalogue = &self.foundation.catalogue;
-        if catalogue.read().is_renewal_due(definition) {
-            catalogue.put(&use_key(&definition.id), now_ms().to_string().into(), Expect::Any).await?;
+        let catalog = &self.context.catalog;
+        if catalog.read().is_renewal_due(definition) {
+            catalog.put(&use_key(&definition.id), now_ms().to_string().into(), Expect::Any).await?;
         }
         Ok(())
     }
 
-    async fn look_after(&self, definition: &Definition) -> Result<()> {
+    async fn maintain_temporary(&self, definition: &Definition) -> Result<()> {
         let id = &definition.id;
-        let subscriptions = &self.foundation.subscriptions;
+        let subscriptions = &self.context.subscriptions;
         let readers = subscriptions.with_prefix("");
         let readers = readers.iter().filter(|one| one.stream == definition.result.stream);
         let readers: Vec<&str> = readers.map(|one| one.id.as_str()).collect();
@@ -58,10 +58,10 @@ impl Queries {
         if readers.iter().any(is_read) {
             return self.renew_use(definition).await;
         }
-        if !self.foundation.catalogue.read().is_over(definition) {
+        if !self.context.catalog.read().is_over(definition) {
             return Ok(());
         }
-        let ownership = &self.foundation.ownership;
+        let ownership = &self.context.ownership;
         for reader in readers {
             if ownership.is_here(Kind::Subscription, reader) {
                 subscriptions.delete(reader, true).await?;

@@ -1,12 +1,12 @@
 //! Reads of views. A view is what a query with groups knows at the moment.
 
 use super::definition::Definition;
-use super::queries::Queries;
-use super::statement::wrong_sql;
+use super::manager::Queries;
+use super::statement::invalid_sql;
 use crate::error::{Class, Result, ServerError};
 use crate::store::{Lsn, ShardId};
 use bytes::Bytes;
-use hstream_query::Ask;
+use hstream_query::ViewRead;
 use hstream_query::engine::Query;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// Longest wait for a view that begins, or that has not read yet what its reader may have appended.
-const WITHIN: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause before a view that does not run yet is looked for again.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Most bytes of an answer: what our clients take unless they are told otherwise, with some room.
-const MAX_BYTES: usize = 30 << 20;
+const MAX_RESPONSE_BYTES: usize = 30 << 20;
 
 impl Queries {
     /// The query that fills a view; the store is asked before it is said that there is none.
@@ -26,11 +26,11 @@ impl Queries {
     /// # Errors
     /// [`Class::ViewNotFound`]; what the store reports.
     pub async fn view(&self, name: &str) -> Result<Arc<Definition>> {
-        let known = || self.foundation.catalogue.read().view(name).cloned();
+        let known = || self.context.catalog.read().view(name).cloned();
         if let Some(known) = known() {
             return Ok(known);
         }
-        self.foundation.catalogue.fresh().await?;
+        self.context.catalog.fresh().await?;
         known().ok_or_else(|| ServerError::new(Class::ViewNotFound, name))
     }
 
@@ -41,20 +41,21 @@ impl Queries {
     pub async fn select(&self, view: &str, select: &Query) -> Result<Vec<Bytes>> {
         let definition = self.view(view).await?;
         let read = self.appended(&definition).await?;
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + READ_TIMEOUT;
         loop {
-            if let Some(asks) = self.manager.known(&definition.id).and_then(|query| query.asks()) {
+            if let Some(view_reads) = self.manager.known(&definition.id).and_then(|query| query.view_reads())
+            {
                 let (answer, answered) = oneshot::channel();
-                let ask = Ask { select: select.clone(), read: read.clone(), answer };
+                let view_read = ViewRead { select: select.clone(), read: read.clone(), answer };
                 // It is dropped if the run ends. The next one answers.
                 if let Ok(Ok(Ok(rows))) = timeout_at(deadline, async {
-                    asks.send(ask).await.map_err(drop)?;
+                    view_reads.send(view_read).await.map_err(drop)?;
                     Ok::<_, ()>(answered.await)
                 })
                 .await
                 {
-                    let rows = rows.map_err(|error| wrong_sql(&error))?;
-                    return small_enough(rows);
+                    let rows = rows.map_err(|error| invalid_sql(&error))?;
+                    return check_size(rows);
                 }
             }
             if Instant::now() >= deadline {
@@ -63,13 +64,13 @@ impl Queries {
                 let text = format!("view {view} is not ready: {why}; try again");
                 return Err(ServerError::new(Class::ServerNotAvailable, text));
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// The last batch of each shard that a query reads.
     async fn appended(&self, definition: &Definition) -> Result<Vec<(ShardId, Lsn)>> {
-        let log = &self.foundation.records;
+        let log = &self.context.records;
         let shards =
             definition.sources.iter().flat_map(|source| source.start.iter().map(|(shard, _)| *shard));
         let shards: Vec<ShardId> = shards.collect();
@@ -78,11 +79,11 @@ impl Queries {
     }
 }
 
-fn small_enough(rows: Vec<Bytes>) -> Result<Vec<Bytes>> {
+fn check_size(rows: Vec<Bytes>) -> Result<Vec<Bytes>> {
     let bytes: usize = rows.iter().map(Bytes::len).sum();
-    if bytes > MAX_BYTES {
+    if bytes > MAX_RESPONSE_BYTES {
         let text = format!(
-            "the answer has {} rows and {bytes} bytes, at most {MAX_BYTES} are sent: ask for fewer with WHERE",
+            "the answer has {} rows and {bytes} bytes, at most {MAX_RESPONSE_BYTES} are sent: ask for fewer with WHERE",
             rows.len()
         );
         return Err(ServerError::new(Class::ResourceExhausted, text));

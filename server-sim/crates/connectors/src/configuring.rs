@@ -2,9 +2,9 @@
 
 use super::airbyte::{self, Spec};
 use super::connector::{Connector, failed};
-use super::connectors::{Connectors, PAUSE_PATIENCE, Shown};
+use super::context::ConnectorsStart;
 use super::definition::Definition;
-use super::foundation::ConnectorsStart;
+use super::manager::{ConnectorInfo, Connectors, PAUSE_TIMEOUT};
 use super::process::TaskFolder;
 use super::registry::{ConnectorKind, NoKind, Program};
 use super::run::Failure;
@@ -16,7 +16,7 @@ use hstream_cluster::ownership::Claim;
 use hstream_store::now_ms;
 use hstream_streams::auth::{Principal, Right};
 use hstream_streams::error::{Class, Result, ServerError};
-use hstream_task::{ServedTask as _, Status, Wanted};
+use hstream_task::{DesiredState, Status, TaskHandle as _};
 use serde_json::{Value, json};
 use std::io;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Connectors {
         kind: &str,
         target: &str,
         config: &str,
-    ) -> Result<Shown> {
+    ) -> Result<ConnectorInfo> {
         let program = self.program(kind, target)?;
         let connector = self.manager.entry(name);
         let created = self.create_now(caller, &connector, program, config).await;
@@ -52,7 +52,7 @@ impl Connectors {
         connector: &Arc<Connector>,
         program: Arc<Program>,
         config: &str,
-    ) -> Result<Shown> {
+    ) -> Result<ConnectorInfo> {
         let name = connector.name();
         let _turn = connector.turn.lock().await;
         let exists = || ServerError::new(Class::ConnectorExists, name);
@@ -65,9 +65,9 @@ impl Connectors {
         let created = async {
             let program = &program;
             // Another node may have created or deleted one since.
-            self.foundation.ownership.settle(&claim).await?;
-            if self.foundation.catalogue.fetch(&Definition::key(name)).await?.is_some() {
-                match connector.definition().filter(|left| left.intent.wanted == Wanted::Deleted) {
+            self.context.ownership.settle(&claim).await?;
+            if self.context.catalog.fetch(&Definition::key(name)).await?.is_some() {
+                match connector.definition().filter(|left| left.intent.wanted == DesiredState::Deleted) {
                     Some(left) => self.remove(connector, &left, &claim).await?,
                     // Also one that this release cannot read.
                     None => return Err(exists()),
@@ -83,15 +83,15 @@ impl Connectors {
             let spec = self.spec_of(program).await?;
             definition.describe(&spec);
             secrets::check_new(&definition.config.own).map_err(refused)?;
-            let desk = connector.desk(&definition.task).await;
-            let desk = desk.map_err(|error| failed(self.foundation.no_folder(&error)))?;
-            let turn = self.foundation.turns.command().await;
-            let (checked, new) = self.check(program, &definition, &desk.folder, &desk.log).await;
+            let files = connector.files(&definition.task).await;
+            let files = files.map_err(|error| failed(self.context.folder_error(&error)))?;
+            let turn = self.context.run_slots.command().await;
+            let (checked, new) = self.check(program, &definition, &files.folder, &files.log).await;
             drop(turn);
             merge(&mut definition.config.own, new);
             let stored = async {
                 checked?;
-                self.foundation.write(&claim, &definition).await?;
+                self.context.write(&claim, &definition).await?;
                 let marked = self.mark(&definition, &claim).await;
                 if marked.is_err()
                     && let Err(error) = self.remove(connector, &definition, &claim).await
@@ -102,13 +102,13 @@ impl Connectors {
             };
             let stored = stored.await;
             if stored.is_err() {
-                drop(desk);
+                drop(files);
                 connector.clear(&definition.task).await;
             }
             stored
         };
         if let Err(error) = created.await {
-            if let Err(error) = self.foundation.ownership.forget(&claim).await {
+            if let Err(error) = self.context.ownership.forget(&claim).await {
                 tracing::warn!(connector = name, %error, "who owns a connector that was not created is still written");
             }
             return Err(error);
@@ -125,7 +125,7 @@ impl Connectors {
         }
         let settings = wanted.settings().map_err(refused)?;
         let visible = |name: &str| caller.rights().allow_one(Right::Read, name);
-        let objection = sink::objection(&self.foundation.streams, &settings, before, visible).await?;
+        let objection = sink::objection(&self.context.streams, &settings, before, visible).await?;
         objection.map_or(Ok(()), |why| Err(refused(why)))
     }
 
@@ -134,8 +134,8 @@ impl Connectors {
         if definition.kind == ConnectorKind::Source {
             return Ok(());
         }
-        let ConnectorsStart { records, streams, .. } = &**self.foundation;
-        let saved = self.foundation.saved(claim, definition);
+        let ConnectorsStart { records, streams, .. } = &**self.context;
+        let saved = self.context.saved(claim, definition);
         let settings = definition.settings().map_err(refused)?;
         sink::begin(&saved, &**records, streams, &settings).await.map_err(|failure| failed(failure.why))
     }
@@ -150,7 +150,7 @@ impl Connectors {
     ) -> (Result<()>, Members) {
         log.set_secrets(definition.secret_texts());
         let own = serde_json::to_vec(&definition.config.own).map_err(io::Error::from);
-        let (checked, new) = match own.and_then(|own| Ok((own, self.foundation.launcher()?))) {
+        let (checked, new) = match own.and_then(|own| Ok((own, self.context.launcher()?))) {
             Ok((own, launcher)) => airbyte::check(&launcher, program, folder, log, &own).await,
             Err(error) => (Err(Failure::passing(error.to_string())), None),
         };
@@ -161,13 +161,13 @@ impl Connectors {
     }
 
     async fn spec_of(&self, program: &Arc<Program>) -> Result<Arc<Spec>> {
-        self.foundation.specs.get(program, self.foundation.bench()).await.map_err(|error| failed(error.why))
+        self.context.specs.get(program, self.context.scratch_dir()).await.map_err(|error| failed(error.why))
     }
 
     fn program(&self, kind: &str, target: &str) -> Result<Arc<Program>> {
         let no_kind = |error: NoKind| ServerError::new(Class::InvalidConnectorType, error.to_string());
         let kind = kind.parse().map_err(no_kind)?;
-        let program = self.foundation.registry.program(kind, target);
+        let program = self.context.registry.program(kind, target);
         program.map_err(|error| ServerError::new(Class::ConnectorUnimplemented, error.to_string()))
     }
 
@@ -209,9 +209,9 @@ impl Connectors {
         let streams = before.settings().map(|settings| settings.streams).unwrap_or_default();
         self.check_streams(caller, &wanted, &streams).await?;
         // The present run goes on meanwhile, and with its own files.
-        let bench = self.foundation.bench().await.map_err(|error| failed(error.why))?;
-        let (checked, mut new) = self.check(&program, &wanted, &bench.folder, &bench.log).await;
-        bench.clear().await;
+        let scratch_dir = self.context.scratch_dir().await.map_err(|error| failed(error.why))?;
+        let (checked, mut new) = self.check(&program, &wanted, &scratch_dir.folder, &scratch_dir.log).await;
+        scratch_dir.clear().await;
         // What the program has made of its configuration, such as a new token for one that is used up.
         new.retain(|key, value| wanted.config.own.get(key) != Some(value));
         let connector = self.manager.entry(name);
@@ -243,8 +243,8 @@ impl Connectors {
             })
             .await?;
         self.mark(&definition, &claim).await?;
-        connector.wind_down(PAUSE_PATIENCE).await;
-        if definition.intent.wanted == Wanted::Running {
+        connector.wind_down(PAUSE_TIMEOUT).await;
+        if definition.intent.wanted == DesiredState::Running {
             self.run(&connector, claim, &definition);
         }
         Ok(())

@@ -1,14 +1,14 @@
 //! One connector on the node that serves it.
 
+use super::context::ConnectorContext;
 use super::definition::Definition;
-use super::foundation::Foundation;
 use super::process::TaskFolder;
-use super::registry::END_WITHIN;
+use super::registry::DEFAULT_END_TIMEOUT;
 use super::secrets::Secrets;
 use super::task_log::TaskLog;
 use hstream_cluster::ownership::Claim;
 use hstream_streams::error::{Class, Result, ServerError};
-use hstream_task::{Activity, Runner, ServedTask, Status, Wanted};
+use hstream_task::{Activity, DesiredState, Runner, Status, TaskHandle};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// How much later than it should a run may end before it is cut off.
-const MARGIN: Duration = Duration::from_secs(30);
+const STOP_MARGIN: Duration = Duration::from_secs(30);
 
 /// A connector that this node serves, or has served since it started.
 #[derive(Debug)]
 pub(super) struct Connector {
     name: String,
-    pub foundation: Arc<Foundation>,
+    pub context: Arc<ConnectorContext>,
     /// Held while it is created, started, stopped or deleted.
     pub turn: tokio::sync::Mutex<()>,
     /// Held while its definition is written, also by its run: so never while a run is waited for.
     writing: tokio::sync::Mutex<()>,
-    desk: tokio::sync::Mutex<Option<Desk>>,
+    files: tokio::sync::Mutex<Option<TaskFiles>>,
     /// All that were seen, also those that were replaced.
     secrets: Mutex<Secrets>,
     runner: Mutex<Option<Arc<Runner>>>,
@@ -37,13 +37,13 @@ pub(super) struct Connector {
 
 /// What a task has on the disk of this node.
 #[derive(Debug, Clone)]
-pub(super) struct Desk {
+pub(super) struct TaskFiles {
     task: String,
     pub folder: TaskFolder,
     pub log: TaskLog,
 }
 
-impl ServedTask for Connector {
+impl TaskHandle for Connector {
     fn name(&self) -> &str {
         &self.name
     }
@@ -62,13 +62,13 @@ impl ServedTask for Connector {
 }
 
 impl Connector {
-    pub fn new(name: &str, foundation: Arc<Foundation>) -> Connector {
+    pub fn new(name: &str, context: Arc<ConnectorContext>) -> Connector {
         Connector {
             name: name.to_owned(),
-            foundation,
+            context,
             turn: tokio::sync::Mutex::default(),
             writing: tokio::sync::Mutex::default(),
-            desk: tokio::sync::Mutex::default(),
+            files: tokio::sync::Mutex::default(),
             secrets: Mutex::default(),
             runner: Mutex::default(),
             uncounted: Mutex::default(),
@@ -77,32 +77,32 @@ impl Connector {
 
     /// As it is in the catalogue now.
     pub fn definition(&self) -> Option<Arc<Definition>> {
-        self.foundation.catalogue.read().definition(&self.name).cloned()
+        self.context.catalog.read().definition(&self.name).cloned()
     }
 
     /// The folder and the log of its task, opened with the first call.
     ///
     /// # Errors
     /// Whatever the disk says.
-    pub async fn desk(&self, task: &str) -> io::Result<Desk> {
-        let mut open = self.desk.lock().await;
-        if let Some(desk) = open.as_ref().filter(|desk| desk.task == task) {
-            return Ok(desk.clone());
+    pub async fn files(&self, task: &str) -> io::Result<TaskFiles> {
+        let mut open = self.files.lock().await;
+        if let Some(files) = open.as_ref().filter(|files| files.task == task) {
+            return Ok(files.clone());
         }
-        let folder = TaskFolder::open(&self.foundation.tasks, task).await?;
+        let folder = TaskFolder::open(&self.context.tasks, task).await?;
         let log = TaskLog::open(&folder).await?;
-        Ok(open.insert(Desk { task: task.to_owned(), folder, log }).clone())
+        Ok(open.insert(TaskFiles { task: task.to_owned(), folder, log }).clone())
     }
 
     /// Removes what its task has on this disk, its log included.
     pub async fn clear(&self, task: &str) {
-        let mut desk = self.desk.lock().await;
+        let mut files = self.files.lock().await;
         // A connector that was created anew has another task, whose log stays open.
-        let open = desk.take_if(|desk| desk.task == task);
+        let open = files.take_if(|files| files.task == task);
         let cleared = async {
             let folder = match &open {
-                Some(desk) => desk.folder.clone(),
-                None => TaskFolder::open(&self.foundation.tasks, task).await?,
+                Some(files) => files.folder.clone(),
+                None => TaskFolder::open(&self.context.tasks, task).await?,
             };
             folder.remove().await
         };
@@ -131,15 +131,15 @@ impl Connector {
         let _writing = self.writing.lock().await;
         // An earlier change whose answer was lost has come, or never will. While the connector moves nothing can be settled any
         // more, and what its last run has to say is still taken.
-        match self.foundation.ownership.settle(claim).await {
+        match self.context.ownership.settle(claim).await {
             Err(error) if claim.is_valid() => return Err(error.into()),
             _ => {}
         }
-        self.foundation.catalogue.fetch(&Definition::key(&self.name)).await?;
+        self.context.catalog.fetch(&Definition::key(&self.name)).await?;
         let found = self.definition().ok_or_else(|| not_found(&self.name))?;
         let mut definition = (*found).clone();
         change(&mut definition)?;
-        self.foundation.write(claim, &definition).await?;
+        self.context.write(claim, &definition).await?;
         Ok(Arc::new(definition))
     }
 
@@ -147,7 +147,7 @@ impl Connector {
     ///
     /// # Errors
     /// As [`Connector::change`].
-    pub async fn want(&self, claim: &Claim, wanted: Wanted) -> Result<Arc<Definition>> {
+    pub async fn want(&self, claim: &Claim, wanted: DesiredState) -> Result<Arc<Definition>> {
         let change = |definition: &mut Definition| {
             definition.intent.want(wanted);
             Ok(())
@@ -165,13 +165,13 @@ impl Connector {
 
     /// Tells its runs to end in order and returns when they have, or after `patience`. The program of a sink may go on then, as long
     /// as the registry allows: it writes what it has.
-    pub async fn wind_down(&self, patience: Duration) {
+    pub async fn wind_down(&self, grace: Duration) {
         let Some(runner) = self.runner() else { return };
-        let registry = &self.foundation.registry;
+        let registry = &self.context.registry;
         let program = self.definition().and_then(|one| registry.program(one.kind, &one.target).ok());
-        let within = program.map_or(END_WITHIN, |program| program.end_within);
-        runner.wind_down(within + MARGIN);
-        let _ = timeout(patience, runner.ended()).await;
+        let within = program.map_or(DEFAULT_END_TIMEOUT, |program| program.end_within);
+        runner.wind_down(within + STOP_MARGIN);
+        let _ = timeout(grace, runner.ended()).await;
     }
 
     /// What it does, as far as this node knows: from its own runs, or from what its owner has written.

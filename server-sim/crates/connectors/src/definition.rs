@@ -2,7 +2,7 @@
 
 use super::airbyte::Spec;
 use super::registry::ConnectorKind;
-use super::secrets::{SecretPlaces, Secrets};
+use super::secrets::{SecretPaths, Secrets};
 use super::settings::{Config, Members, Settings};
 use bytes::Bytes;
 use hstream_store::StoreError;
@@ -40,7 +40,7 @@ pub struct Definition {
     pub config: Config,
     /// Where the secrets are, as the program said when the connector was created or changed. Nodes without the program know
     /// it from here.
-    pub secrets: SecretPlaces,
+    pub secrets: SecretPaths,
     /// Sinks: how the program can write.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sync_modes: Vec<String>,
@@ -87,7 +87,7 @@ impl Definition {
             created_ms,
             intent: Intent::NEW,
             config: Config::default(),
-            secrets: SecretPlaces::default(),
+            secrets: SecretPaths::default(),
             sync_modes: Vec::new(),
             maker: None,
             others: Members::new(),
@@ -128,7 +128,7 @@ impl Definition {
 
     /// Notes what its program says about configurations.
     pub(super) fn describe(&mut self, spec: &Spec) {
-        self.secrets = SecretPlaces::of(&spec.schema);
+        self.secrets = SecretPaths::of(&spec.schema);
         self.sync_modes = spec.destination_sync_modes.clone();
     }
 
@@ -151,7 +151,7 @@ impl Definition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hstream_task::Wanted;
+    use hstream_task::DesiredState;
     use serde_json::json;
 
     fn definition() -> Definition {
@@ -159,7 +159,7 @@ mod tests {
             Definition::new("people".into(), ConnectorKind::Source, "faker".into(), 1_700_000_000_000);
         let config = r#"{"config": {"count": 5, "password": "hunter2"}, "streams": ["users"]}"#;
         definition.config = Config::read(ConnectorKind::Source, config).unwrap();
-        definition.secrets = SecretPlaces::of(&json!({"properties": {"password": {"airbyte_secret": true}}}));
+        definition.secrets = SecretPaths::of(&json!({"properties": {"password": {"airbyte_secret": true}}}));
         definition
     }
 
@@ -182,7 +182,7 @@ mod tests {
         // What a later release has added is there after a change by this one.
         written["colour"] = json!("blue");
         let mut read = Definition::decode("k", written.to_string().as_bytes()).unwrap();
-        read.intent.wanted = Wanted::Paused;
+        read.intent.wanted = DesiredState::Paused;
         let again: Value = serde_json::from_slice(&read.encode().unwrap()).unwrap();
         assert_eq!((&again["colour"], &again["wanted"]), (&json!("blue"), &json!("paused")));
         written["format"] = json!(2);

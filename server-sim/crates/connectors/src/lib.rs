@@ -6,27 +6,27 @@
 //!
 //! | file | what |
 //! | --- | --- |
-//! | `connectors` | what users do with connectors: list, look at, pause, resume, delete |
+//! | `manager` | what users do with connectors: list, look at, pause, resume, delete |
 //! | `configuring` | configurations: taken, checked by the program, changed |
 //! | `supervision` | which of them this node is to run |
-//! | `remains` | what earlier processes and deleted connectors have left |
+//! | `cleanup` | what earlier processes and deleted connectors have left |
 //! | `programs`, `placement` | which nodes have which programs; telling the others |
-//! | `connector`, `runs` | one connector on the node that owns it; one run after the other |
-//! | `schedule`, `turns` | when the next run begins; how many run at a time |
+//! | `connector`, `run_loop` | one connector on the node that owns it; one run after the other |
+//! | `schedule`, `run_slots` | when the next run begins; how many run at a time |
 //! | `definition`, `status` | what is stored about one; what it does, as people read it |
 //! | `rights` | with whose rights one runs |
-//! | `catalogue`, `foundation` | all of them in memory; what they share |
-//! | `specs`, `bench` | what programs want to know; a place for one command |
+//! | `catalog`, `context` | all of them in memory; what they share |
+//! | `specs`, `scratch_dir` | what programs want to know; a place for one command |
 //! | `registry` | the programs that the operator allows |
-//! | `near` | names that may have been meant |
-//! | `measure` | durations and sizes as people write them |
+//! | `suggestions` | names that may have been meant |
+//! | `units` | durations and sizes as people write them |
 //! | `settings` | our settings around the connector's own configuration |
 //! | `secrets` | what must not be seen, in configurations and in texts |
 //! | `run` | what one run is given, how it ends |
 //! | `source` | a run of a source |
 //! | `sink` | a run of a destination |
-//! | `reach` | where runs append, so that later ones can shut them out |
-//! | `notes` | the error stream of a connector |
+//! | `fencing` | where runs append, so that later ones can shut them out |
+//! | `error_stream` | the error stream of a connector |
 //! | `airbyte` | the protocol that programs speak: messages, catalogs, states, short commands |
 //! | `process` | programs: how they are started, read, written and ended |
 //! | `task_log` | the log of one connector |
@@ -36,29 +36,29 @@
 
 #[doc(hidden)]
 pub mod airbyte;
-mod bench;
-mod catalogue;
+mod catalog;
+mod cleanup;
 mod configuring;
 mod connector;
-mod connectors;
+mod context;
 mod definition;
-mod foundation;
-pub mod measure;
-mod near;
+mod deprecated;
 #[doc(hidden)]
-pub mod notes;
+pub mod error_stream;
+mod fencing;
+mod manager;
 mod placement;
 #[doc(hidden)]
 pub mod process;
 mod programs;
-mod reach;
 pub mod registry;
-mod remains;
 mod rights;
 #[doc(hidden)]
 pub mod run;
-mod runs;
+mod run_loop;
+mod run_slots;
 mod schedule;
+mod scratch_dir;
 #[doc(hidden)]
 pub mod secrets;
 #[doc(hidden)]
@@ -69,16 +69,21 @@ pub mod sink;
 pub mod source;
 mod specs;
 mod status;
+mod suggestions;
 mod supervision;
 #[doc(hidden)]
 pub mod task_log;
 #[cfg(test)]
 mod tests;
-mod turns;
+pub mod units;
 
-pub use connectors::{Connectors, Counted, Shown};
+pub use context::ConnectorsStart;
 #[doc(hidden)]
 pub use definition::{Definition, TASKS};
-pub use foundation::ConnectorsStart;
+pub use manager::{ConnectorCounters, ConnectorInfo, Connectors};
 pub use registry::{ConnectorKind, Program, Registry};
 pub use status::ConnectorStatus;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use deprecated::*;

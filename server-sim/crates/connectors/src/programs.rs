@@ -68,9 +68,9 @@ impl Programs {
 
 /// The programs of all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Places(BTreeMap<NodeId, Programs>);
+pub(super) struct NodePrograms(BTreeMap<NodeId, Programs>);
 
-impl Places {
+impl NodePrograms {
     /// Takes what a node says now, or that it says nothing any more. What cannot be read counts as nothing.
     pub fn apply(&mut self, node: &str, value: Option<&Versioned>) {
         let Ok(node) = node.parse().map(NodeId) else { return };
@@ -118,8 +118,8 @@ mod tests {
         Candidate { node: NodeId(node), session: Some(session) }
     }
 
-    fn places(said: &[(&str, &str)]) -> Places {
-        let mut places = Places::default();
+    fn places(said: &[(&str, &str)]) -> NodePrograms {
+        let mut places = NodePrograms::default();
         for (node, text) in said {
             places
                 .apply(node, Some(&Versioned { value: Bytes::copy_from_slice(text.as_bytes()), version: 1 }));
@@ -165,8 +165,9 @@ mod tests {
     #[test]
     fn what_an_earlier_session_had_does_not_count() {
         let mut places = places(&[("1", r#"{"session": 5, "sources": ["faker"]}"#)]);
-        let fitness =
-            |places: &Places, session| places.fitness(Some(FAKER), Candidate { node: NodeId(1), session });
+        let fitness = |places: &NodePrograms, session| {
+            places.fitness(Some(FAKER), Candidate { node: NodeId(1), session })
+        };
         // The lease of a new session may be seen after what was written under it.
         for (session, expected) in
             [(None, Fitness::Serves), (Some(4), Fitness::Serves), (Some(6), Fitness::Useless)]

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest wait for an answer to `spec`, `check` or `discover`, unless the registry says otherwise.
-pub const ANSWER_WITHIN: Duration = Duration::from_secs(120);
+pub const DEFAULT_ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest wait for a destination that is told to stop and writes what it has, unless the registry says otherwise.
-pub const END_WITHIN: Duration = Duration::from_secs(120);
+pub const DEFAULT_END_TIMEOUT: Duration = Duration::from_secs(120);
 /// Programs that a node runs at a time, unless the registry says otherwise. One in Python takes 80 to 180 MB.
 pub const MAX_RUNNING: usize = 16;
 
@@ -102,8 +102,8 @@ impl Program {
             environment: BTreeMap::new(),
             memory: None,
             disk: None,
-            answer_within: ANSWER_WITHIN,
-            end_within: END_WITHIN,
+            answer_within: DEFAULT_ANSWER_TIMEOUT,
+            end_within: DEFAULT_END_TIMEOUT,
             stall: None,
             max_running: MAX_RUNNING,
         }
@@ -280,6 +280,14 @@ fn is_runnable(path: &Path) -> bool {
     let may_run = |data: &Metadata| data.is_file() && data.permissions().mode() & 0o111 != 0;
     path.is_absolute() && std::fs::metadata(path).is_ok_and(|data| may_run(&data))
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DEFAULT_ANSWER_TIMEOUT`")]
+pub const ANSWER_WITHIN: Duration = DEFAULT_ANSWER_TIMEOUT;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DEFAULT_END_TIMEOUT`")]
+pub const END_WITHIN: Duration = DEFAULT_END_TIMEOUT;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! What one run of a connector is given, and how it ends.
 
+use super::fencing::Fencing;
 use super::process::{Launcher, TaskFolder};
-use super::reach::Reach;
 use super::registry::Program;
 use super::settings::Settings;
 use super::task_log::TaskLog;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hstream_cluster::ownership::Claim;
 use hstream_store::{LogStore, StampError, StoreError};
 use hstream_streams::stream::Streams;
-use hstream_task::{Progress, Saved};
+use hstream_task::{CheckpointStore, Progress};
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -37,7 +37,7 @@ pub struct Run {
     /// The connector's log; it masks secrets.
     pub log: TaskLog,
     /// What the task keeps from run to run.
-    pub saved: Saved,
+    pub saved: CheckpointStore,
     /// Id of its [`ProducerStamp`](hstream_store::ProducerStamp)s, the same for all runs.
     pub producer: u128,
     /// Once it is not valid any more nothing is appended.
@@ -72,9 +72,9 @@ impl Run {
     ///
     /// # Errors
     /// A later run has begun; what the stores report.
-    pub(super) async fn take_over(&self) -> Result<Arc<Reach>, Failure> {
+    pub(super) async fn take_over(&self) -> Result<Arc<Fencing>, Failure> {
         let (log, saved) = (self.records.clone(), self.saved.clone());
-        Ok(Arc::new(Reach::take_over(log, saved, self.producer, self.number).await?))
+        Ok(Arc::new(Fencing::take_over(log, saved, self.producer, self.number).await?))
     }
 }
 

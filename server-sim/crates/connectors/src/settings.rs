@@ -3,8 +3,8 @@
 //! `{"config": {…}, "streams": ["users"], "interval": "60s"}` has both. An object without `config` is the connector's own
 //! configuration as a whole, as published servers take it; a sink's stream is then named in it as `stream`.
 
-use super::measure::{self, DURATION};
 use super::registry::ConnectorKind;
+use super::units::{self, DURATION};
 use hstream_streams::error::Class;
 use hstream_streams::stream::check_name;
 use serde::{Deserialize, Serialize};
@@ -44,9 +44,9 @@ pub struct Settings {
     /// The members of a record that tell it from others; default what the source says, or nothing.
     pub primary_key: Vec<String>,
     /// Sinks: how often the program is asked to confirm what it has.
-    pub state_every: Portion,
+    pub state_every: WorkLimit,
     /// Sinks: how much one run of the program takes at most before a new one follows.
-    pub rotate_after: Portion,
+    pub rotate_after: WorkLimit,
 }
 
 /// The member whose value grows with every new or changed record of a stream.
@@ -85,7 +85,7 @@ pub enum Schema {
 
 /// A part of a sink's work: it is over when one of its limits is reached. `None` leaves a limit to the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Portion {
+pub struct WorkLimit {
     /// Most records.
     pub records: Option<u64>,
     /// Most bytes.
@@ -108,14 +108,14 @@ impl Default for Settings {
             from: Begin::default(),
             schema: Schema::default(),
             primary_key: Vec::new(),
-            state_every: Portion::default(),
-            rotate_after: Portion::default(),
+            state_every: WorkLimit::default(),
+            rotate_after: WorkLimit::default(),
         }
     }
 }
 
 /// The keys of sources and of sinks, in the order in which errors list them.
-const OF_SOURCES: [&str; 10] = [
+const SOURCE_KEYS: [&str; 10] = [
     "config",
     "streams",
     "prefix",
@@ -127,7 +127,7 @@ const OF_SOURCES: [&str; 10] = [
     "primary_key",
     "error_stream",
 ];
-const OF_SINKS: [&str; 9] = [
+const SINK_KEYS: [&str; 9] = [
     "config",
     "stream",
     "from",
@@ -237,8 +237,8 @@ impl Settings {
     /// One sentence: which key is wrong, and what to write.
     pub fn read(kind: ConnectorKind, ours: &Members) -> Result<Settings, String> {
         let known: &[&str] = match kind {
-            ConnectorKind::Source => &OF_SOURCES,
-            ConnectorKind::Sink => &OF_SINKS,
+            ConnectorKind::Source => &SOURCE_KEYS,
+            ConnectorKind::Sink => &SINK_KEYS,
         };
         if let Some(unknown) = ours.keys().find(|key| !known.contains(&key.as_str())) {
             let unknown: String = unknown.chars().take(80).collect();
@@ -275,12 +275,12 @@ impl Settings {
                 .get("prefix", "a text", |value| value.as_str().map(str::to_owned))?
                 .unwrap_or_default(),
             interval: read
-                .get("interval", DURATION, measure::duration)?
-                .map(|interval| interval.max(SHORTEST_INTERVAL)),
+                .get("interval", DURATION, units::duration)?
+                .map(|interval| interval.max(MIN_INTERVAL)),
             shards: read.get("shards", "a number from 1 on", count)?.unwrap_or(default.shards),
             replication: read.get("replication", "a number from 1 on", count)?,
             backlog: read
-                .get("backlog", DURATION, measure::duration)?
+                .get("backlog", DURATION, units::duration)?
                 .filter(|backlog| *backlog >= Duration::from_secs(1)),
             cursor: read
                 .get("cursor", "the name of a member, or an object as {\"users\": \"updated_at\"}", cursor)?
@@ -302,8 +302,8 @@ impl Settings {
             primary_key: read
                 .get("primary_key", "the name of a member, or a list of them", names)?
                 .unwrap_or_default(),
-            state_every: read.get("state_every", PORTION, portion)?.unwrap_or_default(),
-            rotate_after: read.get("rotate_after", PORTION, portion)?.unwrap_or_default(),
+            state_every: read.get("state_every", WORK_LIMIT_SYNTAX, portion)?.unwrap_or_default(),
+            rotate_after: read.get("rotate_after", WORK_LIMIT_SYNTAX, portion)?.unwrap_or_default(),
         };
         settings.check(kind)?;
         Ok(settings)
@@ -332,9 +332,9 @@ impl Settings {
 }
 
 /// A shorter interval would be a source that never stops.
-const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-const PORTION: &str =
+const WORK_LIMIT_SYNTAX: &str =
     "a duration as \"60s\", or an object as {\"records\": 10000, \"bytes\": \"64MB\", \"time\": \"60s\"}";
 
 struct Reader<'a>(&'a Members);
@@ -377,16 +377,16 @@ fn schema(value: &Value) -> Option<Schema> {
     }
 }
 
-fn portion(value: &Value) -> Option<Portion> {
+fn portion(value: &Value) -> Option<WorkLimit> {
     let portion = match value {
-        Value::String(_) => Portion { time: Some(measure::duration(value)?), ..Portion::default() },
+        Value::String(_) => WorkLimit { time: Some(units::duration(value)?), ..WorkLimit::default() },
         Value::Object(limits) => {
-            let mut portion = Portion::default();
+            let mut portion = WorkLimit::default();
             for (name, limit) in limits {
                 match name.as_str() {
                     "records" => portion.records = Some(limit.as_u64()?),
-                    "bytes" => portion.bytes = Some(measure::size(limit)?),
-                    "time" => portion.time = Some(measure::duration(limit)?),
+                    "bytes" => portion.bytes = Some(units::size(limit)?),
+                    "time" => portion.time = Some(units::duration(limit)?),
                     _ => return None,
                 }
             }
@@ -407,6 +407,10 @@ fn is_stream(key: &str, name: &str) -> Result<(), String> {
         other => format!("{key:?}: {other}"),
     })
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `WorkLimit`")]
+pub type Portion = WorkLimit;
 
 #[cfg(test)]
 mod tests {
@@ -465,7 +469,7 @@ mod tests {
         assert_eq!((settings.from, settings.schema), (Begin::Latest, Schema::Given(schema)));
         assert_eq!(settings.primary_key, ["a", "b"]);
         let ten = Some(Duration::from_secs(10));
-        assert_eq!(settings.state_every, Portion { records: Some(100), bytes: None, time: ten });
+        assert_eq!(settings.state_every, WorkLimit { records: Some(100), bytes: None, time: ten });
         assert_eq!(settings.rotate_after.time, Some(Duration::from_secs(3600)));
         let single = json!({"config": {}, "streams": ["users"], "schema": "single_column"});
         assert_eq!(settle(ConnectorKind::Sink, single).unwrap().1.schema, Schema::SingleColumn);

@@ -1,14 +1,14 @@
 //! Connectors that this node is to run.
 
-use super::connectors::Connectors;
+use super::cleanup::sweep;
 use super::definition::Definition;
-use super::placement::keep_telling;
-use super::remains::sweep;
+use super::manager::Connectors;
+use super::placement::keep_publishing;
 use async_trait::async_trait;
 use hstream_cluster::ownership::{Kind, Ownership};
 use hstream_store::background;
 use hstream_streams::error::Result;
-use hstream_task::{ServedTask as _, Tasks, Wanted};
+use hstream_task::{DesiredState, TaskHandle as _, Tasks};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +17,11 @@ impl Connectors {
     /// Runs what this node owns from now on, until it is closed.
     pub fn start(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock());
-        background::spawn(keep_telling(self.foundation.clone(), self.manager.closed()));
-        let (supervisor, foundation) =
-            (self.manager.supervise(Arc::downgrade(self)), self.foundation.clone());
+        background::spawn(keep_publishing(self.context.clone(), self.manager.closed()));
+        let (supervisor, context) = (self.manager.supervise(Arc::downgrade(self)), self.context.clone());
         background::spawn(async move {
-            sweep(&foundation, left).await;
-            foundation.is_swept.cancel();
+            sweep(&context, left).await;
+            context.is_swept.cancel();
             supervisor.await;
         });
     }
@@ -36,14 +35,14 @@ impl Connectors {
 
     /// Whether this node can do what is to be done: to run a connector takes its program.
     fn can_do(&self, definition: &Definition) -> bool {
-        let registry = &self.foundation.registry;
-        definition.intent.wanted != Wanted::Running
+        let registry = &self.context.registry;
+        definition.intent.wanted != DesiredState::Running
             || registry.program(definition.kind, &definition.target).is_ok()
     }
 
     /// Removes what a connector has left on this disk that another node has deleted.
     async fn tidy_one(&self, name: &str, task: &str) {
-        if !tokio::fs::try_exists(self.foundation.tasks.join(task)).await.unwrap_or(false) {
+        if !tokio::fs::try_exists(self.context.tasks.join(task)).await.unwrap_or(false) {
             return;
         }
         let connector = self.manager.entry(name);
@@ -65,7 +64,7 @@ impl Tasks for Connectors {
     const KIND: Kind = Kind::Connector;
 
     fn ownership(&self) -> &Ownership {
-        &self.foundation.ownership
+        &self.context.ownership
     }
 
     fn to_do(&self) -> Vec<String> {
@@ -85,9 +84,9 @@ impl Tasks for Connectors {
         else {
             return Ok(());
         };
-        if definition.intent.wanted == Wanted::Deleted {
+        if definition.intent.wanted == DesiredState::Deleted {
             self.remove(&connector, &definition, &claim).await?;
-            return Ok(self.foundation.ownership.forget(&claim).await?);
+            return Ok(self.context.ownership.forget(&claim).await?);
         }
         // A run that lost its claim may still be ending.
         connector.end(Duration::ZERO).await;
@@ -98,8 +97,8 @@ impl Tasks for Connectors {
 
     async fn tidy(&self) {
         let tasks: BTreeMap<String, String> = {
-            let catalogue = self.foundation.catalogue.read();
-            catalogue.definitions().map(|one| (one.task.clone(), one.name.clone())).collect()
+            let catalog = self.context.catalog.read();
+            catalog.definitions().map(|one| (one.task.clone(), one.name.clone())).collect()
         };
         let gone: Vec<(String, String)> = {
             let mut known = self.tasks.lock();

@@ -1,6 +1,6 @@
 //! Connectors over a store in memory, with programs of a few lines of shell.
 
-use super::catalogue::status_key;
+use super::catalog::status_key;
 use super::definition::Definition;
 use super::*;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use hstream_store::{Expect, FIRST_LSN, MetaStore, NewBatch, ShardSpec};
 use hstream_streams::auth::{Principal, Tokens};
 use hstream_streams::error::{Class, ServerError};
 use hstream_streams::stream::{NewStream, Streams};
-use hstream_task::{Activity, Saved, Status, Tasks as _, Wanted};
+use hstream_task::{Activity, CheckpointStore, DesiredState, Status, Tasks as _};
 use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord, HStreamRecord};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -43,21 +43,21 @@ const ONE_RECORD: &str = r#"say '{"type":"RECORD","record":{"stream":"s","data":
 say '{"type":"STATE","state":{"type":"STREAM","stream":{"stream_descriptor":{"name":"s"},"stream_state":{"id":1}}}}'"#;
 
 /// One run of a node's connectors over a store that outlives it.
-struct Bench {
+struct Harness {
     folder: TempDir,
     store: EmbeddedStore,
 }
 
-impl Bench {
-    async fn new() -> Bench {
-        Bench::with(EmbeddedOptions::default()).await
+impl Harness {
+    async fn new() -> Harness {
+        Harness::with(EmbeddedOptions::default()).await
     }
 
-    async fn with(options: EmbeddedOptions) -> Bench {
+    async fn with(options: EmbeddedOptions) -> Harness {
         let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
         let options = EmbeddedOptions { reserve_bytes: 0, ..options };
         let store = EmbeddedStore::open(disk, options).await.unwrap();
-        Bench { folder: tempfile::tempdir().unwrap(), store }
+        Harness { folder: tempfile::tempdir().unwrap(), store }
     }
 
     fn meta(&self) -> Arc<dyn MetaStore> {
@@ -102,11 +102,11 @@ impl Bench {
     }
 }
 
-async fn create(connectors: &Connectors, name: &str, target: &str) -> Result<Shown, ServerError> {
+async fn create(connectors: &Connectors, name: &str, target: &str) -> Result<ConnectorInfo, ServerError> {
     connectors.create(&Principal::anybody(), name, "SOURCE", target, "{}").await
 }
 
-async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&Shown) -> bool) -> Shown {
+async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&ConnectorInfo) -> bool) -> ConnectorInfo {
     let deadline = tokio::time::Instant::now() + WITHIN;
     loop {
         let shown = connectors.get(name).await.unwrap();
@@ -118,16 +118,16 @@ async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&Shown) -> bo
     }
 }
 
-fn is(activity: Activity) -> impl Fn(&Shown) -> bool {
+fn is(activity: Activity) -> impl Fn(&ConnectorInfo) -> bool {
     move |shown| shown.status.activity == activity
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so() {
-    let bench = Bench::new().await;
-    let mut registry = Registry::default().with(bench.program("endless", ACCEPT, "exec sleep 1000"));
+    let harness = Harness::new().await;
+    let mut registry = Registry::default().with(harness.program("endless", ACCEPT, "exec sleep 1000"));
     registry.max_running = 1;
-    let connectors = bench.start(registry).await;
+    let connectors = harness.start(registry).await;
     create(&connectors, "first", "endless").await.unwrap();
     until(&connectors, "first", is(Activity::Running)).await;
     create(&connectors, "second", "endless").await.unwrap();
@@ -149,30 +149,31 @@ async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_run_of_an_interval_is_kept_over_a_restart() {
-    let bench = Bench::new().await;
-    let registry = Registry::default().with(bench.program("some", ACCEPT, ONE_RECORD));
-    let connectors = bench.start(registry.clone()).await;
+    let harness = Harness::new().await;
+    let registry = Registry::default().with(harness.program("some", ACCEPT, ONE_RECORD));
+    let connectors = harness.start(registry.clone()).await;
     let config = r#"{"config": {}, "interval": "1h"}"#;
     connectors.create(&Principal::anybody(), "people", "source", "some", config).await.unwrap();
     let rests = until(&connectors, "people", is(Activity::Resting)).await;
     assert_eq!((rests.status.word(), rests.status.delivered().0), ("RUNNING", 1));
     connectors.close(Duration::from_secs(5)).await;
     drop(connectors);
-    let connectors = bench.start(registry).await;
+    let connectors = harness.start(registry).await;
     let again = until(&connectors, "people", |shown| shown.status.next_ms.is_some()).await;
     let moved = again.status.next_ms.unwrap().abs_diff(rests.status.next_ms.unwrap());
     assert!(moved < 1000, "it moved by {moved} ms");
     // Its user need not wait for it.
     connectors.resume("people").await.unwrap();
-    let twice = |shown: &Shown| shown.status.activity == Activity::Resting && shown.status.delivered().0 == 2;
+    let twice =
+        |shown: &ConnectorInfo| shown.status.activity == Activity::Resting && shown.status.delivered().0 == 2;
     until(&connectors, "people", twice).await;
     connectors.close(Duration::from_secs(5)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_warning_stays_until_a_run_has_completed_without_it() {
-    let bench = Bench::new().await;
-    let begun = bench.folder.path().join("begun");
+    let harness = Harness::new().await;
+    let begun = harness.folder.path().join("begun");
     let status = |status: &str| {
         format!(
             r#"say '{{"type":"TRACE","trace":{{"type":"STREAM_STATUS","stream_status":{{"stream_descriptor":{{"name":"s"}},"status":"{status}"}}}}}}'"#
@@ -182,10 +183,11 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
     let read = format!(
         "echo >> {begun}; case $(wc -l < {begun}) in 1) {skipped};; 2) while [ ! -e {begun}.go ]; do sleep 0.01; done; {whole};; *) {whole};; esac"
     );
-    let connectors = bench.start(Registry::default().with(bench.program("some", ACCEPT, &read))).await;
+    let connectors = harness.start(Registry::default().with(harness.program("some", ACCEPT, &read))).await;
     let config = r#"{"config": {}, "interval": "1s"}"#;
     connectors.create(&Principal::anybody(), "people", "source", "some", config).await.unwrap();
-    let warned = |shown: &Shown| shown.status.notes.iter().any(|note| note.contains("skipped stream s"));
+    let warned =
+        |shown: &ConnectorInfo| shown.status.notes.iter().any(|note| note.contains("skipped stream s"));
     let rests = until(&connectors, "people", |shown| is(Activity::Resting)(shown) && warned(shown)).await;
     assert!(rests.status.line(0).contains("skipped stream s"), "{}", rests.status.line(0));
     let second = until(&connectors, "people", is(Activity::Running)).await;
@@ -198,20 +200,20 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
 /// As after a power failure between two syncs, or with an older copy of the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_lost_its_end_goes_on_behind_what_sinks_have_delivered() {
-    let bench = Bench::with(EmbeddedOptions { serve_damaged: true, ..EmbeddedOptions::default() }).await;
-    let log = bench.store.log();
+    let harness = Harness::with(EmbeddedOptions { serve_damaged: true, ..EmbeddedOptions::default() }).await;
+    let log = harness.store.log();
     log.create_shards(&[ShardSpec { shard: 7, retention_secs: 0, replicas: 1 }]).await.unwrap();
     let definition = Definition::new("lake".to_owned(), ConnectorKind::Sink, "none".into(), 0);
     let key = Definition::key(&definition.name);
-    bench.meta().put(&key, definition.encode().unwrap(), Expect::Any).await.unwrap();
+    harness.meta().put(&key, definition.encode().unwrap(), Expect::Any).await.unwrap();
     let ownership = Ownership::alone(Arc::new(Session::exclusive(NodeId(1))));
     let claim = ownership.claim(Kind::Connector, "lake").await.unwrap();
-    let saved = Saved::new(bench.meta(), ownership, claim, definition.saved());
+    let saved = CheckpointStore::new(harness.meta(), ownership, claim, definition.saved());
     let delivered = FIRST_LSN + 100;
     let offsets = json!({"7": {"lsn": delivered, "index": 0, "whole": true}});
     saved.put(vec![("offsets/s".to_owned(), offsets.to_string().into())]).await.unwrap();
 
-    let connectors = bench.start(Registry::default()).await;
+    let connectors = harness.start(Registry::default()).await;
     let batch = NewBatch { bytes: Bytes::from_static(b"new"), records: 1, producer: None };
     let appended = log.append(7, batch).await.unwrap();
     assert!(appended.lsn > delivered, "the sink would never deliver {appended:?}");
@@ -220,22 +222,22 @@ async fn a_log_that_lost_its_end_goes_on_behind_what_sinks_have_delivered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
-    let bench = Bench::new().await;
-    let registry = Registry::default().with(bench.program("some", ACCEPT, ONE_RECORD));
-    let connectors = bench.start(registry.clone()).await;
+    let harness = Harness::new().await;
+    let registry = Registry::default().with(harness.program("some", ACCEPT, ONE_RECORD));
+    let connectors = harness.start(registry.clone()).await;
     create(&connectors, "people", "some").await.unwrap();
     let shown = until(&connectors, "people", is(Activity::Completed)).await;
     connectors.close(Duration::from_secs(5)).await;
     drop(connectors);
-    assert!(!bench.keys("io/task/").await.is_empty());
+    assert!(!harness.keys("io/task/").await.is_empty());
     // As a deletion begins.
     let mut definition = (*shown.definition).clone();
-    definition.intent.want(Wanted::Deleted);
-    bench.meta().put("io/connector/people", definition.encode().unwrap(), Expect::Any).await.unwrap();
+    definition.intent.want(DesiredState::Deleted);
+    harness.meta().put("io/connector/people", definition.encode().unwrap(), Expect::Any).await.unwrap();
     // And what another release has left of a connector that nobody knows.
-    bench.meta().put("io/task/gone/number", Bytes::from("x"), Expect::Any).await.unwrap();
-    bench.meta().put("io/status/gone", Bytes::from("{}"), Expect::Any).await.unwrap();
-    let connectors = bench.start(registry).await;
+    harness.meta().put("io/task/gone/number", Bytes::from("x"), Expect::Any).await.unwrap();
+    harness.meta().put("io/status/gone", Bytes::from("{}"), Expect::Any).await.unwrap();
+    let connectors = harness.start(registry).await;
     let missing = connectors.get("people").await.unwrap_err();
     assert_eq!(missing.class(), Some(Class::ConnectorNotFound));
     // The name is free at once.
@@ -244,25 +246,25 @@ async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
     connectors.clean().await.unwrap();
     let task = connectors.get("people").await.unwrap().definition.task.clone();
     assert_ne!(task, shown.definition.task);
-    let left = bench.keys("io/").await;
+    let left = harness.keys("io/").await;
     let expected = |key: &String| key.ends_with("/people") || key.starts_with(&format!("io/task/{task}/"));
     assert!(left.iter().all(expected) && left.len() > 2, "{left:?}");
     let folders: Vec<_> =
-        fs::read_dir(bench.tasks()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        fs::read_dir(harness.tasks()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(folders, [task.as_str()]);
     connectors.close(Duration::from_secs(5)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_that_a_check_has_used_up_is_replaced_even_if_the_check_fails() {
-    let bench = Bench::new().await;
+    let harness = Harness::new().await;
     // Each check makes a new token; one with n = 2 fails.
     let check = r#"n=$(sed 's/.*"n":\([0-9]*\).*/\1/' "$config")
 say '{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","emitted_at":1,"connectorConfig":{"config":{"token":"new '"$n"'"}}}}'
 if [ "$n" = 2 ]; then say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"n is hunter2"}}'
 else say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}'; fi"#;
-    let registry = Registry::default().with(bench.program("tokens", check, "exec sleep 1000"));
-    let connectors = bench.start(registry).await;
+    let registry = Registry::default().with(harness.program("tokens", check, "exec sleep 1000"));
+    let connectors = harness.start(registry).await;
     let config = r#"{"n": 1, "token": "old", "password": "hunter2"}"#;
     connectors.create(&Principal::anybody(), "people", "SOURCE", "tokens", config).await.unwrap();
     let own = async || connectors.get("people").await.unwrap().definition.config.own.clone();
@@ -287,11 +289,11 @@ else say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
-    let bench = Bench::new().await;
-    let checked = bench.folder.path().join("checked");
+    let harness = Harness::new().await;
+    let checked = harness.folder.path().join("checked");
     let check = format!("cat \"$config\" >> {}; echo >> {0}; {ACCEPT}", checked.display());
     let connectors =
-        bench.start(Registry::default().with(bench.program("some", &check, "exec sleep 1000"))).await;
+        harness.start(Registry::default().with(harness.program("some", &check, "exec sleep 1000"))).await;
     let own = json!({"host": "db", "password": "hunter2"});
     connectors.create(&Principal::anybody(), "people", "SOURCE", "some", &own.to_string()).await.unwrap();
     for change in [
@@ -326,11 +328,11 @@ async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_connector_leaves_nothing() {
-    let bench = Bench::new().await;
+    let harness = Harness::new().await;
     let no = r#"say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"no"}}'"#;
-    let mut registry = Registry::default().with(bench.program("no", no, "exit 1"));
-    registry.add(bench.program("dies", "exit 3", "exit 1"));
-    let connectors = bench.start(registry).await;
+    let mut registry = Registry::default().with(harness.program("no", no, "exit 1"));
+    registry.add(harness.program("dies", "exit 3", "exit 1"));
+    let connectors = harness.start(registry).await;
     for (target, config, class) in [
         ("no", "{}", Class::ConnectorCheckFailed),
         ("no", "[]", Class::ConnectorCheckFailed),
@@ -343,18 +345,18 @@ async fn a_refused_connector_leaves_nothing() {
             connectors.create(&Principal::anybody(), "people", "SOURCE", target, config).await.unwrap_err();
         assert_eq!(error.class(), Some(class), "{target} {config}: {error}");
     }
-    assert_eq!(bench.keys("io/").await, Vec::<String>::new());
-    assert_eq!(fs::read_dir(bench.tasks()).unwrap().count(), 0);
+    assert_eq!(harness.keys("io/").await, Vec::<String>::new());
+    assert_eq!(fs::read_dir(harness.tasks()).unwrap().count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_program_of_a_connector_that_is_lost_ends_before_another_one_begins() {
-    let bench = Bench::new().await;
-    let pids = bench.folder.path().join("pids");
+    let harness = Harness::new().await;
+    let pids = harness.folder.path().join("pids");
     let read = format!("echo $$ >> {}; exec sleep 1000", pids.display());
-    let registry = Registry::default().with(bench.program("endless", ACCEPT, &read));
-    let ownership = Ownership::sharing(bench.meta(), NodeId(1)).await;
-    let connectors = bench.start_as(registry, ownership.clone()).await;
+    let registry = Registry::default().with(harness.program("endless", ACCEPT, &read));
+    let ownership = Ownership::sharing(harness.meta(), NodeId(1)).await;
+    let connectors = harness.start_as(registry, ownership.clone()).await;
     create(&connectors, "people", "endless").await.unwrap();
     let begun = async |count: usize| {
         let deadline = tokio::time::Instant::now() + WITHIN;
@@ -370,10 +372,10 @@ async fn the_program_of_a_connector_that_is_lost_ends_before_another_one_begins(
     begun(1).await;
     // Another node has it, says the store; but there is none of that number, so this one may take it again.
     let key = "owner/connector/people";
-    let record = bench.meta().get(key).await.unwrap().unwrap();
+    let record = harness.meta().get(key).await.unwrap().unwrap();
     let mut other: Value = serde_json::from_slice(&record.value).unwrap();
     other["node"] = json!(2);
-    bench.meta().put(key, Bytes::from(other.to_string()), Expect::Any).await.unwrap();
+    harness.meta().put(key, Bytes::from(other.to_string()), Expect::Any).await.unwrap();
     let pids = begun(2).await;
     assert!(!PathBuf::from(format!("/proc/{}", pids[0])).exists(), "both run");
     assert!(ownership.held(Kind::Connector, "people").is_some());
@@ -386,17 +388,17 @@ fn a_node_finds_its_connectors_while_others_are_changed() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
     let (done, finished) = std::sync::mpsc::channel();
     runtime.spawn(async move {
-        let bench = Bench::new().await;
-        let connectors = bench.start(Registry::default()).await;
+        let harness = Harness::new().await;
+        let connectors = harness.start(Registry::default()).await;
         let done_since = |since_ms| {
             let status = Status { revision: 1, activity: Activity::Completed, since_ms, ..Status::default() };
             status.encode().unwrap()
         };
         for number in 0..20 {
             let definition = Definition::new(format!("c{number}"), ConnectorKind::Source, "none".into(), 0);
-            bench.meta().put(&status_key(&definition.name), done_since(0), Expect::Any).await.unwrap();
+            harness.meta().put(&status_key(&definition.name), done_since(0), Expect::Any).await.unwrap();
             let key = Definition::key(&definition.name);
-            bench.meta().put(&key, definition.encode().unwrap(), Expect::Any).await.unwrap();
+            harness.meta().put(&key, definition.encode().unwrap(), Expect::Any).await.unwrap();
         }
         let looking = async || {
             for _ in 0..500 {
@@ -409,7 +411,7 @@ fn a_node_finds_its_connectors_while_others_are_changed() {
             tokio::spawn(async move {
                 for number in 0..500 {
                     let key = status_key(&format!("c{}", number % 20));
-                    connectors.foundation.catalogue.put(&key, done_since(number), Expect::Any).await.unwrap();
+                    connectors.context.catalog.put(&key, done_since(number), Expect::Any).await.unwrap();
                 }
             })
         });
@@ -434,7 +436,7 @@ write) echo >> HERE.begun; last=$(grep '"STATE"' | tail -n 1); while [ ! -e HERE
 esac
 "#;
 
-impl Bench {
+impl Harness {
     /// The program with [`SLOW_SINK`], and a stream `s` with one record.
     async fn slow_sink(&self) -> Program {
         let path = self.folder.path().join("slow");
@@ -454,12 +456,12 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_resumed() {
-    let bench = Bench::new().await;
-    let registry = Registry::default().with(bench.slow_sink().await);
-    let connectors = bench.start(registry).await;
+    let harness = Harness::new().await;
+    let registry = Registry::default().with(harness.slow_sink().await);
+    let connectors = harness.start(registry).await;
     let config = r#"{"config": {}, "stream": "s", "state_every": "100ms"}"#;
     connectors.create(&Principal::anybody(), "lake", "SINK", "slow", config).await.unwrap();
-    let says = |text: &'static str| move |shown: &Shown| shown.status.line(0).contains(text);
+    let says = |text: &'static str| move |shown: &ConnectorInfo| shown.status.line(0).contains(text);
     until(&connectors, "lake", says("1 record was handed over")).await;
     connectors.pause("lake").await.unwrap();
     let paused = connectors.get("lake").await.unwrap().status;
@@ -467,19 +469,19 @@ async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_r
     assert!(paused.line(0).contains("its program is ending: 1 record was handed over"), "{}", paused.line(0));
     connectors.resume("lake").await.unwrap();
     until(&connectors, "lake", says("starts soon: the program of the last run still writes")).await;
-    fs::write(bench.folder.path().join("slow.go"), "").unwrap();
+    fs::write(harness.folder.path().join("slow.go"), "").unwrap();
     let goes_on = until(&connectors, "lake", says("there are no new records")).await;
     assert_eq!(goes_on.status.delivered().0, 1);
-    let begun = fs::read_to_string(bench.folder.path().join("slow.begun")).unwrap();
+    let begun = fs::read_to_string(harness.folder.path().join("slow.begun")).unwrap();
     assert_eq!(begun.lines().count(), 1, "nothing is sent again");
     connectors.close(Duration::from_secs(5)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_destination_that_does_not_end_is_ended_when_its_time_is_over() {
-    let bench = Bench::new().await;
-    let program = Program { end_within: Duration::from_millis(200), ..bench.slow_sink().await };
-    let connectors = bench.start(Registry::default().with(program)).await;
+    let harness = Harness::new().await;
+    let program = Program { end_within: Duration::from_millis(200), ..harness.slow_sink().await };
+    let connectors = harness.start(Registry::default().with(program)).await;
     let config = r#"{"config": {}, "stream": "s", "state_every": "100ms"}"#;
     connectors.create(&Principal::anybody(), "lake", "SINK", "slow", config).await.unwrap();
     until(&connectors, "lake", |shown| shown.status.line(0).contains("was handed over")).await;
@@ -491,14 +493,14 @@ async fn a_destination_that_does_not_end_is_ended_when_its_time_is_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
-    let bench = Bench::new().await;
-    let streams = Streams::open(bench.store.log(), bench.meta()).await.unwrap();
+    let harness = Harness::new().await;
+    let streams = Streams::open(harness.store.log(), harness.meta()).await.unwrap();
     let name = "people_users".to_owned();
     streams
         .create(NewStream { name, replication_factor: None, backlog_secs: 0, shard_count: 1 })
         .await
         .unwrap();
-    let connectors = bench.start(Registry::default().with(bench.slow_sink().await)).await;
+    let connectors = harness.start(Registry::default().with(harness.slow_sink().await)).await;
     let create = async |streams: Value| {
         let config = json!({"config": {}, "streams": streams}).to_string();
         connectors.create(&Principal::anybody(), "lake", "SINK", "slow", &config).await

@@ -1,7 +1,7 @@
 //! Steps of engines, where they hold nothing up.
 
-use crate::dead_letters::put_aside;
-use crate::engine::{Dropped, Output, Rows, SqlError, Step, Work};
+use crate::dead_letters::dead_letter;
+use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
 use crate::failure::Failure;
 use hstream_records::decoder::Unpacked;
 use hstream_store::{ShardId, StoredBatch};
@@ -9,14 +9,14 @@ use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
 /// Steps that are computed at a time, over all queries: half of the processors stay free for everything else.
-static COMPUTED: LazyLock<Semaphore> = LazyLock::new(|| {
+static COMPUTE_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)))
 });
 
 /// What came of some rows.
 pub(crate) struct Computed {
     /// The engine, ready for the next step.
-    pub work: Box<dyn Work>,
+    pub operator: Box<dyn Operator>,
     /// How many rows there were.
     pub read: u64,
     pub step: Step,
@@ -30,12 +30,12 @@ pub(crate) struct Computed {
 /// # Errors
 /// [`Failure::Engine`]; the engine is gone then.
 pub(crate) async fn compute(
-    mut work: Box<dyn Work>,
+    mut operator: Box<dyn Operator>,
     batches: Vec<(usize, ShardId, StoredBatch)>,
-    clock_ms: u64,
+    watermark_ms: u64,
     puts_aside: Option<Arc<str>>,
 ) -> Result<Computed, Failure> {
-    apart(move || {
+    run_blocking(move || {
         let mut dropped = Vec::new();
         let unpacked: Vec<_> = batches
             .iter()
@@ -43,7 +43,8 @@ pub(crate) async fn compute(
                 Ok(unpacked) => Some((*source, *shard, batch, unpacked)),
                 Err(why) => {
                     let place = |index| Some((*shard, batch.lsn, index));
-                    let row = |index| Dropped { reason: "unreadable", place: place(index), why: why.clone() };
+                    let row =
+                        |index| RowError { reason: "unreadable", place: place(index), why: why.clone() };
                     dropped.extend((0..batch.records).map(row));
                     None
                 }
@@ -59,21 +60,22 @@ pub(crate) async fn compute(
         });
         let rows: Vec<Rows<'_>> = rows.collect();
         let read = rows.iter().map(|rows| rows.records.len() as u64).sum();
-        let mut step = work.step(&rows, clock_ms)?;
+        let mut step = operator.step(&rows, watermark_ms)?;
         step.dropped.extend(dropped);
-        let dead_letters = puts_aside.map_or_else(Vec::new, |query| put_aside(&query, &step.dropped, &rows));
-        Ok::<_, SqlError>(Computed { work, read, step, dead_letters })
+        let dead_letters =
+            puts_aside.map_or_else(Vec::new, |query| dead_letter(&query, &step.dropped, &rows));
+        Ok::<_, SqlError>(Computed { operator, read, step, dead_letters })
     })
     .await
 }
 
 /// Lets an engine work where that holds nothing up.
-pub(crate) async fn apart<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    operator: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
 ) -> Result<T, Failure> {
     // It is never closed.
-    let turn = COMPUTED.acquire().await.ok();
-    let done = tokio::task::spawn_blocking(work).await;
+    let turn = COMPUTE_PERMITS.acquire().await.ok();
+    let done = tokio::task::spawn_blocking(operator).await;
     drop(turn);
     Ok(done.map_err(|error| broken(&format!("the engine has failed: {error}")))??)
 }

@@ -1,6 +1,6 @@
 //! Records with which something went wrong, on their way into a stream for them.
 
-use crate::engine::{Dropped, Output, Rows};
+use crate::engine::{Output, RowError, Rows};
 use hstream_records::dead_letter::mark;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::h_stream_record_header::Flag;
@@ -14,14 +14,14 @@ const QUERY: &str = "dead-letter-query";
 const REASON: &str = "dead-letter-reason";
 
 /// The records of rows that were left out, each once.
-pub(crate) fn put_aside(query: &str, dropped: &[Dropped], rows: &[Rows<'_>]) -> Vec<Output> {
+pub(crate) fn dead_letter(query: &str, dropped: &[RowError], rows: &[Rows<'_>]) -> Vec<Output> {
     if dropped.is_empty() {
         return Vec::new();
     }
     let batches: HashMap<(ShardId, Lsn), &Rows<'_>> =
         rows.iter().map(|rows| ((rows.shard, rows.lsn), rows)).collect();
     let mut left_out = BTreeMap::new();
-    for Dropped { reason, place, why } in dropped {
+    for RowError { reason, place, why } in dropped {
         left_out.entry(*place).or_insert((reason, why));
     }
     let aside = left_out.into_iter().filter_map(|(place, (reason, why))| {

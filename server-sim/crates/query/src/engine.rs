@@ -20,7 +20,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     ///
     /// # Errors
     /// What of it cannot be run.
-    fn begin(&self, query: &Query) -> Result<Box<dyn Work>, SqlError>;
+    fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError>;
 
     /// Says in words what a query does.
     ///
@@ -30,7 +30,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
 }
 
 /// A query that is running. It has no store, and only the clock that it is told: the same rows and times give the same results.
-pub trait Work: Send {
+pub trait Operator: Send {
     /// Takes back a state that an earlier [`Step`] has given, of this query or of an earlier statement of it. False if this one has no
     /// use for it: it is forgotten then. States come in the order of their keys.
     ///
@@ -45,7 +45,7 @@ pub trait Work: Send {
     ///
     /// # Errors
     /// The query cannot go on.
-    fn step(&mut self, rows: &[Rows<'_>], clock_ms: u64) -> Result<Step, SqlError>;
+    fn step(&mut self, rows: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError>;
 
     /// The time of the clock at which something follows without any rows, such as the end of a window: then there is a step without rows.
     fn due_ms(&self) -> Option<u64> {
@@ -97,7 +97,7 @@ pub struct Step {
     /// States that have changed, by key; `None` for those that are gone.
     pub changes: Vec<(Bytes, Option<Bytes>)>,
     /// Each row that gave no result although it might have, or one with NULL for what failed.
-    pub dropped: Vec<Dropped>,
+    pub dropped: Vec<RowError>,
 }
 
 /// One result.
@@ -111,7 +111,7 @@ pub struct Output {
 
 /// A row in which something went wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Dropped {
+pub struct RowError {
     /// Few words that stay the same, such as `no JSON object`.
     pub reason: &'static str,
     /// The row: shard, batch and index. Nothing for what belongs to no single one.
@@ -129,7 +129,7 @@ pub struct Query {
     pub sources: Vec<String>,
     /// Whether it groups, which views have to.
     pub is_grouped: bool,
-    /// Whether it fills a view: it gives no results then, and its groups stay for [`Work::select`].
+    /// Whether it fills a view: it gives no results then, and its groups stay for [`Operator::select`].
     pub is_view: bool,
 }
 
@@ -269,3 +269,11 @@ impl SqlError {
         self.at.map_or_else(String::new, |(line, column)| format!(" at <line {line}, column {column}>"))
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Operator`")]
+pub use self::Operator as Work;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RowError`")]
+pub type Dropped = RowError;

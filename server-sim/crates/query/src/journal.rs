@@ -1,11 +1,11 @@
 //! What has happened in a query, in a shard of its own.
 //!
-//! An entry is durable before anything of it is done. It holds changes of the query's [table](super::table) and the results that follow
+//! An entry is durable before anything of it is done. It holds changes of the query's [table](super::state_table) and the results that follow
 //! from them. An entry that is longer than a batch comes in pieces, and one without its last piece never
 //! happened.
 
 use crate::failure::Failure;
-use crate::status::{Figures, Tries};
+use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
 use hstream_store::{
     FIRST_LSN, GapKind, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, ShardId, StampError, StoreError,
@@ -17,13 +17,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Entries above this size are compressed.
-const SMALL: usize = 4096;
+const MAX_UNCOMPRESSED_BYTES: usize = 4096;
 /// Most bytes that the content of an entry may have.
-const MOST: usize = 1 << 30;
+const MAX_ENTRY_BYTES: usize = 1 << 30;
 /// What a piece needs besides its bytes.
-const FRAME: usize = 64;
+const PIECE_OVERHEAD_BYTES: usize = 64;
 /// How much is read at a time.
-const AT_ONCE: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
+const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
 
 /// Something that has happened. Fields that an earlier release does not know are passed over by it, so a new one must not be needed.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -92,7 +92,7 @@ pub(crate) struct Journal {
     stamp: ProducerStamp,
     /// Most bytes of a batch.
     most: usize,
-    figures: Figures,
+    stats: QueryStats,
     /// What stands in it and was not trimmed: where, and how long it is.
     lengths: VecDeque<(Lsn, usize)>,
     len: usize,
@@ -109,16 +109,18 @@ impl Journal {
         query: u128,
         run: u32,
         most: usize,
-        figures: Figures,
+        stats: QueryStats,
     ) -> Journal {
-        let (stamp, most) =
-            (ProducerStamp { id: query, epoch: run, sequence: 0 }, most.saturating_sub(FRAME).max(FRAME));
+        let (stamp, most) = (
+            ProducerStamp { id: query, epoch: run, sequence: 0 },
+            most.saturating_sub(PIECE_OVERHEAD_BYTES).max(PIECE_OVERHEAD_BYTES),
+        );
         Journal {
             log,
             shard,
             stamp,
             most,
-            figures,
+            stats,
             lengths: VecDeque::new(),
             len: 0,
             entries: VecDeque::new(),
@@ -173,7 +175,7 @@ impl Journal {
     }
 
     async fn append_piece(&self, batch: NewBatch) -> Result<Lsn, Failure> {
-        let mut tries = Tries::new(&self.figures);
+        let mut tries = Retry::new(&self.stats);
         loop {
             match self.log.append(self.shard, batch.clone()).await {
                 Ok(appended) => return Ok(appended.lsn),
@@ -199,7 +201,7 @@ impl Journal {
         (self.lengths, self.len) = (VecDeque::new(), 0);
         (self.entries, self.changes) = (VecDeque::new(), 0);
         while next <= up_to {
-            let chunk = self.log.read(self.shard, next, AT_ONCE).await?;
+            let chunk = self.log.read(self.shard, next, READ_LIMITS).await?;
             if chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
                 return Err(Failure::Damaged("a part of it is lost".to_owned()));
             }
@@ -250,7 +252,7 @@ fn take_before(amounts: &mut VecDeque<(Lsn, usize)>, before: Lsn) -> usize {
 
 fn pack(entry: &Entry) -> Result<(Bytes, bool), Failure> {
     let content = Bytes::from(entry.encode_to_vec());
-    if content.len() <= SMALL {
+    if content.len() <= MAX_UNCOMPRESSED_BYTES {
         return Ok((content, false));
     }
     Ok((compress(CompressionType::Zstd, None, content).map_err(damaged)?, true))
@@ -262,7 +264,7 @@ fn unpack(pieces: Vec<Bytes>, compressed: bool) -> Result<Entry, Failure> {
         _ => pieces.concat().into(),
     };
     let content = match compressed {
-        true => decompress(CompressionType::Zstd, &content, MOST).map_err(damaged)?,
+        true => decompress(CompressionType::Zstd, &content, MAX_ENTRY_BYTES).map_err(damaged)?,
         false => content,
     };
     Entry::decode(content).map_err(damaged)

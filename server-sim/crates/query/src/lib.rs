@@ -10,44 +10,49 @@
 //! | `run` | one run: steps, and where it goes on after the last one |
 //! | `compute` | steps of engines, beside everything else |
 //! | `dead_letters` | records with which something went wrong |
-//! | `watch` | results for a reader that is there now |
-//! | `asks` | questions to a running query |
-//! | `clock` | its time |
+//! | `transient` | results for a reader that is there now |
+//! | `view_reads` | questions to a running query |
+//! | `watermark` | its time |
 //! | `journal` | entries in a shard of their own, durable before anything follows from them |
-//! | `table` | what the journal adds up to |
-//! | `states` | states of an engine on their way back from the journal |
+//! | `state_table` | what the journal adds up to |
+//! | `restore` | states of an engine on their way back from the journal |
 //! | `results` | results on their way into their stream, each once |
-//! | `standstill` | runs that stand still for a moment, for a backup |
+//! | `quiesce` | runs that stand still for a moment, for a backup |
 //! | `status`, `failure` | what a query tells; why a run ends |
 #![warn(missing_docs)]
 
-mod asks;
-mod clock;
 mod compute;
 mod dead_letters;
+mod deprecated;
 pub mod engine;
 mod failure;
 mod journal;
-#[doc(hidden)]
-pub mod numbering;
+mod quiesce;
+mod restore;
 mod results;
 mod run;
 mod serve;
-mod standstill;
-mod states;
+mod state_table;
 mod status;
-mod table;
+#[doc(hidden)]
+pub mod test_engine;
 #[cfg(test)]
 mod tests;
-mod watch;
+mod transient;
+mod view_reads;
+mod watermark;
 
-pub use asks::Ask;
 pub use engine::Engine;
 pub use failure::Failure;
+pub use quiesce::{QuiesceGate, QuiesceGuard};
 pub use results::Shards;
 pub use run::{DeadLetters, Run, RunStart};
 pub use serve::serve;
-pub use standstill::{Standstill, Still};
-pub use status::{Figures, Loss, Status};
-pub use table::{PARTS, part_of};
-pub use watch::Watch;
+pub use state_table::{PARTS, part_of};
+pub use status::{DroppedRows, QueryStats, Status};
+pub use transient::TransientQuery;
+pub use view_reads::ViewRead;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use deprecated::*;

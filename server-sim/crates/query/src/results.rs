@@ -6,8 +6,8 @@
 use crate::engine::Output;
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, ResultBatch};
-use crate::status::{Figures, Tries};
-use crate::table::About;
+use crate::state_table::KeyKind;
+use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
 use futures::future::join_all;
 use hstream_records::encoder::{Batch, added_len};
@@ -21,9 +21,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// What a batch needs besides its records, the mark included.
-const FRAME: usize = 64;
+const BATCH_OVERHEAD_BYTES: usize = 64;
 /// How much is looked at for results that may be stored.
-const AT_ONCE: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
+const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
 
 /// What was sent to a shard, as the journal has it.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -53,14 +53,17 @@ struct Open {
 }
 
 #[derive(Debug)]
-struct Lane {
+struct ResultWriter {
     sent: Sent,
     open: VecDeque<Open>,
 }
 
-impl Default for Lane {
+impl Default for ResultWriter {
     fn default() -> Self {
-        Lane { sent: Sent { epoch: 1, next: 0, stored: 0, last: FIRST_LSN - 1 }, open: VecDeque::new() }
+        ResultWriter {
+            sent: Sent { epoch: 1, next: 0, stored: 0, last: FIRST_LSN - 1 },
+            open: VecDeque::new(),
+        }
     }
 }
 
@@ -84,8 +87,8 @@ pub(crate) struct Results {
     dead_letters: Shards,
     /// Most bytes of a stored batch.
     most: usize,
-    lanes: BTreeMap<ShardId, Lane>,
-    figures: Figures,
+    lanes: BTreeMap<ShardId, ResultWriter>,
+    stats: QueryStats,
 }
 
 impl Results {
@@ -94,9 +97,9 @@ impl Results {
         query: u128,
         (shards, dead_letters): (Shards, Shards),
         most: usize,
-        figures: Figures,
+        stats: QueryStats,
     ) -> Results {
-        Results { log, query, shards, dead_letters, most, lanes: BTreeMap::new(), figures }
+        Results { log, query, shards, dead_letters, most, lanes: BTreeMap::new(), stats }
     }
 
     /// Batches of these results under their stamps, and what the journal has to know besides. Results that no batch can take are given
@@ -112,7 +115,7 @@ impl Results {
         };
         let (mut ready, mut too_large) = (Vec::new(), Vec::new());
         let mut growing: BTreeMap<ShardId, Batch> = BTreeMap::new();
-        let most = self.most.saturating_sub(FRAME);
+        let most = self.most.saturating_sub(BATCH_OVERHEAD_BYTES);
         for output in outputs {
             let place = match &shards[..] {
                 // It takes every key.
@@ -152,7 +155,7 @@ impl Results {
 
     fn change(&self, shard: ShardId) -> Option<Change> {
         let sent = &self.lanes.get(&shard)?.sent;
-        Some(Change { key: About::Results.shard(shard), value: Some(sent.encode_to_vec().into()) })
+        Some(Change { key: KeyKind::Results.shard(shard), value: Some(sent.encode_to_vec().into()) })
     }
 
     /// These batches are in the journal, and may leave.
@@ -177,7 +180,7 @@ impl Results {
     /// [`Failure::Damaged`].
     pub fn restore<'a>(&mut self, sent: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Result<(), Failure> {
         for (key, value) in sent {
-            let Some(shard) = About::Results.shard_of(key) else { continue };
+            let Some(shard) = KeyKind::Results.shard_of(key) else { continue };
             let sent = Sent::decode(value.clone()).map_err(|error| Failure::Damaged(error.to_string()))?;
             self.lanes.entry(shard).or_default().sent = sent;
         }
@@ -185,7 +188,7 @@ impl Results {
         let there: BTreeSet<ShardId> =
             self.shards.iter().chain(&self.dead_letters).map(|(_, shard)| *shard).collect();
         self.lanes.retain(|shard, _| there.contains(shard));
-        for Lane { sent, open } in self.lanes.values_mut() {
+        for ResultWriter { sent, open } in self.lanes.values_mut() {
             open.retain(|open| (open.batch.epoch, open.batch.sequence) >= (sent.epoch, sent.stored));
             open.iter_mut().for_each(|open| open.tried = true);
         }
@@ -202,10 +205,10 @@ impl Results {
     /// # Errors
     /// [`Failure::NoResultStream`]; what the store reports.
     pub async fn send(&mut self) -> Result<Vec<ShardId>, Failure> {
-        let (log, query, figures) = (&*self.log, self.query, &self.figures);
+        let (log, query, stats) = (&*self.log, self.query, &self.stats);
         let lanes = self.lanes.iter_mut().filter(|(_, lane)| !lane.open.is_empty());
         let sent = join_all(lanes.map(|(shard, lane)| async move {
-            lane.send(log, *shard, query, figures).await.map(|known| (!known).then_some(*shard))
+            lane.send(log, *shard, query, stats).await.map(|known| (!known).then_some(*shard))
         }));
         sent.await.into_iter().filter_map(Result::transpose).collect()
     }
@@ -239,16 +242,16 @@ impl Results {
     }
 }
 
-impl Lane {
+impl ResultWriter {
     /// Sends what is open; false if the store has forgotten the query.
     async fn send(
         &mut self,
         log: &dyn LogStore,
         shard: ShardId,
         query: u128,
-        figures: &Figures,
+        stats: &QueryStats,
     ) -> Result<bool, Failure> {
-        let mut tries = Tries::new(figures);
+        let mut tries = Retry::new(stats);
         loop {
             // A store that has forgotten the query altogether would take this for its first result.
             if self.open.front().is_some_and(|open| open.tried && open.batch.sequence == 0) {
@@ -288,7 +291,7 @@ impl Lane {
         log.catch_up(&[shard]).await?;
         let (mut next, tail) = (self.sent.last + 1, log.tail(shard)?);
         while next <= tail && !self.open.is_empty() {
-            let chunk = log.read(shard, next, AT_ONCE).await?;
+            let chunk = log.read(shard, next, READ_LIMITS).await?;
             if chunk.next <= next {
                 break;
             }

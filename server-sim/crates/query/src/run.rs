@@ -1,15 +1,15 @@
 //! One run of a query: it begins where the last one has stopped, and each result is written once.
 
-use crate::clock::{BEHIND_MS, Clock};
-use crate::compute::{Computed, apart, broken, compute};
-use crate::engine::{Dropped, Output, Query, SqlError, Step, Work};
+use crate::compute::{Computed, broken, compute, run_blocking};
+use crate::engine::{Operator, Output, Query, RowError, SqlError, Step};
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, Journal};
+use crate::quiesce::QuiesceGate;
+use crate::restore::RestoreBuffer;
 use crate::results::{Kind, Results, Shards};
-use crate::standstill::Standstill;
-use crate::states::States;
-use crate::status::{Figures, Loss};
-use crate::table::{About, PARTS, Table};
+use crate::state_table::{KeyKind, PARTS, StateTable};
+use crate::status::{DroppedRows, QueryStats};
+use crate::watermark::{IDLE_LAG_MS, Watermark};
 use bytes::Bytes;
 use futures::future::join;
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoredBatch, now_ms};
@@ -20,15 +20,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The journal may be so much longer than what a query knows, before parts of that are written anew.
-const SLACK: usize = if cfg!(test) { 512 } else { 1 << 20 };
+const SLACK_BYTES: usize = if cfg!(test) { 512 } else { 1 << 20 };
 /// The same for the number of its changes and the number of states.
 const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
 /// Bytes of parts that are written at once, unless the step before has changed more states than these have.
-const REWRITTEN: usize = 256 << 10;
+const REWRITE_BYTES: usize = 256 << 10;
 /// How often the journal is trimmed at most, unless it has too many changes.
-const TRIM_EVERY: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
+const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
 /// Positions without results may be read again, so they are written this late.
-const IDLE: Duration = Duration::from_secs(1);
+const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// What a run needs.
 #[derive(Debug)]
@@ -50,9 +50,9 @@ pub struct RunStart {
     /// Most bytes of a stored batch.
     pub max_batch_bytes: usize,
     /// Where the run tells how far it is.
-    pub figures: Figures,
+    pub figures: QueryStats,
     /// What may stop it between two steps.
-    pub standstill: Standstill,
+    pub standstill: QuiesceGate,
 }
 
 /// A stream for records with which something went wrong.
@@ -94,16 +94,16 @@ type Pending = BTreeMap<Bytes, Option<Bytes>>;
 pub struct Run {
     journal: Journal,
     results: Results,
-    table: Table,
+    table: StateTable,
     /// None while a step is computed.
-    work: Option<Box<dyn Work>>,
+    operator: Option<Box<dyn Operator>>,
     sources: BTreeMap<ShardId, (Lsn, usize)>,
     log: Arc<dyn LogStore>,
-    clock: Clock,
-    figures: Figures,
+    watermark: Watermark,
+    stats: QueryStats,
     /// The name of the query, if it puts records aside.
     puts_aside: Option<Arc<str>>,
-    standstill: Standstill,
+    quiesce: QuiesceGate,
     /// Where each part of the table was written last, as a whole.
     parts: Vec<Lsn>,
     /// How many states each part had then, or when the run began.
@@ -126,17 +126,17 @@ impl Run {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn begin(start: RunStart, work: Box<dyn Work>) -> Result<Run, Failure> {
+    pub async fn begin(start: RunStart, operator: Box<dyn Operator>) -> Result<Run, Failure> {
         let RunStart { log, query, number, journal, mut sources, results, .. } = start;
-        let RunStart { dead_letters, max_batch_bytes, figures, standstill, .. } = start;
+        let RunStart { dead_letters, max_batch_bytes, figures: stats, standstill: quiesce, .. } = start;
         let (puts_aside, dead_letters) =
             dead_letters.map(|DeadLetters { query, shards }| (query, shards)).unzip();
-        let mut journal = Journal::new(log.clone(), journal, query, number, max_batch_bytes, figures.clone());
+        let mut journal = Journal::new(log.clone(), journal, query, number, max_batch_bytes, stats.clone());
         let into = (results, dead_letters.unwrap_or_default());
-        let mut results = Results::new(log.clone(), query, into, max_batch_bytes, figures.clone());
+        let mut results = Results::new(log.clone(), query, into, max_batch_bytes, stats.clone());
         let opening = journal.append(&Entry { opening: true, ..Entry::default() }).await?;
-        let (mut table, mut parts) = (Table::default(), vec![FIRST_LSN; PARTS as usize]);
-        let mut states = States::default();
+        let (mut table, mut parts) = (StateTable::default(), vec![FIRST_LSN; PARTS as usize]);
+        let mut states = RestoreBuffer::default();
         journal
             .replay(opening, |lsn, entry| {
                 for part in &entry.parts {
@@ -145,7 +145,7 @@ impl Run {
                     parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
                 }
                 for Change { key, value } in entry.changes {
-                    match About::State.of(&key) {
+                    match KeyKind::State.of(&key) {
                         Some(key) => states.set(key, value.as_deref()),
                         // A slice would keep the whole entry in memory.
                         None => table
@@ -155,15 +155,15 @@ impl Run {
                 results.replay(lsn, &entry.renumbered, entry.results);
             })
             .await?;
-        results.restore(table.about(About::Results))?;
-        let (work, forgotten, counts) = restore(work, states).await?;
+        results.restore(table.about(KeyKind::Results))?;
+        let (operator, forgotten, counts) = restore(operator, states).await?;
         let since = (!forgotten.is_empty()).then(Instant::now);
         let pending = (forgotten, since);
-        let clock = table
-            .get(&About::Clock.key(&[]))
+        let watermark = table
+            .get(&KeyKind::Clock.key(&[]))
             .and_then(|time| Some(u64::from_be_bytes(time[..].try_into().ok()?)));
         for (shard, (next, _)) in &mut sources {
-            if let Some(stored) = table.get(&About::Position.shard(*shard)) {
+            if let Some(stored) = table.get(&KeyKind::Position.shard(*shard)) {
                 *next = <[u8; 8]>::try_from(&stored[..]).map_or(*next, Lsn::from_be_bytes);
             }
         }
@@ -171,13 +171,13 @@ impl Run {
             journal,
             results,
             table,
-            work: Some(work),
+            operator: Some(operator),
             sources,
             log,
-            clock: Clock::from(clock.unwrap_or(0)),
-            figures,
+            watermark: Watermark::from(watermark.unwrap_or(0)),
+            stats,
             puts_aside,
-            standstill,
+            quiesce,
             parts,
             counts,
             trimmed: Instant::now(),
@@ -200,22 +200,22 @@ impl Run {
     }
 
     fn time(&mut self) -> u64 {
-        self.clock.read(&*self.log, self.sources.iter().map(|(shard, (next, _))| (*shard, *next)))
+        self.watermark.read(&*self.log, self.sources.iter().map(|(shard, (next, _))| (*shard, *next)))
     }
 
     /// When something follows from the time alone, if no rows come before.
     pub(crate) fn due(&mut self) -> Option<Instant> {
-        let due = self.work.as_ref()?.due_ms()?;
+        let due = self.operator.as_ref()?.due_ms()?;
         if due <= self.time() {
             return Some(Instant::now());
         }
-        let wait = due.saturating_add(BEHIND_MS).saturating_sub(now_ms()).max(1);
+        let wait = due.saturating_add(IDLE_LAG_MS).saturating_sub(now_ms()).max(1);
         Some(Instant::now() + Duration::from_millis(wait))
     }
 
     /// Least time between two steps.
     pub(crate) fn pace(&self) -> Duration {
-        self.work.as_ref().map_or(Duration::ZERO, |work| work.pace())
+        self.operator.as_ref().map_or(Duration::ZERO, |operator| operator.pace())
     }
 
     /// What a view has now.
@@ -223,13 +223,13 @@ impl Run {
     /// # Errors
     /// The engine has failed altogether.
     pub(crate) async fn select(&mut self, select: Query) -> Result<Result<Vec<Bytes>, SqlError>, Failure> {
-        let Some(work) = self.work.take() else { return Err(broken("an earlier step was given up")) };
-        let (work, rows) = apart(move || {
-            let rows = work.select(&select);
-            Ok((work, rows))
+        let Some(operator) = self.operator.take() else { return Err(broken("an earlier step was given up")) };
+        let (operator, rows) = run_blocking(move || {
+            let rows = operator.select(&select);
+            Ok((operator, rows))
         })
         .await?;
-        self.work = Some(work);
+        self.operator = Some(operator);
         Ok(rows)
     }
 
@@ -247,12 +247,13 @@ impl Run {
             })
             .collect();
         let positions: BTreeSet<ShardId> = batches.iter().map(|(_, shard, _)| *shard).collect();
-        batches.iter().for_each(|(_, shard, batch)| self.clock.note(*shard, batch.time_ms));
-        let clock_ms = self.time();
-        let Some(work) = self.work.take() else { return Err(broken("an earlier step was given up")) };
-        let computed = compute(work, batches, clock_ms, self.puts_aside.clone()).await?;
-        let Computed { work, read, step: Step { results, changes, mut dropped }, dead_letters } = computed;
-        self.work = Some(work);
+        batches.iter().for_each(|(_, shard, batch)| self.watermark.note(*shard, batch.time_ms));
+        let watermark_ms = self.time();
+        let Some(operator) = self.operator.take() else { return Err(broken("an earlier step was given up")) };
+        let computed = compute(operator, batches, watermark_ms, self.puts_aside.clone()).await?;
+        let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
+            computed;
+        self.operator = Some(operator);
         let (mut batches, mut sent, too_large) = self.results.prepare(Kind::Results, results);
         dropped.extend(too_large.iter().map(too_large_result));
         let written: u64 = batches.iter().map(|batch| u64::from(batch.records)).sum();
@@ -263,14 +264,14 @@ impl Run {
         let mut entry = Entry { results: batches, changes: sent, ..Entry::default() };
         entry
             .changes
-            .extend(changes.into_iter().map(|(key, value)| Change { key: About::State.key(&key), value }));
+            .extend(changes.into_iter().map(|(key, value)| Change { key: KeyKind::State.key(&key), value }));
         let is_needed = !entry.results.is_empty() || !entry.changes.is_empty();
         if is_needed {
-            self.pend(About::Clock.key(&[]), Bytes::copy_from_slice(&clock_ms.to_be_bytes()));
+            self.pend(KeyKind::Clock.key(&[]), Bytes::copy_from_slice(&watermark_ms.to_be_bytes()));
         }
         for shard in positions {
             let next = self.sources.get(&shard).map_or(FIRST_LSN, |(next, _)| *next);
-            self.pend(About::Position.shard(shard), Bytes::copy_from_slice(&next.to_be_bytes()));
+            self.pend(KeyKind::Position.shard(shard), Bytes::copy_from_slice(&next.to_be_bytes()));
         }
         self.count(read, written, dropped);
         if is_needed { self.write(entry).await } else { self.rest().await.map(drop) }
@@ -281,9 +282,9 @@ impl Run {
         let Some((next, _)) = self.sources.get_mut(&shard) else { return };
         *next = (*next).max(to + 1);
         let next = Bytes::copy_from_slice(&next.to_be_bytes());
-        self.pend(About::Position.shard(shard), next);
+        self.pend(KeyKind::Position.shard(shard), next);
         let why = format!("the batches {from} to {to} of shard {shard} were gone before they were read");
-        self.count(0, 0, vec![Dropped { reason: "gone", place: Some((shard, to, 0)), why }]);
+        self.count(0, 0, vec![RowError { reason: "gone", place: Some((shard, to, 0)), why }]);
     }
 
     /// Sends the results that have not left.
@@ -302,10 +303,10 @@ impl Run {
     pub async fn rest(&mut self) -> Result<Option<Instant>, Failure> {
         self.send().await?;
         match self.pending.1 {
-            Some(since) if since + IDLE <= Instant::now() => {
+            Some(since) if since + POSITION_WRITE_DELAY <= Instant::now() => {
                 self.write(Entry::default()).await.map(|()| None)
             }
-            since => Ok(since.map(|since| since + IDLE)),
+            since => Ok(since.map(|since| since + POSITION_WRITE_DELAY)),
         }
     }
 
@@ -323,26 +324,26 @@ impl Run {
         self.pending.1.get_or_insert_with(Instant::now);
     }
 
-    fn count(&mut self, read: u64, written: u64, dropped: Vec<Dropped>) {
-        let mut status = self.figures.status();
+    fn count(&mut self, read: u64, written: u64, dropped: Vec<RowError>) {
+        let mut status = self.stats.status();
         for (shard, (next, _)) in &self.sources {
             status.positions.insert(*shard, *next);
         }
         status.read += read;
         status.written += written;
         let totals = Totals { read: status.read, written: status.written };
-        let mut changed = vec![(About::Totals.key(&[]), totals.encode_to_vec())];
-        let mut losses: BTreeMap<&str, Loss> = BTreeMap::new();
-        for Dropped { reason, place, why } in dropped {
+        let mut changed = vec![(KeyKind::Totals.key(&[]), totals.encode_to_vec())];
+        let mut losses: BTreeMap<&str, DroppedRows> = BTreeMap::new();
+        for RowError { reason, place, why } in dropped {
             let loss = losses.entry(reason).or_default();
-            *loss = Loss { rows: loss.rows + 1, last: place, why };
+            *loss = DroppedRows { rows: loss.rows + 1, last: place, why };
         }
         for (reason, mut loss) in losses {
             let known = status.dropped.entry(reason.to_owned()).or_default();
             loss.rows += known.rows;
             let (shard, batch, index) = loss.last.unwrap_or_default();
             let losses = Losses { rows: loss.rows, shard, batch, index, why: loss.why.clone() };
-            changed.push((About::Dropped.key(reason.as_bytes()), losses.encode_to_vec()));
+            changed.push((KeyKind::Dropped.key(reason.as_bytes()), losses.encode_to_vec()));
             *known = loss;
         }
         drop(status);
@@ -351,18 +352,18 @@ impl Run {
 
     /// Tells what earlier runs have counted.
     fn tell(&self) {
-        let mut status = self.figures.status();
+        let mut status = self.stats.status();
         status.positions = self.positions().collect();
         if let Some(Ok(Totals { read, written })) =
-            self.table.get(&About::Totals.key(&[])).map(|totals| Totals::decode(totals.clone()))
+            self.table.get(&KeyKind::Totals.key(&[])).map(|totals| Totals::decode(totals.clone()))
         {
             (status.read, status.written) = (read, written);
         }
-        let dropped = self.table.about(About::Dropped).filter_map(|(key, value)| {
-            let reason = String::from_utf8_lossy(About::Dropped.of(key)?).into_owned();
+        let dropped = self.table.about(KeyKind::Dropped).filter_map(|(key, value)| {
+            let reason = String::from_utf8_lossy(KeyKind::Dropped.of(key)?).into_owned();
             let Losses { rows, shard, batch, index, why } = Losses::decode(value.clone()).ok()?;
             let last = (shard > 0).then_some((shard, batch, index));
-            Some((reason, Loss { rows, last, why }))
+            Some((reason, DroppedRows { rows, last, why }))
         });
         status.dropped = dropped.collect();
     }
@@ -383,7 +384,7 @@ impl Run {
     fn take_in(&mut self, entry: &Entry) {
         for Change { key, value } in &entry.changes {
             // The engine keeps its states.
-            if About::State.of(key).is_none() {
+            if KeyKind::State.of(key).is_none() {
                 self.table.set(key.clone(), value.clone());
             }
         }
@@ -405,44 +406,44 @@ impl Run {
     /// Writes parts of what is known anew, the oldest first, and lets go what stands before. It keeps pace with a step that has
     /// `changed` so many states.
     async fn make_room(&mut self, changed: usize) -> Result<(), Failure> {
-        let Some(work) = &self.work else { return Ok(()) };
-        let known = self.table.bytes() + work.held_bytes();
-        self.figures.status().held_bytes = known;
+        let Some(operator) = &self.operator else { return Ok(()) };
+        let known = self.table.bytes() + operator.held_bytes();
+        self.stats.status().held_bytes = known;
         let has_too_many = self.journal.changes() >= 2 * self.counts.iter().sum::<usize>() + SLACK_CHANGES;
-        if !has_too_many && self.journal.len() < 2 * known + SLACK {
+        if !has_too_many && self.journal.len() < 2 * known + SLACK_BYTES {
             return Ok(());
         }
         // Until the next trim no part is written twice.
         let mut oldest: Vec<(Lsn, u32)> =
             self.parts.iter().copied().zip(0..).filter(|(at, _)| *at <= self.trimmed_at).collect();
-        if oldest.is_empty() && !has_too_many && self.trimmed.elapsed() < TRIM_EVERY {
+        if oldest.is_empty() && !has_too_many && self.trimmed.elapsed() < TRIM_INTERVAL {
             return Ok(());
         }
         oldest.sort_unstable();
         let (mut entry, mut bytes) = (Entry::default(), 0);
         for &(_, part) in &oldest {
-            if bytes > REWRITTEN && entry.changes.len() >= changed {
+            if bytes > REWRITE_BYTES && entry.changes.len() >= changed {
                 break;
             }
             entry.parts.push(part);
             let own = self.table.part(part).map(|(key, value)| (key.clone(), value.clone()));
             let mut changes: Vec<(Bytes, Bytes)> = own.collect();
-            work.part(part, &mut |key, state| {
-                changes.push((About::State.key(key), Bytes::copy_from_slice(state)));
+            operator.part(part, &mut |key, state| {
+                changes.push((KeyKind::State.key(key), Bytes::copy_from_slice(state)));
             });
             self.counts.get_mut(part as usize).into_iter().for_each(|count| *count = changes.len());
             bytes += changes.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             entry.changes.extend(changes.into_iter().map(|(key, value)| Change { key, value: Some(value) }));
         }
         let is_due =
-            self.trimmed.elapsed() >= TRIM_EVERY || (has_too_many && entry.parts.len() == oldest.len());
+            self.trimmed.elapsed() >= TRIM_INTERVAL || (has_too_many && entry.parts.len() == oldest.len());
         if !entry.parts.is_empty() {
             let lsn = self.journal.append(&entry).await?;
             for part in entry.parts {
                 self.parts.get_mut(part as usize).into_iter().for_each(|at| *at = lsn);
             }
         }
-        if is_due && !self.standstill.keeps_journals() {
+        if is_due && !self.quiesce.keeps_journals() {
             (self.trimmed, self.trimmed_at) = (Instant::now(), self.journal.last());
             let needed = self.parts.iter().copied().chain(self.results.oldest()).min();
             self.journal.trim(needed.unwrap_or(FIRST_LSN)).await?;
@@ -454,27 +455,27 @@ impl Run {
 /// Gives the states back to the engine. Beside it stand the changes that remove those for which it has no use, and how many states each
 /// part has.
 async fn restore(
-    mut work: Box<dyn Work>,
-    states: States,
-) -> Result<(Box<dyn Work>, Pending, Vec<usize>), Failure> {
-    apart(move || {
+    mut operator: Box<dyn Operator>,
+    states: RestoreBuffer,
+) -> Result<(Box<dyn Operator>, Pending, Vec<usize>), Failure> {
+    run_blocking(move || {
         let mut forgotten = Pending::new();
         let counts = states.hand_over(|key, state| {
-            if !work.restore(key, state)? {
-                forgotten.insert(About::State.key(key), None);
+            if !operator.restore(key, state)? {
+                forgotten.insert(KeyKind::State.key(key), None);
             }
             Ok(())
         })?;
-        Ok((work, forgotten, counts))
+        Ok((operator, forgotten, counts))
     })
     .await
 }
 
-fn too_large_result(output: &Output) -> Dropped {
+fn too_large_result(output: &Output) -> RowError {
     let why = format!(
         "a result of {} bytes with the key {:?} is larger than a batch",
         output.record.len(),
         output.key
     );
-    Dropped { reason: "result too large", place: None, why }
+    RowError { reason: "result too large", place: None, why }
 }

@@ -1,9 +1,9 @@
 //! A query from the start of a run to its end.
 
-use crate::asks::{Ask, Asks};
-use crate::engine::Work;
+use crate::engine::Operator;
 use crate::failure::Failure;
 use crate::run::{Run, RunStart};
+use crate::view_reads::{ViewRead, ViewReads};
 use futures::future::BoxFuture;
 use hstream_records::followers::{Followers, Found, IN_BULK};
 use hstream_store::{Gap, GapKind, ShardId, StoreError, StoredBatch};
@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// Most rows of a step, and most bytes, one batch aside.
-const STEP_ROWS: u32 = 64 << 10;
-const STEP_BYTES: usize = 4 << 20;
+const MAX_STEP_ROWS: u32 = 64 << 10;
+const MAX_STEP_BYTES: usize = 4 << 20;
 
 /// Runs a query until `stop` resolves, and answers what is asked about it. What has come by then is finished.
 ///
@@ -21,16 +21,16 @@ const STEP_BYTES: usize = 4 << 20;
 /// See [`Failure`].
 pub async fn serve(
     start: RunStart,
-    work: Box<dyn Work>,
-    asks: &mut mpsc::Receiver<Ask>,
+    operator: Box<dyn Operator>,
+    view_reads: &mut mpsc::Receiver<ViewRead>,
     mut stop: BoxFuture<'_, ()>,
 ) -> Result<(), Failure> {
-    let (log, standstill) = (start.log.clone(), start.standstill.clone());
-    let mut step = standstill.step().await;
-    let mut run = Run::begin(start, work).await?;
+    let (log, quiesce) = (start.log.clone(), start.standstill.clone());
+    let mut step = quiesce.step().await;
+    let mut run = Run::begin(start, operator).await?;
     let shards = run.positions().map(|(shard, next)| (shard, Some((next, 0)))).collect::<Vec<_>>();
     let mut followers = Followers::open(log, shards.into_iter(), IN_BULK).map_err(unreadable)?;
-    let mut asks = Asks::new(asks);
+    let mut view_reads = ViewReads::new(view_reads);
     loop {
         let batches = gather(&mut run, &mut followers).await?;
         // More rows wait behind a full step, and a pause would not let the next one take more.
@@ -38,7 +38,7 @@ pub async fn serve(
         if !batches.is_empty() || run.due().is_some_and(|due| due <= Instant::now()) {
             run.step(batches).await?;
         }
-        asks.answer(&mut run).await?;
+        view_reads.answer(&mut run).await?;
         if !pause.is_zero() {
             run.send().await?;
             drop(step);
@@ -47,7 +47,7 @@ pub async fn serve(
                 () = &mut stop => true,
                 () = sleep(pause) => false,
             };
-            step = standstill.step().await;
+            step = quiesce.step().await;
             if is_over {
                 return run.end().await;
             }
@@ -63,10 +63,10 @@ pub async fn serve(
             biased;
             () = &mut stop => true,
             ready = followers.ready() => ready.map_err(unreadable).map(|()| false)?,
-            () = asks.come() => false,
+            () = view_reads.come() => false,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => false,
         };
-        step = standstill.step().await;
+        step = quiesce.step().await;
         if is_over {
             return run.end().await;
         }
@@ -75,8 +75,8 @@ pub async fn serve(
 
 /// Whether a step takes no more than these.
 fn is_full(batches: &[(ShardId, StoredBatch)]) -> bool {
-    batches.iter().map(|(_, batch)| u64::from(batch.records)).sum::<u64>() >= u64::from(STEP_ROWS)
-        || batches.iter().map(|(_, batch)| batch.bytes.len()).sum::<usize>() >= STEP_BYTES
+    batches.iter().map(|(_, batch)| u64::from(batch.records)).sum::<u64>() >= u64::from(MAX_STEP_ROWS)
+        || batches.iter().map(|(_, batch)| batch.bytes.len()).sum::<usize>() >= MAX_STEP_BYTES
 }
 
 /// What is there now, as much as a step takes.
@@ -98,7 +98,7 @@ pub(crate) async fn fill(
     followers: &mut Followers,
 ) -> Result<Option<(ShardId, Gap)>, Failure> {
     let (mut rows, mut bytes) = (0_u32, 0);
-    while rows < STEP_ROWS && bytes < STEP_BYTES {
+    while rows < MAX_STEP_ROWS && bytes < MAX_STEP_BYTES {
         match followers.try_next().await.map_err(unreadable)? {
             None => break,
             Some(Found::Batch { shard, batch, .. }) => {

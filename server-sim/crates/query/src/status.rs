@@ -17,7 +17,7 @@ pub struct Status {
     /// Results that were written.
     pub written: u64,
     /// Rows that gave no result although they might have, by reason.
-    pub dropped: BTreeMap<String, Loss>,
+    pub dropped: BTreeMap<String, DroppedRows>,
     /// Why it stands still, as a clause.
     pub waits: Option<String>,
     /// The next batch that it reads of each shard.
@@ -28,7 +28,7 @@ pub struct Status {
 
 /// Rows that were dropped for one reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Loss {
+pub struct DroppedRows {
     /// How many.
     pub rows: u64,
     /// The last one, if it was a single record: shard, batch and index.
@@ -39,9 +39,9 @@ pub struct Loss {
 
 /// The same, as it changes. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub struct Figures(Arc<Mutex<Status>>);
+pub struct QueryStats(Arc<Mutex<Status>>);
 
-impl Figures {
+impl QueryStats {
     /// As they are now.
     pub fn now(&self) -> Status {
         self.status().clone()
@@ -54,29 +54,29 @@ impl Figures {
 
 /// The tries of one call: they go on for as long as the query runs, and its status says why it waits.
 #[derive(Debug)]
-pub(crate) struct Tries<'a> {
-    figures: &'a Figures,
+pub(crate) struct Retry<'a> {
+    stats: &'a QueryStats,
     backoff: Backoff,
     has_waited: bool,
 }
 
-impl Tries<'_> {
-    pub fn new(figures: &Figures) -> Tries<'_> {
-        Tries { figures, backoff: BACKOFF, has_waited: false }
+impl Retry<'_> {
+    pub fn new(stats: &QueryStats) -> Retry<'_> {
+        Retry { stats, backoff: BACKOFF, has_waited: false }
     }
 
     /// To be called after a failure.
     pub async fn again(&mut self, why: String) {
-        self.figures.status().waits = Some(why);
+        self.stats.status().waits = Some(why);
         self.backoff.wait().await;
         self.has_waited = true;
     }
 }
 
-impl Drop for Tries<'_> {
+impl Drop for Retry<'_> {
     fn drop(&mut self) {
         if self.has_waited {
-            self.figures.status().waits = None;
+            self.stats.status().waits = None;
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Whatever happens to its runs, a query writes each result once.
 
 use super::*;
-use crate::engine::{Output, Rows, SqlError, Step, Work};
+use crate::engine::{Operator, Output, Rows, SqlError, Step};
 use crate::journal::Journal;
-use crate::numbering::{Numbers, check};
+use crate::test_engine::{Numbers, check};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -44,14 +44,14 @@ fn batch_of(texts: &[String]) -> NewBatch {
 
 /// A log whose calls take their time, fail before they do anything, or do it and lose the answer.
 #[derive(Debug)]
-struct Unsteady {
+struct FaultyLog {
     log: Arc<dyn LogStore>,
     chance: Mutex<StdRng>,
     /// One of so many appends fails; 0 for none.
     fails: u32,
 }
 
-impl Layer for Unsteady {
+impl Layer for FaultyLog {
     fn log(&self) -> &Arc<dyn LogStore> {
         &self.log
     }
@@ -74,27 +74,27 @@ impl Layer for Unsteady {
     }
 }
 
-struct World {
+struct Harness {
     _store: EmbeddedStore,
     log: Arc<dyn LogStore>,
-    clock: Arc<AtomicU64>,
+    watermark: Arc<AtomicU64>,
 }
 
-impl World {
-    async fn new(producers: ProducerLimits) -> World {
+impl Harness {
+    async fn new(producers: ProducerLimits) -> Harness {
         let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
-        let clock = Arc::new(AtomicU64::new(1_000_000));
-        let now = clock.clone();
+        let watermark = Arc::new(AtomicU64::new(1_000_000));
+        let now = watermark.clone();
         let options = EmbeddedOptions {
             reserve_bytes: 0,
             producers,
-            clock: Arc::new(move || now.load(Ordering::Relaxed)),
+            watermark: Arc::new(move || now.load(Ordering::Relaxed)),
             ..EmbeddedOptions::default()
         };
         let store = EmbeddedStore::open(disk, options).await.unwrap();
         let shards = [1, 2, 3, 4, 5].map(|shard| ShardSpec { shard, retention_secs: 0, replicas: 1 });
         store.log().create_shards(&shards).await.unwrap();
-        World { log: store.log(), _store: store, clock }
+        Harness { log: store.log(), _store: store, watermark }
     }
 
     fn start(&self, number: u32, log: &Arc<dyn LogStore>) -> RunStart {
@@ -107,19 +107,19 @@ impl World {
             results: vec![(u128::MAX, RESULTS)],
             dead_letters: Some(DeadLetters { query: "q".into(), shards: vec![(u128::MAX, DEAD_LETTERS)] }),
             max_batch_bytes: 1 << 20,
-            figures: Figures::default(),
-            standstill: Standstill::default(),
+            figures: QueryStats::default(),
+            standstill: QuiesceGate::default(),
         }
     }
 
     /// Time passes, and others write into the result stream until it has forgotten the query.
     async fn forget(&self, chance: &mut StdRng) {
-        self.clock.fetch_add(50_000, Ordering::Relaxed);
+        self.watermark.fetch_add(50_000, Ordering::Relaxed);
         for _ in 0..4 {
             let stamp = ProducerStamp { id: chance.random_range(1000..u128::MAX), epoch: 1, sequence: 0 };
             let noise = NewBatch { producer: Some(stamp), ..batch_of(&["noise".into()]) };
             self.log.append(RESULTS, noise).await.unwrap();
-            self.clock.fetch_add(50_000, Ordering::Relaxed);
+            self.watermark.fetch_add(50_000, Ordering::Relaxed);
         }
     }
 
@@ -165,17 +165,17 @@ async fn play(seed: u64) -> bool {
     // In some rounds the store forgets the query while it does nothing for a while, or does not run.
     let forgets = chance.random_bool(0.4);
     let forgotten = if forgets { chance.random_range(0..3) } else { 1000 };
-    let world = World::new(ProducerLimits { producers: 2, forgotten, retention_ms: 40_000 }).await;
+    let harness = Harness::new(ProducerLimits { producers: 2, forgotten, retention_ms: 40_000 }).await;
     let (mut rows, mut wrong, mut runs) = (Vec::new(), Vec::new(), Vec::<JoinHandle<_>>::new());
     let fails = [0, 3, 20][chance.random_range(0..3)];
     for number in 1..=chance.random_range(2..8_u32) {
-        let unsteady = Unsteady {
-            log: world.log.clone(),
+        let unsteady = FaultyLog {
+            log: harness.log.clone(),
             chance: Mutex::new(StdRng::seed_from_u64(chance.random())),
             fails,
         };
         let log: Arc<dyn LogStore> = Arc::new(Layered(unsteady));
-        let (start, stop) = (world.start(number, &log), std::future::pending().boxed());
+        let (start, stop) = (harness.start(number, &log), std::future::pending().boxed());
         runs.push(tokio::spawn(run(start, stop)));
         for _ in 0..chance.random_range(0..12) {
             let texts: Vec<String> = (0..chance.random_range(1..5))
@@ -187,7 +187,7 @@ async fn play(seed: u64) -> bool {
                     )
                 })
                 .collect();
-            world.log.append(SOURCES[chance.random_range(0..2)], batch_of(&texts)).await.unwrap();
+            harness.log.append(SOURCES[chance.random_range(0..2)], batch_of(&texts)).await.unwrap();
             let (failing, taken): (Vec<_>, Vec<_>) = texts
                 .into_iter()
                 .filter(|text| !text.starts_with('-'))
@@ -200,24 +200,24 @@ async fn play(seed: u64) -> bool {
         let is_killed = chance.random_bool(0.6);
         if is_killed || forgets {
             if !is_killed {
-                world.all(&rows).await;
+                harness.all(&rows).await;
             }
             let run = runs.pop().unwrap();
             run.abort();
             let _ = run.await;
         }
         if forgets && chance.random_bool(0.7) {
-            world.forget(&mut chance).await;
+            harness.forget(&mut chance).await;
         }
     }
-    let start = world.start(100, &world.log);
-    let figures = start.figures.clone();
+    let start = harness.start(100, &harness.log);
+    let stats = start.figures.clone();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let stopped = stopped.map(|_| ()).boxed();
     let last = tokio::spawn(run(start, stopped));
     eventually("all results are there", SOON, async || {
-        let have_come =
-            world.results().await.len() >= rows.len() && world.texts(DEAD_LETTERS).await.len() >= wrong.len();
+        let have_come = harness.results().await.len() >= rows.len()
+            && harness.texts(DEAD_LETTERS).await.len() >= wrong.len();
         have_come.then_some(())
     })
     .await;
@@ -228,32 +228,32 @@ async fn play(seed: u64) -> bool {
         let ended = tokio::time::timeout(Duration::from_millis(50), run).await;
         assert!(ended.is_err() || ended.unwrap().unwrap() == Err(Failure::Lost), "seed {seed}");
     }
-    check(&world.results().await, &rows, &format!("seed {seed}"));
-    assert_eq!(figures.now().written, rows.len() as u64, "seed {seed}");
-    let mut dead_letters = world.texts(DEAD_LETTERS).await;
+    check(&harness.results().await, &rows, &format!("seed {seed}"));
+    assert_eq!(stats.now().written, rows.len() as u64, "seed {seed}");
+    let mut dead_letters = harness.texts(DEAD_LETTERS).await;
     dead_letters.sort_unstable();
     wrong.sort_unstable();
     assert_eq!(dead_letters, wrong, "seed {seed}");
-    world.log.trim_point(JOURNAL).unwrap() > FIRST_LSN
+    harness.log.trim_point(JOURNAL).unwrap() > FIRST_LSN
 }
 
 #[tokio::test]
 async fn results_leave_although_nothing_follows_from_later_rows() {
-    let world = World::new(ProducerLimits::default()).await;
-    let mut run = Run::begin(world.start(1, &world.log), Box::new(Numbers::default())).await.unwrap();
+    let harness = Harness::new(ProducerLimits::default()).await;
+    let mut run = Run::begin(harness.start(1, &harness.log), Box::new(Numbers::default())).await.unwrap();
     for text in ["a", "-"] {
-        let lsn = world.log.append(SOURCES[0], batch_of(&[text.into()])).await.unwrap().lsn;
+        let lsn = harness.log.append(SOURCES[0], batch_of(&[text.into()])).await.unwrap().lsn;
         let limits = ReadLimits { max_batches: 1, max_bytes: 1 << 20 };
-        let read = world.log.read(SOURCES[0], lsn, limits).await.unwrap().batches;
+        let read = harness.log.read(SOURCES[0], lsn, limits).await.unwrap().batches;
         run.step(read.into_iter().map(|batch| (SOURCES[0], batch)).collect()).await.unwrap();
     }
-    assert_eq!(world.results().await, ["a 1"]);
+    assert_eq!(harness.results().await, ["a 1"]);
 }
 
 /// Ends one of its windows in a step, as an engine does that has too many for one.
 struct Windows(u32);
 
-impl Work for Windows {
+impl Operator for Windows {
     fn restore(&mut self, _: &[u8], _: &[u8]) -> Result<bool, SqlError> {
         Ok(false)
     }
@@ -276,12 +276,12 @@ impl Work for Windows {
 
 #[tokio::test]
 async fn windows_end_without_further_rows_also_if_one_step_does_not_end_all() {
-    let world = World::new(ProducerLimits::default()).await;
+    let harness = Harness::new(ProducerLimits::default()).await;
     let (_asks, mut asked) = tokio::sync::mpsc::channel(1);
     let stop = std::future::pending().boxed();
-    let serving = serve(world.start(1, &world.log), Box::new(Windows(5)), &mut asked, stop);
+    let serving = serve(harness.start(1, &harness.log), Box::new(Windows(5)), &mut asked, stop);
     let ended = eventually("all windows have ended", SOON, async || {
-        let results = world.results().await;
+        let results = harness.results().await;
         (results.len() >= 5).then_some(results)
     });
     tokio::select! {
@@ -301,7 +301,7 @@ impl Groups {
     const COUNT: u32 = 2000;
 }
 
-impl Work for Groups {
+impl Operator for Groups {
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
         self.states.lock().unwrap().insert(key.to_vec(), state.to_vec());
         Ok(true)
@@ -329,39 +329,39 @@ impl Work for Groups {
 
 #[tokio::test]
 async fn the_next_run_reads_a_few_changes_for_each_state_however_long_the_query_has_run() {
-    let world = World::new(ProducerLimits::default()).await;
+    let harness = Harness::new(ProducerLimits::default()).await;
     let (before, after) = (Groups::default(), Groups::default());
-    let mut run = Run::begin(world.start(1, &world.log), Box::new(before.clone())).await.unwrap();
+    let mut run = Run::begin(harness.start(1, &harness.log), Box::new(before.clone())).await.unwrap();
     for step in 0..200 {
         run.step(Vec::new()).await.unwrap();
-        let mut journal = Journal::new(world.log.clone(), JOURNAL, 77, 1, 1 << 20, Figures::default());
+        let mut journal = Journal::new(harness.log.clone(), JOURNAL, 77, 1, 1 << 20, QueryStats::default());
         let mut changes = 0;
         let count = |_, entry: journal::Entry| changes += entry.changes.len();
-        journal.replay(world.log.tail(JOURNAL).unwrap(), count).await.unwrap();
+        journal.replay(harness.log.tail(JOURNAL).unwrap(), count).await.unwrap();
         assert!(changes < 5 * Groups::COUNT as usize, "{changes} changes after step {step}");
     }
-    Run::begin(world.start(2, &world.log), Box::new(after.clone())).await.unwrap();
+    Run::begin(harness.start(2, &harness.log), Box::new(after.clone())).await.unwrap();
     assert_eq!(after.states.lock().unwrap().len(), Groups::COUNT as usize);
     assert_eq!(*after.states.lock().unwrap(), *before.states.lock().unwrap());
 }
 
 #[tokio::test]
 async fn a_query_writes_nothing_while_it_stands_still_and_goes_on_behind_that() {
-    let world = World::new(ProducerLimits::default()).await;
-    let standstill = Standstill::default();
+    let harness = Harness::new(ProducerLimits::default()).await;
+    let quiesce = QuiesceGate::default();
     let (_asks, mut asked) = tokio::sync::mpsc::channel(1);
-    let start = RunStart { standstill: standstill.clone(), ..world.start(1, &world.log) };
+    let start = RunStart { standstill: quiesce.clone(), ..harness.start(1, &harness.log) };
     let serving = serve(start, Box::new(Numbers::default()), &mut asked, std::future::pending().boxed());
     let watched = async {
-        let append = |row: &str| world.log.append(SOURCES[0], batch_of(&[row.to_owned()]));
+        let append = |row: &str| harness.log.append(SOURCES[0], batch_of(&[row.to_owned()]));
         let results = async |count: usize| {
-            let are_there = async || Some(world.results().await).filter(|results| results.len() >= count);
+            let are_there = async || Some(harness.results().await).filter(|results| results.len() >= count);
             eventually("the results are there", SOON, are_there).await
         };
         append("a1").await.unwrap();
         results(1).await;
-        let still = standstill.begin(SOON).await;
-        let tails = || [JOURNAL, RESULTS].map(|shard| world.log.tail(shard).unwrap());
+        let still = quiesce.begin(SOON).await;
+        let tails = || [JOURNAL, RESULTS].map(|shard| harness.log.tail(shard).unwrap());
         let before = tails();
         append("a2").await.unwrap();
         // Much longer than a step takes.

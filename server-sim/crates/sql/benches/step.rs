@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use hstream_query::Engine;
-use hstream_query::engine::{Rows, Statement, Work};
+use hstream_query::engine::{Operator, Rows, Statement};
 use hstream_sql::Sql;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::structure::parse;
@@ -22,7 +22,7 @@ fn record(row: u32) -> Bytes {
     HStreamRecord { header: Some(header), payload }.encode_to_vec().into()
 }
 
-fn work(text: &str) -> Box<dyn Work> {
+fn operator(text: &str) -> Box<dyn Operator> {
     let Ok(Statement::Select { query, .. }) = Sql.read(text) else { panic!("{text}") };
     Sql.begin(&query).expect("it runs")
 }
@@ -53,13 +53,13 @@ fn step(criterion: &mut Criterion) {
     ] {
         for rows in [10, 1_000, 30_000] {
             let records: Vec<Bytes> = (0..rows).map(record).collect();
-            let mut work = work(text);
+            let mut operator = operator(text);
             group.throughput(Throughput::Elements(records.len() as u64));
             group.bench_function(BenchmarkId::new(name, records.len()), |bencher| {
                 bencher.iter_custom(|times| {
                     let begun = cpu_time();
                     for _ in 0..times {
-                        std::hint::black_box(work.step(&batch(&records), 0).expect("it goes on"));
+                        std::hint::black_box(operator.step(&batch(&records), 0).expect("it goes on"));
                     }
                     cpu_time() - begun
                 });
@@ -80,7 +80,7 @@ fn memory() -> u64 {
 fn million(criterion: &mut Criterion) {
     let text = "SELECT SUM(a) AS a, SUM(b) AS b, SUM(c) AS c FROM s GROUP BY id;";
     let before = memory();
-    let mut groups = work(text);
+    let mut groups = operator(text);
     let mut stored = 0;
     for first in (0..1_000_000).step_by(50_000) {
         let records = (first..first + 50_000).map(|id| {
@@ -113,9 +113,9 @@ fn million(criterion: &mut Criterion) {
         bencher.iter_custom(|times| {
             let mut taken = Duration::ZERO;
             for _ in 0..times {
-                let (mut work, begun) = (work(text), cpu_time());
+                let (mut operator, begun) = (operator(text), cpu_time());
                 for (key, state) in &states {
-                    work.restore(key, state).expect("it fits");
+                    operator.restore(key, state).expect("it fits");
                 }
                 taken += cpu_time() - begun;
             }

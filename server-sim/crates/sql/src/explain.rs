@@ -1,6 +1,6 @@
 //! What a query does, in words.
 
-use crate::groups::{GRACE_MS, KEEP_MS};
+use crate::group_by::{GRACE_MS, KEEP_MS};
 use crate::parser::{Grouping, Item, Select};
 use crate::window::Window;
 
@@ -20,8 +20,10 @@ pub(crate) fn explain(select: &Select) -> String {
     });
     let has_key = select.items.iter().any(|item| matches!(item, Item::Key(_)));
     let (each, key) = match &select.grouping {
-        Some(Grouping { is_final: true, .. }) => ("each group once its window has closed", OF_GROUPS),
-        Some(_) => ("each group that has changed", OF_GROUPS),
+        Some(Grouping { is_final: true, .. }) => {
+            ("each group once its window has closed", GROUP_KEY_DESCRIPTION)
+        }
+        Some(_) => ("each group that has changed", GROUP_KEY_DESCRIPTION),
         None => ("each", "the same key"),
     };
     let items = items.collect::<Vec<_>>().join(", ");
@@ -37,7 +39,7 @@ pub(crate) fn explain(select: &Select) -> String {
     steps.join("\n")
 }
 
-const OF_GROUPS: &str = "the values of GROUP BY as its key";
+const GROUP_KEY_DESCRIPTION: &str = "the values of GROUP BY as its key";
 
 fn grouped(grouping: &Grouping, steps: &mut Vec<String>) {
     if let Some(window) = grouping.window {

@@ -82,7 +82,7 @@ impl Expression {
                         Value::Boolean(value) if value == decides => return Ok(Value::Boolean(decides)),
                         Value::Boolean(_) => {}
                         Value::Null => result = Value::Null,
-                        other => return Err(other.is_no("a BOOLEAN")),
+                        other => return Err(other.type_error("a BOOLEAN")),
                     }
                 }
                 Ok(result)
@@ -211,7 +211,7 @@ impl Operation {
         }
         let result = match (self, arguments) {
             (Operation::Not, [Value::Boolean(value)]) => Ok(Value::Boolean(!value)),
-            (Operation::Not, [other]) => Err(other.is_no("a BOOLEAN")),
+            (Operation::Not, [other]) => Err(other.type_error("a BOOLEAN")),
             (Operation::Cast(target), [value]) => target.cast(value),
             (Operation::Function(function), arguments) => {
                 (function.run)(arguments).map_err(|error| format!("{}: {error}", function.name))
@@ -258,12 +258,14 @@ impl Arithmetic {
                 let interval = match self {
                     Arithmetic::Add => Some(*interval),
                     Arithmetic::Subtract => interval.negative(),
-                    _ => return Err(right.is_no("a number")),
+                    _ => return Err(right.type_error("a number")),
                 };
                 let later = interval.and_then(|interval| after(*time, interval));
                 Value::Timestamp(later.ok_or("there is no such time")?)
             }
-            (Value::Integer(_) | Value::Float(_), other) | (other, _) => return Err(other.is_no("a number")),
+            (Value::Integer(_) | Value::Float(_), other) | (other, _) => {
+                return Err(other.type_error("a number"));
+            }
         })
     }
 

@@ -18,24 +18,24 @@ mod evaluator;
 mod explain;
 mod expression;
 mod functions;
-mod groups;
-mod intake;
+mod group_by;
 mod interval;
-mod members;
 mod number;
 mod parser;
 mod projection;
 mod record;
 mod results;
-mod stored;
+mod scan;
+mod select_list;
+mod state_codec;
+mod struct_codec;
 #[cfg(test)]
 mod testing;
 mod value;
 mod window;
-mod wire;
 
-use groups::Groups;
-use hstream_query::engine::{Engine, Query, SqlError, Statement, Work};
+use group_by::GroupBy;
+use hstream_query::engine::{Engine, Operator, Query, SqlError, Statement};
 use parser::Select;
 use projection::Projection;
 
@@ -52,10 +52,10 @@ impl Engine for Sql {
         parser::statement(text)
     }
 
-    fn begin(&self, query: &Query) -> Result<Box<dyn Work>, SqlError> {
+    fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError> {
         let select = runnable(query)?;
         Ok(match select.grouping {
-            Some(_) => Box::new(Groups::new(select)),
+            Some(_) => Box::new(GroupBy::new(select)),
             None => Box::new(Projection::new(select)),
         })
     }
@@ -68,7 +68,7 @@ impl Engine for Sql {
 /// What a query says, if all of it can run.
 fn runnable(query: &Query) -> Result<Select, SqlError> {
     let select = parser::select(query)?;
-    match select.beyond {
+    match select.unsupported {
         None => Ok(select),
         Some(part) => {
             let text = format!("queries with {part} do not run yet: only those of one stream do");

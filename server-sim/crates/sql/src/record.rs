@@ -1,7 +1,7 @@
 //! Records as the log holds them: rows read out of them, and results written.
 
+use crate::struct_codec::{self, Field};
 use crate::value::{Value, quoted};
-use crate::wire::{self, Field};
 use bytes::Bytes;
 use chrono::DateTime;
 use hashbrown::{DefaultHashBuilder, HashTable};
@@ -37,10 +37,10 @@ impl Column {
 }
 
 /// Shard, batch and index of a record.
-pub(crate) type Place = (u64, u64, u32);
+pub(crate) type RecordPosition = (u64, u64, u32);
 
 /// Among so many names one is found sooner without a hash.
-const FEW: usize = 6;
+const MAX_LINEAR_SEARCH_NAMES: usize = 6;
 const DAMAGED: &str = "the record is damaged";
 
 /// The records of a step that are JSON objects.
@@ -71,7 +71,7 @@ impl<'a> Records<'a> {
     pub(crate) fn read(
         batches: &'a [Rows<'a>],
         wanted: Option<&Columns>,
-        mut left_out: impl FnMut(Place, String),
+        mut left_out: impl FnMut(RecordPosition, String),
     ) -> Records<'a> {
         let mut records = Records { rows: Vec::new(), converted: Vec::new() };
         let is_wanted = |name: &str| wanted.is_none_or(|columns| columns.member(name.as_bytes()).is_some());
@@ -90,7 +90,7 @@ impl<'a> Records<'a> {
         self.rows.len()
     }
 
-    pub(crate) fn place(&self, row: usize) -> Place {
+    pub(crate) fn place(&self, row: usize) -> RecordPosition {
         let Row { batch, index, .. } = &self.rows[row];
         (batch.shard, batch.lsn, *index)
     }
@@ -116,7 +116,7 @@ impl<'a> Records<'a> {
 
     /// Every member of a row: its name and its value, still encoded. `None` where it is damaged.
     pub(crate) fn members(&self, row: usize) -> impl Iterator<Item = Option<(&str, &[u8])>> {
-        wire::members(self.fields(row))
+        struct_codec::members(self.fields(row))
     }
 
     /// A row as a Struct.
@@ -149,7 +149,7 @@ impl<'a> Records<'a> {
         columns: &Columns,
         values: &mut [Value<'v>],
     ) -> Result<(), String> {
-        for member in wire::entries(self.fields(row)) {
+        for member in struct_codec::entries(self.fields(row)) {
             let (name, value) = member.ok_or(DAMAGED)?;
             match columns.member(name) {
                 Some((name, place)) => values[*place] = read_member(name, value)?,
@@ -178,7 +178,8 @@ impl<'a> Records<'a> {
                 .map_or(Value::Null, Value::Timestamp),
             Column::Attributes => {
                 let entries = header_fields(header).filter(|(number, _)| *number == 2);
-                let mut attributes: Vec<_> = entries.filter_map(|(_, entry)| wire::member(entry)).collect();
+                let mut attributes: Vec<_> =
+                    entries.filter_map(|(_, entry)| struct_codec::member(entry)).collect();
                 attributes.sort_unstable();
                 Value::object(
                     attributes.iter().map(|(name, text)| (*name, quoted(&String::from_utf8_lossy(text)))),
@@ -214,7 +215,7 @@ impl Columns {
                 other => others.push((other.clone(), place)),
             }
         }
-        let few = (members.len() <= FEW).then(|| members.iter().cloned().collect());
+        let few = (members.len() <= MAX_LINEAR_SEARCH_NAMES).then(|| members.iter().cloned().collect());
         Columns { members, few, hasher, others, count: columns.len() }
     }
 
@@ -246,7 +247,7 @@ fn hash(hasher: &DefaultHashBuilder, name: &[u8]) -> u64 {
 /// Reads the value of a member.
 #[inline(always)]
 pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
-    wire::read(value).ok_or_else(|| format!("{name} is damaged"))
+    struct_codec::read(value).ok_or_else(|| format!("{name} is damaged"))
 }
 
 /// The header of a record, and its members if it is an object. Those of JSON text that are wanted are converted.
@@ -261,7 +262,7 @@ fn members_of<'a>(
         return Ok((header, Members::Stored(payload)));
     }
     let start = converted.len();
-    wire::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
+    struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
     Ok((header, Members::Converted(start..converted.len())))
 }
 
@@ -269,7 +270,7 @@ fn members_of<'a>(
 fn take_apart(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
     let (mut header, mut payload) = (&record[..0], &record[..0]);
     while !record.is_empty() {
-        match wire::field(&mut record)? {
+        match struct_codec::field(&mut record)? {
             (1, Field::Bytes(found)) => header = found,
             (2, Field::Bytes(found)) => payload = found,
             _ => {}
@@ -280,7 +281,7 @@ fn take_apart(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
 
 fn is_json(mut header: &[u8]) -> bool {
     let mut is_json = true;
-    while let Some((number, field)) = wire::field(&mut header) {
+    while let Some((number, field)) = struct_codec::field(&mut header) {
         if let (1, Field::Number(flag)) = (number, field) {
             is_json = flag == 0;
         }
@@ -291,7 +292,7 @@ fn is_json(mut header: &[u8]) -> bool {
 /// Attributes and key of a header.
 fn header_fields(mut header: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
     std::iter::from_fn(move || {
-        while let Some((number, field)) = wire::field(&mut header) {
+        while let Some((number, field)) = struct_codec::field(&mut header) {
             if let Field::Bytes(bytes) = field {
                 return Some((number, bytes));
             }
@@ -310,12 +311,12 @@ pub(crate) fn key_of(value: &Value<'_>) -> String {
 
 /// Writes a record under the JSON flag, whose members `write` adds.
 pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
-    wire::nested(out, 1, |out| {
+    struct_codec::nested(out, 1, |out| {
         if !key.is_empty() {
-            wire::text(out, 3, key);
+            struct_codec::text(out, 3, key);
         }
     });
-    wire::nested(out, 2, write)
+    struct_codec::nested(out, 2, write)
 }
 
 /// A record under the JSON flag.
@@ -325,7 +326,7 @@ pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec
 pub(crate) fn of_members(key: &str, members: &[(String, Value<'_>)]) -> Result<Output, serde_json::Error> {
     let mut record = Vec::new();
     write(&mut record, key, |out| {
-        members.iter().try_for_each(|(name, value)| wire::write_member(out, name, value))
+        members.iter().try_for_each(|(name, value)| struct_codec::write_member(out, name, value))
     })?;
     Ok(Output { key: key.to_owned(), record: record.into() })
 }
@@ -336,7 +337,7 @@ pub(crate) fn of_members(key: &str, members: &[(String, Value<'_>)]) -> Result<O
 /// It is nested too deep.
 pub(crate) fn of_object(json: &str) -> Result<Output, serde_json::Error> {
     let mut record = Vec::new();
-    write(&mut record, "", |out| wire::write_object_of_text(out, json.as_bytes()))?;
+    write(&mut record, "", |out| struct_codec::write_object_of_text(out, json.as_bytes()))?;
     Ok(Output { key: String::new(), record: record.into() })
 }
 
@@ -348,7 +349,7 @@ pub(crate) fn payload(record: &Bytes) -> Bytes {
 /// A record under the RAW flag.
 pub(crate) fn raw(payload: &[u8]) -> Output {
     let mut record = Vec::new();
-    wire::nested(&mut record, 1, |out| out.extend_from_slice(&[1 << 3, 1]));
-    wire::nested(&mut record, 2, |out| out.extend_from_slice(payload));
+    struct_codec::nested(&mut record, 1, |out| out.extend_from_slice(&[1 << 3, 1]));
+    struct_codec::nested(&mut record, 2, |out| out.extend_from_slice(payload));
     Output { key: String::new(), record: record.into() }
 }

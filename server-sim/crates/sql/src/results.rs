@@ -1,10 +1,10 @@
 //! What a step gives: records, and rows that gave none.
 
-use crate::record::{self, Place};
+use crate::record::{self, RecordPosition};
+use crate::struct_codec;
 use crate::value::Value;
-use crate::wire;
 use bytes::Bytes;
-use hstream_query::engine::{Dropped, Output, SqlError, Step};
+use hstream_query::engine::{Output, RowError, SqlError, Step};
 
 /// Largest result: what a server takes unless it is told otherwise, with some room for its batch.
 const MAX_RESULT_BYTES: usize = (1 << 20) - 1024;
@@ -26,7 +26,7 @@ pub(crate) struct Results {
     out: Vec<u8>,
     /// Key and end of each.
     ends: Vec<(String, usize)>,
-    dropped: Vec<Dropped>,
+    dropped: Vec<RowError>,
 }
 
 impl Results {
@@ -57,13 +57,13 @@ impl Results {
     }
 
     /// Notes a row that was left out.
-    pub(crate) fn leave_out(&mut self, reason: &'static str, row: Place, why: String) {
-        self.dropped.push(Dropped { reason, place: Some(row), why });
+    pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: String) {
+        self.dropped.push(RowError { reason, place: Some(row), why });
     }
 
     /// Notes a group without a result.
     pub(crate) fn leave_out_group(&mut self, reason: &'static str, why: String) {
-        self.dropped.push(Dropped { reason, place: None, why });
+        self.dropped.push(RowError { reason, place: None, why });
     }
 
     /// # Errors
@@ -96,7 +96,7 @@ impl Results {
 /// # Errors
 /// The value is nested too deep.
 pub(crate) fn write_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), Refusal> {
-    wire::write_member(out, name, value).map_err(|error| (NO_RECORD, format!("{name}: {error}")))
+    struct_codec::write_member(out, name, value).map_err(|error| (NO_RECORD, format!("{name}: {error}")))
 }
 
 /// Why a query does not run, or not any more.

@@ -2,9 +2,9 @@
 
 use crate::Sql;
 use crate::record::payload;
-use crate::wire;
+use crate::struct_codec;
 use bytes::Bytes;
-use hstream_query::engine::{Dropped, Output, Rows, Statement, Step, Work};
+use hstream_query::engine::{Operator, Output, RowError, Rows, Statement, Step};
 use hstream_query::{Engine, PARTS, part_of};
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::structure::{Object, parse};
@@ -29,14 +29,14 @@ pub(crate) fn batch(records: &[Bytes]) -> Rows<'_> {
     Rows { source: 0, shard: 7, lsn: 3, time_ms: 1_700_000_000_123, first: 5, records }
 }
 
-pub(crate) fn work(text: &str) -> Box<dyn Work> {
+pub(crate) fn operator(text: &str) -> Box<dyn Operator> {
     let Statement::Select { query, .. } = Sql.read(&format!("{text};")).unwrap() else { panic!("{text}") };
     Sql.begin(&query).unwrap()
 }
 
 /// What went wrong in a step: reasons, places of the rows in their batch, and why.
 pub(crate) fn dropped(step: &Step) -> Vec<(&'static str, Option<u32>, &str)> {
-    let index = |dropped: &Dropped| dropped.place.map(|(_, _, index)| index);
+    let index = |dropped: &RowError| dropped.place.map(|(_, _, index)| index);
     step.dropped.iter().map(|dropped| (dropped.reason, index(dropped), dropped.why.as_str())).collect()
 }
 
@@ -63,7 +63,11 @@ pub(crate) fn change(states: &mut States, step: Step) {
 }
 
 /// A query in its next run. What it had must be what its steps have said.
-pub(crate) fn restarted(mut work: Box<dyn Work>, before: &dyn Work, states: &States) -> Box<dyn Work> {
+pub(crate) fn restarted(
+    mut operator: Box<dyn Operator>,
+    before: &dyn Operator,
+    states: &States,
+) -> Box<dyn Operator> {
     let mut found = BTreeMap::new();
     for part in 0..PARTS {
         before.part(part, &mut |key, state| {
@@ -80,8 +84,8 @@ pub(crate) fn restarted(mut work: Box<dyn Work>, before: &dyn Work, states: &Sta
     if !states.is_empty() {
         assert_eq!(without_time(&found), without_time(states));
     }
-    states.iter().for_each(|(key, state)| assert!(work.restore(key, state).unwrap()));
-    work
+    states.iter().for_each(|(key, state)| assert!(operator.restore(key, state).unwrap()));
+    operator
 }
 
 /// The same, appended at another time.
@@ -105,9 +109,9 @@ pub(crate) fn plain_members(members: &[u8]) -> String {
 }
 
 fn members(members: &[u8]) -> Vec<(String, String)> {
-    let members = wire::members(members).map(|member| {
+    let members = struct_codec::members(members).map(|member| {
         let (name, value) = member.unwrap();
-        (name.to_owned(), wire::read(value).unwrap().to_text().into_owned())
+        (name.to_owned(), struct_codec::read(value).unwrap().to_text().into_owned())
     });
     members.collect()
 }

@@ -263,7 +263,7 @@ impl<'a> Value<'a> {
                 let Elements(elements) = serde_json::from_str(text).map_err(|error| error.to_string())?;
                 Ok(elements.into_iter().map(RawValue::get).collect())
             }
-            other => Err(other.is_no("an array")),
+            other => Err(other.type_error("an array")),
         }
     }
 
@@ -271,14 +271,14 @@ impl<'a> Value<'a> {
     pub(crate) fn members(&'a self) -> Result<BTreeMap<Cow<'a, str>, &'a RawValue>, String> {
         match self {
             Value::Json(text) if text.starts_with('{') => {
-                members(text).ok_or_else(|| self.is_no("an object"))
+                members(text).ok_or_else(|| self.type_error("an object"))
             }
-            other => Err(other.is_no("an object")),
+            other => Err(other.type_error("an object")),
         }
     }
 
     /// The complaint about a value of another type.
-    pub(crate) fn is_no(&self, expected: &str) -> String {
+    pub(crate) fn type_error(&self, expected: &str) -> String {
         let text = self.to_text();
         let shown: String = text.chars().take(40).collect();
         let dots = if shown.len() < text.len() { "…" } else { "" };
@@ -320,7 +320,7 @@ impl<'a> Value<'a> {
                 temporal.order(&temporal.kind().read(text)?)?
             }
             (left, right) => {
-                return Err(format!("{}, and cannot be compared", left.is_no(right.kind().name())));
+                return Err(format!("{}, and cannot be compared", left.type_error(right.kind().name())));
             }
         })
     }
@@ -340,7 +340,7 @@ impl Type {
             Type::Interval => text.parse().ok().map(Value::Interval),
             _ => None,
         }
-        .ok_or_else(|| Value::text(text).is_no(&format!("a {} in ISO 8601", self.name())))
+        .ok_or_else(|| Value::text(text).type_error(&format!("a {} in ISO 8601", self.name())))
     }
 }
 

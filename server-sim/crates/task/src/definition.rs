@@ -1,6 +1,6 @@
 //! What the stored definitions of all tasks have.
 
-use super::intent::Intent;
+use super::desired_state::Intent;
 use hstream_store::{Mirror, StoreError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

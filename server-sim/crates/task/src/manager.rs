@@ -1,8 +1,8 @@
 //! The task manager that connectors and queries share.
 
 use super::definition::{TaskCatalog, TaskDefinition};
-use super::intent::Wanted;
-use super::served::{Served, ServedTask};
+use super::desired_state::DesiredState;
+use super::registry::{TaskHandle, TaskRegistry};
 use super::status::Status;
 use super::supervision::{Tasks, supervise};
 use hstream_cluster::ownership::{Claim, Kind, Ownership};
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// A kind of task that a [`Manager`] runs. A value is the state of one task on this node.
-pub trait ManagedTask: ServedTask {
+pub trait ManagedTask: TaskHandle {
     /// The kind of resource under which the tasks are claimed.
     const KIND: Kind;
 
@@ -46,7 +46,7 @@ pub struct Manager<T: ManagedTask> {
     context: Arc<T::Context>,
     ownership: Arc<Ownership>,
     catalog: Arc<Follower<T::Catalog>>,
-    served: Served<T>,
+    registry: TaskRegistry<T>,
     wake: Arc<Notify>,
     closed: CancellationToken,
     _close_on_drop: DropGuard,
@@ -65,8 +65,8 @@ impl<T: ManagedTask> Manager<T> {
     ) -> Self {
         let closed = CancellationToken::new();
         let _close_on_drop = closed.clone().drop_guard();
-        let (served, wake) = (Served::default(), Arc::default());
-        Manager { context, ownership, catalog, served, wake, closed, _close_on_drop }
+        let (registry, wake) = (TaskRegistry::default(), Arc::default());
+        Manager { context, ownership, catalog, registry, wake, closed, _close_on_drop }
     }
 
     /// Returns the supervisor loop for `tasks`. It ends when the manager is closed or dropped.
@@ -86,22 +86,22 @@ impl<T: ManagedTask> Manager<T> {
 
     /// Returns the local state of every task that has one.
     pub fn all(&self) -> Vec<Arc<T>> {
-        self.served.all()
+        self.registry.all()
     }
 
     /// Returns the local state of a task, if it has one.
     pub fn known(&self, name: &str) -> Option<Arc<T>> {
-        self.served.known(name)
+        self.registry.known(name)
     }
 
     /// Returns the local state for a task name, and creates it if necessary.
     pub fn entry(&self, name: &str) -> Arc<T> {
-        self.served.get(name, || T::create(name, self.context.clone()))
+        self.registry.get(name, || T::create(name, self.context.clone()))
     }
 
     /// Drops the local state of a task, unless it has a runner or another caller holds it.
     pub fn forget(&self, task: &Arc<T>) {
-        self.served.forget(task);
+        self.registry.forget(task);
     }
 
     /// Returns the cached definition of a task, even if the task is being deleted.
@@ -122,7 +122,7 @@ impl<T: ManagedTask> Manager<T> {
     /// # Errors
     /// [`ManagedTask::not_found`], or an error of the store.
     pub async fn find(&self, name: &str) -> Result<Arc<T::Definition>> {
-        let cached = || self.definition(name).filter(|one| one.intent().wanted != Wanted::Deleted);
+        let cached = || self.definition(name).filter(|one| one.intent().wanted != DesiredState::Deleted);
         if let Some(definition) = cached() {
             return Ok(definition);
         }
@@ -215,6 +215,6 @@ impl<T: ManagedTask> Manager<T> {
     /// Stops all tasks, and aborts the runs that are left after `grace`. No task starts afterwards.
     pub async fn close(&self, grace: Duration) {
         self.closed.cancel();
-        self.served.end(grace).await;
+        self.registry.end(grace).await;
     }
 }

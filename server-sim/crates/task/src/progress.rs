@@ -6,14 +6,14 @@ use hstreamdb_proto::api::RecordId;
 use parking_lot::{Mutex, MutexGuard};
 
 /// Notes that are kept of a run, the newest ones.
-const NOTES: usize = 8;
+const MAX_NOTES: usize = 8;
 
 /// The status of a task on the node that runs it. A run may change it with each batch or message, but not with each record.
 #[derive(Debug, Default)]
-pub struct Progress(Mutex<Told>);
+pub struct Progress(Mutex<ProgressState>);
 
 #[derive(Debug, Default)]
-struct Told {
+struct ProgressState {
     status: Status,
     /// Whether the next run begins further ahead than the present one did.
     has_advanced: bool,
@@ -24,24 +24,24 @@ struct Told {
 impl Progress {
     /// Goes on with what is known of earlier runs.
     pub fn after(status: Status) -> Progress {
-        Progress(Mutex::new(Told { status, ..Told::default() }))
+        Progress(Mutex::new(ProgressState { status, ..ProgressState::default() }))
     }
 
     /// Goes on with what other runs have moved.
     pub fn go_on_from(&self, before: &Progress) {
         let Status { positions, resumes, last_message_ms, .. } = before.status();
-        let status = &mut self.told().status;
+        let status = &mut self.state().status;
         (status.positions, status.resumes, status.last_message_ms) = (positions, resumes, last_message_ms);
     }
 
     /// The status with everything that was told.
     pub fn status(&self) -> Status {
-        self.told().status.clone()
+        self.state().status.clone()
     }
 
     /// What the task does from now on.
     pub fn begin(&self, activity: Activity, change: impl FnOnce(&mut Status)) {
-        let status = &mut self.told().status;
+        let status = &mut self.state().status;
         if status.activity != activity {
             (status.activity, status.since_ms) = (activity, now_ms());
         }
@@ -51,47 +51,47 @@ impl Progress {
 
     /// A new run begins. The notes of the last one stay until this one has some, or has completed.
     pub fn begin_run(&self) {
-        let mut told = self.told();
-        (told.has_advanced, told.has_notes) = (false, false);
+        let mut state = self.state();
+        (state.has_advanced, state.has_notes) = (false, false);
     }
 
     /// The present run has completed, and what users were told of earlier ones is over.
     pub fn complete_run(&self) {
-        let mut told = self.told();
-        told.status.why = None;
-        if !told.has_notes {
-            told.status.notes.clear();
+        let mut state = self.state();
+        state.status.why = None;
+        if !state.has_notes {
+            state.status.notes.clear();
         }
     }
 
     /// The run has heard of what it works with, such as its program.
     pub fn heard(&self) {
-        self.told().status.last_message_ms = Some(now_ms());
+        self.state().status.last_message_ms = Some(now_ms());
     }
 
     /// Records are durable in this stream of ours.
     pub fn stored(&self, stream: &str, records: u64, bytes: u64) {
-        self.told().moved(stream, 0, records, bytes);
+        self.state().moved(stream, 0, records, bytes);
     }
 
     /// What was saved covers the records in this stream of ours; the next run goes on from there.
     pub fn state_saved(&self, stream: &str) {
-        let mut told = self.told();
-        told.moved(stream, 0, 0, 0).resumes = true;
-        told.advances();
+        let mut state = self.state();
+        state.moved(stream, 0, 0, 0).resumes = true;
+        state.advances();
     }
 
     /// So many further records of a shard, up to and including `last`, need not be read again, and that is saved.
     pub fn confirmed(&self, stream: &str, last: &RecordId, records: u64, bytes: u64) {
-        let mut told = self.told();
-        let position = told.moved(stream, last.shard_id, records, bytes);
+        let mut state = self.state();
+        let position = state.moved(stream, last.shard_id, records, bytes);
         (position.offset, position.resumes) = (Some(last.to_string()), true);
-        told.advances();
+        state.advances();
     }
 
     /// The run waits, or what it works with does. `None` once it goes on.
     pub fn waits(&self, waiting: Option<Waiting>) {
-        self.told().status.waits_for = waiting;
+        self.state().status.waits_for = waiting;
     }
 
     /// Something that a user should know of and that does not end the run, as one sentence.
@@ -102,30 +102,30 @@ impl Progress {
 
     /// The same in place of older notes, such as one with a smaller number.
     pub fn note_instead(&self, is_older: impl Fn(&str) -> bool, text: String) {
-        let mut told = self.told();
-        let is_first = !std::mem::replace(&mut told.has_notes, true);
-        let notes = &mut told.status.notes;
+        let mut state = self.state();
+        let is_first = !std::mem::replace(&mut state.has_notes, true);
+        let notes = &mut state.status.notes;
         notes.retain(|note| !is_first && !is_older(note));
         notes.push(text);
-        notes.drain(..notes.len().saturating_sub(NOTES));
+        notes.drain(..notes.len().saturating_sub(MAX_NOTES));
     }
 
     /// Records and bytes that the task has moved since it was created.
     pub fn delivered(&self) -> (u64, u64) {
-        self.told().status.delivered()
+        self.state().status.delivered()
     }
 
     /// Whether the next run begins further ahead than the present one did.
     pub fn has_advanced(&self) -> bool {
-        self.told().has_advanced
+        self.state().has_advanced
     }
 
-    fn told(&self) -> MutexGuard<'_, Told> {
+    fn state(&self) -> MutexGuard<'_, ProgressState> {
         self.0.lock()
     }
 }
 
-impl Told {
+impl ProgressState {
     fn moved(&mut self, stream: &str, shard: ShardId, records: u64, bytes: u64) -> &mut Position {
         let shards = self.status.positions.entry(stream.to_owned()).or_default();
         let position = shards.entry(shard).or_default();
@@ -176,7 +176,7 @@ mod tests {
             progress.note("rejected");
         }
         let notes = progress.status().notes;
-        assert_eq!(notes.len(), NOTES);
-        assert_eq!(&notes[NOTES - 2..], ["note 19", "rejected"]);
+        assert_eq!(notes.len(), MAX_NOTES);
+        assert_eq!(&notes[MAX_NOTES - 2..], ["note 19", "rejected"]);
     }
 }

@@ -16,21 +16,21 @@ const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct Runner {
     claim: Claim,
     progress: Arc<Progress>,
-    halt: Halt,
+    stop_signal: StopSignal,
     /// Cancelled once they have ended and nothing is left of them.
     ended: CancellationToken,
 }
 
 /// How runs are told to end.
 #[derive(Debug, Clone)]
-pub struct Halt {
+pub struct StopSignal {
     /// In order. Cancelled with the claim, too.
     pub stop: CancellationToken,
     /// Now.
     pub cut: CancellationToken,
 }
 
-impl Halt {
+impl StopSignal {
     /// Repeats `write` until it returns true or the task is stopped.
     ///
     /// A task stores its final status this way. Without that status, it would run again after a restart of the node.
@@ -49,16 +49,16 @@ impl Runner {
     pub fn start<F: Future<Output = ()> + Send + 'static>(
         claim: Claim,
         progress: Arc<Progress>,
-        runs: impl FnOnce(Halt) -> F,
+        runs: impl FnOnce(StopSignal) -> F,
     ) -> Runner {
-        let halt = Halt { stop: claim.lost().child_token(), cut: CancellationToken::new() };
+        let stop_signal = StopSignal { stop: claim.lost().child_token(), cut: CancellationToken::new() };
         let ended = CancellationToken::new();
-        let (runs, when_dropped) = (runs(halt.clone()), ended.clone().drop_guard());
+        let (runs, when_dropped) = (runs(stop_signal.clone()), ended.clone().drop_guard());
         background::spawn(async move {
             let _ended = when_dropped;
             runs.await;
         });
-        Runner { claim, progress, halt, ended }
+        Runner { claim, progress, stop_signal, ended }
     }
 
     /// What the task does.
@@ -73,7 +73,7 @@ impl Runner {
 
     /// Whether further runs follow, or one is under way.
     pub fn is_active(&self) -> bool {
-        !self.halt.stop.is_cancelled() && !self.has_ended()
+        !self.stop_signal.stop.is_cancelled() && !self.has_ended()
     }
 
     /// Whether nothing of them is left.
@@ -87,22 +87,22 @@ impl Runner {
     }
 
     /// Tells the present run to end in order and returns at once. It is cut off after `patience`.
-    pub fn wind_down(&self, patience: Duration) {
-        self.halt.stop.cancel();
+    pub fn wind_down(&self, grace: Duration) {
+        self.stop_signal.stop.cancel();
         // Only these: the runs end with the node, and so with the last holder of this.
-        let (ended, cut) = (self.ended.clone(), self.halt.cut.clone());
+        let (ended, cut) = (self.ended.clone(), self.stop_signal.cut.clone());
         background::spawn(async move {
-            if timeout(patience, ended.cancelled()).await.is_err() {
+            if timeout(grace, ended.cancelled()).await.is_err() {
                 cut.cancel();
             }
         });
     }
 
     /// Ends the present run in order, within `patience`, and then all the same. Nothing of it is left on return.
-    pub async fn end(&self, patience: Duration) {
-        self.halt.stop.cancel();
-        if timeout(patience, self.ended()).await.is_err() {
-            self.halt.cut.cancel();
+    pub async fn end(&self, grace: Duration) {
+        self.stop_signal.stop.cancel();
+        if timeout(grace, self.ended()).await.is_err() {
+            self.stop_signal.cut.cancel();
             self.ended().await;
         }
     }
@@ -110,7 +110,7 @@ impl Runner {
 
 impl Drop for Runner {
     fn drop(&mut self) {
-        self.halt.cut.cancel();
-        self.halt.stop.cancel();
+        self.stop_signal.cut.cancel();
+        self.stop_signal.stop.cancel();
     }
 }

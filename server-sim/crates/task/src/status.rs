@@ -1,6 +1,6 @@
 //! What a task is doing, as its owner stores it.
 
-use super::intent::{Intent, Wanted};
+use super::desired_state::{DesiredState, Intent};
 use bytes::Bytes;
 use hstream_cluster::NodeId;
 use hstream_store::{ShardId, StoreError, now_ms};
@@ -111,9 +111,9 @@ impl Status {
     /// Whether the owner of the task has something to do, if nothing runs for it.
     pub fn leaves_to_do(&self, intent: Intent) -> bool {
         match intent.wanted {
-            Wanted::Paused => false,
-            Wanted::Deleted => true,
-            Wanted::Running => self.revision != intent.revision || !self.is_final(),
+            DesiredState::Paused => false,
+            DesiredState::Deleted => true,
+            DesiredState::Running => self.revision != intent.revision || !self.is_final(),
         }
     }
 
@@ -121,12 +121,12 @@ impl Status {
     #[must_use]
     pub fn under(mut self, intent: Intent) -> Status {
         let (activity, waits_for) = match intent.wanted {
-            Wanted::Paused if self.activity != Activity::Completed => {
+            DesiredState::Paused if self.activity != Activity::Completed => {
                 // Its last run may still write what it has.
                 let runs = self.activity == Activity::Running;
                 (Activity::Paused, self.waits_for.take().filter(|_| runs))
             }
-            Wanted::Running if self.revision != intent.revision => (Activity::New, None),
+            DesiredState::Running if self.revision != intent.revision => (Activity::New, None),
             _ => return self,
         };
         (self.activity, self.next_ms, self.waits_for) = (activity, None, waits_for);

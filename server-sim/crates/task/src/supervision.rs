@@ -11,9 +11,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 /// How often a node looks for tasks that are to run and do not, besides whenever it is told of a change.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Tasks that are taken at the same time.
-const TAKEN_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_TAKEOVERS: usize = 16;
 
 /// The tasks of one kind, on a node that may have to run some of them.
 #[async_trait]
@@ -42,7 +42,7 @@ pub async fn supervise<T: Tasks>(
     closed: CancellationToken,
 ) {
     // One may have to wait until its last owner certainly runs it no more, and holds up no other.
-    let (mut taking, room) = (JoinSet::new(), Arc::new(Semaphore::new(TAKEN_AT_ONCE)));
+    let (mut taking, room) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TAKEOVERS)));
     let mut by_name: HashMap<String, AbortHandle> = HashMap::new();
     loop {
         changes.mark_unchanged();
@@ -62,7 +62,7 @@ pub async fn supervise<T: Tasks>(
             () = closed.cancelled() => return,
             Ok(()) = changes.changed() => {}
             () = news.notified() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }

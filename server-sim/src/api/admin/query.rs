@@ -4,7 +4,7 @@ use super::output::CommandOutput;
 use crate::api::query::{self, state};
 use crate::error::{Class, Result};
 use crate::node::access::Access;
-use crate::query::Shown;
+use crate::query::QueryDetails;
 use clap::{Args, Subcommand};
 use hstreamdb_proto::api::{ResumeQueryRequest, TaskStatusPb};
 
@@ -82,30 +82,30 @@ impl Query {
     }
 }
 
-async fn find(node: &Access, id: &str) -> Result<Shown> {
+async fn find(node: &Access, id: &str) -> Result<QueryDetails> {
     node.visible_query(id).await
 }
 
-fn id(shown: &Shown) -> String {
+fn id(shown: &QueryDetails) -> String {
     shown.definition.id.clone()
 }
 
-fn kind(shown: &Shown) -> String {
+fn kind(shown: &QueryDetails) -> String {
     query::kind(&shown.definition).as_str_name().to_owned()
 }
 
-fn state_name(shown: &Shown) -> String {
+fn state_name(shown: &QueryDetails) -> String {
     state(shown).as_str_name().to_owned()
 }
 
-fn created(shown: &Shown) -> String {
+fn created(shown: &QueryDetails) -> String {
     (shown.definition.created_ms / 1000).to_string()
 }
 
-fn at(shown: &Shown) -> String {
+fn at(shown: &QueryDetails) -> String {
     shown.node.map(|node| node.to_string()).unwrap_or_default()
 }
 
-fn sql(shown: &Shown) -> String {
+fn sql(shown: &QueryDetails) -> String {
     shown.definition.sql.clone()
 }

@@ -6,7 +6,7 @@ use super::listing::{Listing, Page};
 use super::view::View;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
-use crate::query::Shown;
+use crate::query::QueryDetails;
 use axum::Json;
 use axum::extract::{Path, Query};
 use serde::{Deserialize, Serialize};
@@ -42,8 +42,8 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of(shown: &Shown, seen: &ClusterStats) -> Row {
-        let Shown { definition, report, node, behind } = shown;
+    pub(super) fn of(shown: &QueryDetails, seen: &ClusterStats) -> Row {
+        let QueryDetails { definition, report, node, behind } = shown;
         let result = &definition.result;
         Row {
             name: definition.id.clone(),
@@ -63,7 +63,7 @@ impl Row {
 }
 
 /// All that the reader of the page may see.
-pub(super) async fn all(node: &Access) -> Result<Vec<Shown>, Problem> {
+pub(super) async fn all(node: &Access) -> Result<Vec<QueryDetails>, Problem> {
     with_store_timeout(async { Ok(node.visible_queries().await) }).await
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn show(
     Path(name): Path<String>,
 ) -> Result<Json<Detail>, Problem> {
     let shown = with_store_timeout(node.visible_query(&name)).await?;
-    let Shown { definition, report, .. } = &shown;
+    let QueryDetails { definition, report, .. } = &shown;
     let reasons = report.dropped.iter().map(|(reason, dropped)| Reason {
         reason: reason.clone(),
         records: dropped.rows,

@@ -7,7 +7,7 @@ use super::queries;
 use super::scrapes::Scrapes;
 use super::snapshot::Snapshot;
 use crate::io::Counted;
-use crate::query::Shown;
+use crate::query::QueryDetails;
 use crate::stats::{Histogram, StreamStats, SubscriptionStats};
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -38,7 +38,7 @@ const ABSENT: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// The name of a counter of queries, and its value.
-type QueryCounter = (&'static str, fn(&Shown) -> u64);
+type QueryCounter = (&'static str, fn(&QueryDetails) -> u64);
 
 const QUERY_COUNTERS: [QueryCounter; 3] = [
     ("total_input_records", |one| one.report.read),

@@ -22,7 +22,7 @@ pub(super) struct Snapshot {
     pub(super) scrapes: Arc<Scrapes>,
     pub(super) lags: Vec<SubscriptionLag>,
     pub(super) connectors: Vec<Shown>,
-    pub(super) queries: Vec<query::Shown>,
+    pub(super) queries: Vec<query::QueryDetails>,
     pub(super) now_ms: u64,
 }
 

@@ -3,7 +3,7 @@
 use super::configured::{ConfiguredCatalog, ConfiguredStream};
 use super::damaged::Damaged;
 use super::offered::AirbyteStream;
-use crate::near::{likeness, list, nearest};
+use crate::suggestions::{list, nearest, similarity};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -73,8 +73,8 @@ impl Catalog {
         let near = self.streams.iter().filter_map(|stream| {
             let full = stream.name.to_string();
             let names = [stream.name.name.as_str(), full.as_str()];
-            let likeness = names.into_iter().filter_map(|name| likeness(asked, name)).reduce(f64::max)?;
-            Some((likeness, full))
+            let similarity = names.into_iter().filter_map(|name| similarity(asked, name)).reduce(f64::max)?;
+            Some((similarity, full))
         });
         match nearest(near.collect()) {
             Some(near) => format!("the source has no stream {asked:?}; near names: {near}"),

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 /// How long a program may go on when it has given its answer. A new configuration may still come.
 const LINGER: Duration = Duration::from_secs(2);
 /// Time between SIGTERM and SIGKILL.
-const PATIENCE: Duration = Duration::from_secs(2);
+const SIGTERM_GRACE: Duration = Duration::from_secs(2);
 /// Characters of a connector's own message that an error shows.
 const MAX_CHARS: usize = 1000;
 
@@ -103,7 +103,7 @@ struct Command<'a> {
 }
 
 /// What a program has said so far.
-struct Heard<T> {
+struct CommandOutput<T> {
     answer: Option<T>,
     config: Option<Bytes>,
     /// The first error that it reported; those behind it follow from it.
@@ -119,7 +119,7 @@ impl Command<'_> {
         is_answer: fn(Message) -> Result<T, Box<Message>>,
     ) -> Answer<T> {
         let mut until = Instant::now() + self.program.answer_within;
-        let mut heard = Heard { answer: None, config: None, error: None, damage: None };
+        let mut heard = CommandOutput { answer: None, config: None, error: None, damage: None };
         let process = match timeout_at(until, self.start(config)).await {
             Ok(Ok(process)) => process,
             Ok(Err(error)) => {
@@ -144,8 +144,8 @@ impl Command<'_> {
                 Err(_) => break None,
             }
         };
-        group.end(PATIENCE).await;
-        let Heard { answer, config, error, damage } = heard;
+        group.end(SIGTERM_GRACE).await;
+        let CommandOutput { answer, config, error, damage } = heard;
         let none = || self.explain(error, damage, exit, group.last_stderr_line());
         (answer.ok_or_else(none), config)
     }
@@ -160,7 +160,12 @@ impl Command<'_> {
         self.launcher.launch(self.program, arguments, self.folder, self.log).await
     }
 
-    fn hear<T>(&self, heard: &mut Heard<T>, line: Line, is_answer: fn(Message) -> Result<T, Box<Message>>) {
+    fn hear<T>(
+        &self,
+        heard: &mut CommandOutput<T>,
+        line: Line,
+        is_answer: fn(Message) -> Result<T, Box<Message>>,
+    ) {
         let line = match line {
             Line::Whole(line) => line,
             Line::TooLong { start, bytes } => {

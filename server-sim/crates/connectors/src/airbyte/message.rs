@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 use tracing::Level;
 
 /// Messages that cannot be passed over.
-const MATTER: [&str; 7] =
+const ESSENTIAL_TYPES: [&str; 7] =
     ["RECORD", "STATE", "CONTROL", "SPEC", "CONNECTION_STATUS", "CATALOG", rejected::KIND];
 
 /// A message of a connector.
@@ -175,7 +175,7 @@ impl Envelope<'_> {
     /// The type of the message, as far as it was read, if it must not be passed over.
     fn matters(&self) -> Option<&'static str> {
         match &self.kind {
-            Some(Text(kind)) => MATTER.into_iter().find(|name| name == kind),
+            Some(Text(kind)) => ESSENTIAL_TYPES.into_iter().find(|name| name == kind),
             None => self.record.is_some().then_some("RECORD"),
         }
     }

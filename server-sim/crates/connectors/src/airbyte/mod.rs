@@ -31,6 +31,10 @@ pub mod state;
 pub mod states;
 pub mod stream_name;
 pub mod tally;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StateUsability`")]
+pub type Worth = StateUsability;
+
 #[cfg(test)]
 mod tests;
 pub mod trace;
@@ -46,7 +50,7 @@ pub use primary_key::PrimaryKey;
 pub use record::Record;
 pub use rejected::Rejected;
 pub use spec::Spec;
-pub use state::{Scope, State, StateKind, StreamState, Worth};
+pub use state::{Scope, State, StateKind, StateUsability, StreamState};
 pub use states::{Changes, States};
 pub use stream_name::{StreamName, StreamRef};
 pub use tally::Tally;

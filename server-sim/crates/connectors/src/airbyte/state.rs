@@ -74,7 +74,7 @@ impl StateKind {
 
 /// What the next run could do with a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Worth {
+pub enum StateUsability {
     /// Nothing: it is empty. The next run would start at the beginning.
     Empty,
     /// Nothing: the stream has no cursor, and each run brings all of it.
@@ -188,19 +188,19 @@ impl State {
     }
 
     /// What the next run could do with it.
-    pub fn worth(&self) -> Worth {
+    pub fn worth(&self) -> StateUsability {
         match &self.scope {
             Scope::Stream(part) => worth(part.state.as_ref()),
             Scope::Legacy(data) => worth(data.as_ref()),
             Scope::Global { shared, streams } => {
                 let streams = streams.iter().map(|part| worth(part.state.as_ref()));
-                streams.fold(worth(shared.as_ref()), Worth::max)
+                streams.fold(worth(shared.as_ref()), StateUsability::max)
             }
         }
     }
 }
 
-fn worth(blob: Option<&Bytes>) -> Worth {
+fn worth(blob: Option<&Bytes>) -> StateUsability {
     /// Members of a blob.
     #[derive(Default)]
     struct Blob {
@@ -216,11 +216,15 @@ fn worth(blob: Option<&Bytes>) -> Worth {
     }
     let mut members = Blob::default();
     match blob.map(|blob| object::read(blob, &mut members)) {
-        None => Worth::Empty,
+        None => StateUsability::Empty,
         // A blob should be an object; only its connector knows what another value means.
-        Some(Err(_)) => Worth::Cursor,
-        Some(Ok(())) if members.others => Worth::Cursor,
-        Some(Ok(())) if members.no_cursor => Worth::NoCursor,
-        Some(Ok(())) => Worth::Empty,
+        Some(Err(_)) => StateUsability::Cursor,
+        Some(Ok(())) if members.others => StateUsability::Cursor,
+        Some(Ok(())) if members.no_cursor => StateUsability::NoCursor,
+        Some(Ok(())) => StateUsability::Empty,
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StateUsability`")]
+pub type Worth = StateUsability;

@@ -1,6 +1,6 @@
 //! What a source has to be told so that it goes on where it was: the newest state of each stream, or one for all.
 
-use super::state::{Scope, State, StateKind, Worth};
+use super::state::{Scope, State, StateKind, StateUsability};
 use super::stream_name::StreamName;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -41,10 +41,10 @@ impl States {
     /// # Errors
     /// A sentence, if it is of another kind than the states before it in this run, so that no one can tell which of them holds. Between
     /// two runs the kind may change, as it does with a new release of a connector.
-    pub fn check(&mut self, state: &State) -> Result<Worth, String> {
+    pub fn check(&mut self, state: &State) -> Result<StateUsability, String> {
         let (worth, now) = (state.worth(), state.kind());
         match self.kind {
-            _ if worth == Worth::Empty => {}
+            _ if worth == StateUsability::Empty => {}
             Some(before) if before != now => {
                 return Err(format!(
                     "the source sent a {} state after {} states in one run, and only one kind can be resumed: report this to \
@@ -61,7 +61,7 @@ impl States {
     /// Takes over a state that covers durable records only, and says what is to be saved. One without a cursor changes nothing:
     /// a run that began with it would begin at the beginning.
     pub fn put(&mut self, state: &State) -> Changes {
-        if state.worth() != Worth::Cursor {
+        if state.worth() != StateUsability::Cursor {
             return Changes::new();
         }
         let mut changes = Changes::new();
@@ -99,7 +99,7 @@ impl States {
             return Changes::new();
         }
         let text = global(shared.as_ref(), streams);
-        self.whole = State::parse(&text).ok().filter(|state| state.worth() == Worth::Cursor);
+        self.whole = State::parse(&text).ok().filter(|state| state.worth() == StateUsability::Cursor);
         vec![(whole(), self.whole.as_ref().map(|state| state.text.clone()).unwrap_or_default())]
     }
 

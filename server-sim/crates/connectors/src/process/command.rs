@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Stands for the command among the fixed arguments.
-const PLACE: &str = "{}";
+const COMMAND_PLACEHOLDER: &str = "{}";
 
 /// What most systems start programs with. The server raises its own limit, and a high one is slow or wrong for programs that
 /// go through all numbers or call `select`; those that need more may raise it themselves.
@@ -48,7 +48,7 @@ pub(super) fn command(program: &Program, arguments: &[OsString], folder: &RunFol
 
 /// The fixed arguments with the command behind them, or in place of `{}`: some programs take their own options only behind it.
 fn join(fixed: &[String], command: &[OsString]) -> Vec<OsString> {
-    let place = fixed.iter().position(|argument| argument == PLACE);
+    let place = fixed.iter().position(|argument| argument == COMMAND_PLACEHOLDER);
     let (before, behind) = match place {
         Some(place) => (fixed.get(..place), fixed.get(place + 1..)),
         None => (Some(fixed), None),

@@ -4,7 +4,7 @@
 //! and quotas of the disk need privileges.
 
 use super::group::{Group, Limit};
-use super::system::Seen;
+use super::system::ProcessInfo;
 use crate::task_log::Level;
 use std::collections::HashSet;
 use std::fs::{self, Metadata};
@@ -15,12 +15,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Least time between two looks.
-const EVERY: Duration = Duration::from_secs(1);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A look at many files takes long. The pause behind it is so many times as long, so that looking costs a twentieth of a
 /// processor at most.
-const PAUSE: u32 = 20;
+const IDLE_FACTOR: u32 = 20;
 /// Bytes that a file counts for at least: a disk can run out of files, too.
-const LEAST: u64 = 4096;
+const MIN_FILE_BYTES: u64 = 4096;
 
 const MIB: u64 = 1 << 20;
 
@@ -31,7 +31,7 @@ pub(super) fn watch(group: &Group, folder: &Path, limit: u64) -> mpsc::Sender<()
     let (group, folder) = (group.clone(), folder.to_owned());
     let log = group.state.log.clone();
     let look = move || {
-        let mut pause = EVERY;
+        let mut pause = MIN_CHECK_INTERVAL;
         while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             let begin = Instant::now();
             let used = used(&folder, group.id(), limit);
@@ -40,7 +40,7 @@ pub(super) fn watch(group: &Group, folder: &Path, limit: u64) -> mpsc::Sender<()
                     format!("its working files take {} MiB and may take {} MiB", used / MIB, limit / MIB);
                 return group.kill_for(Limit::Disk, &text);
             }
-            pause = EVERY.max(begin.elapsed() * PAUSE);
+            pause = MIN_CHECK_INTERVAL.max(begin.elapsed() * IDLE_FACTOR);
         }
     };
     if let Err(error) = thread::Builder::new().name("io-disk".to_owned()).spawn(look) {
@@ -67,7 +67,7 @@ fn used(folder: &Path, session: i32, limit: u64) -> u64 {
             }
         }
     }
-    let processes = Seen::all().unwrap_or_default();
+    let processes = ProcessInfo::all().unwrap_or_default();
     for process in processes.iter().filter(|process| process.session == session) {
         let open = fs::read_dir(format!("/proc/{}/fd", process.pid));
         for file in open.into_iter().flatten().flatten().map(|entry| entry.path()) {
@@ -92,7 +92,7 @@ struct Sum {
 impl Sum {
     fn add(&mut self, data: &Metadata) {
         if data.is_dir() || data.nlink() == 1 || self.met.insert(data.ino()) {
-            self.bytes += (data.blocks() * 512).max(LEAST);
+            self.bytes += (data.blocks() * 512).max(MIN_FILE_BYTES);
         }
     }
 }
@@ -120,7 +120,7 @@ mod tests {
         for number in 0..300 {
             File::create(dir.path().join(number.to_string())).unwrap();
         }
-        assert!(size() - all >= 300 * LEAST);
+        assert!(size() - all >= 300 * MIN_FILE_BYTES);
         assert!(used(dir.path(), 0, 1000) <= one, "it looks no further");
     }
 }

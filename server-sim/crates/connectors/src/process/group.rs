@@ -1,6 +1,6 @@
 //! A program and all its children.
 
-use super::system::KILLED_WITHIN;
+use super::system::KILL_TIMEOUT;
 use crate::task_log::{Level, TaskLog};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, waitpgid};
@@ -154,14 +154,14 @@ impl Group {
     /// left, or 10 seconds after SIGKILL if the system holds a process; the log says so then.
     ///
     /// Dropped before it returns, it has sent SIGTERM and nothing else.
-    pub async fn end(&self, patience: Duration) {
+    pub async fn end(&self, grace: Duration) {
         self.signal(Signal::TERM);
         let _ = self.state.release.send(());
-        if timeout(patience, self.gone()).await.is_ok() {
+        if timeout(grace, self.gone()).await.is_ok() {
             return;
         }
         self.kill();
-        if timeout(KILLED_WITHIN, self.gone()).await.is_err() {
+        if timeout(KILL_TIMEOUT, self.gone()).await.is_err() {
             self.state.log.line(Level::WARN, "the program was killed and has not ended after 10 s");
         }
     }

@@ -3,14 +3,14 @@
 //! A program ends with its server, also when the server is killed: the system sends it SIGKILL when the *thread* that started
 //! it ends. So it is one that ends after all programs, and not one of a pool, whose threads come and go.
 
+use super::exit_reason::ExitReason;
 use super::handle::Process;
 use super::input::Input;
-use super::keeper::Keeper;
-use super::last_words::LastWords;
+use super::launch_request::LaunchRequest;
 use super::lines::{Lines, PIPE_BYTES};
 use super::linux::resize_pipe;
 use super::memory;
-use super::order::Order;
+use super::reaper::Reaper;
 use super::task_folder::TaskFolder;
 use crate::registry::Program;
 use crate::task_log::{Level, TaskLog};
@@ -25,16 +25,16 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 /// Longest wait until a program has begun.
-const STARTED_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Stderr is for people: longer lines are cut.
 const MAX_STDERR_LINE: usize = 64 << 10;
 /// Most bytes of the line that tells why a program has ended. Far below the longest line, at whose end half a secret may stand.
-const MAX_LAST_WORDS: usize = 8 << 10;
+const MAX_EXIT_REASON_BYTES: usize = 8 << 10;
 
 /// Starts programs. One for each node; its thread ends when it has been dropped and all its programs have ended.
 #[derive(Debug)]
 pub struct Launcher {
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<LaunchRequest>,
 }
 
 impl Launcher {
@@ -50,7 +50,7 @@ impl Launcher {
 
     /// For tests that stand in for [`Launcher::launch`].
     #[cfg(test)]
-    pub(super) fn orders(&self) -> mpsc::Sender<Order> {
+    pub(super) fn orders(&self) -> mpsc::Sender<LaunchRequest> {
         self.orders.clone()
     }
 
@@ -70,11 +70,11 @@ impl Launcher {
         let (stderr_end, stderr) = watch::channel(None);
         let (program, task, log) = (program.clone(), folder.clone(), log.clone());
         let path = program.path.clone();
-        let keeper =
-            Keeper { program, arguments, task, log: log.clone(), launcher: self.orders.clone(), stderr };
+        let reaper =
+            Reaper { program, arguments, task, log: log.clone(), launcher: self.orders.clone(), stderr };
         let (reply, started) = oneshot::channel();
-        thread::Builder::new().name("io-program".to_owned()).spawn(move || keeper.run(reply))?;
-        let started = timeout(STARTED_WITHIN, started).await.map_err(|_| {
+        thread::Builder::new().name("io-program".to_owned()).spawn(move || reaper.run(reply))?;
+        let started = timeout(START_TIMEOUT, started).await.map_err(|_| {
             let text =
                 format!("{} has not started within a minute: its disk does not answer", path.display());
             io::Error::new(io::ErrorKind::TimedOut, text)
@@ -93,16 +93,16 @@ impl Launcher {
     }
 }
 
-fn serve(orders: &mpsc::Receiver<Order>) {
+fn serve(orders: &mpsc::Receiver<LaunchRequest>) {
     let mut watched = Vec::new();
     loop {
         let order = match watched.is_empty() {
             true => orders.recv().map_err(mpsc::RecvTimeoutError::from),
-            false => orders.recv_timeout(memory::EVERY),
+            false => orders.recv_timeout(memory::CHECK_INTERVAL),
         };
         match order {
-            Ok(Order::Start(mut command, reply)) => drop(reply.send(command.spawn())),
-            Ok(Order::Watch(limit)) => watched.push(limit),
+            Ok(LaunchRequest::Start(mut command, reply)) => drop(reply.send(command.spawn())),
+            Ok(LaunchRequest::Watch(limit)) => watched.push(limit),
             Err(mpsc::RecvTimeoutError::Timeout) => memory::check(&mut watched),
             // No launcher and no program is left.
             Err(mpsc::RecvTimeoutError::Disconnected) => return,
@@ -111,12 +111,12 @@ fn serve(orders: &mpsc::Receiver<Order>) {
 }
 
 async fn log_stderr(mut lines: Lines, log: TaskLog, end: watch::Sender<Option<Option<String>>>) {
-    let mut last_words = LastWords::default();
+    let mut exit_reason = ExitReason::default();
     while let Some(line) = log_line(&mut lines, &log).await {
-        last_words.hear(&line);
+        exit_reason.hear(&line);
     }
-    let mut text = log.mask(&String::from_utf8_lossy(&last_words.at_end()));
-    text.truncate(text.floor_char_boundary(MAX_LAST_WORDS));
+    let mut text = log.mask(&String::from_utf8_lossy(&exit_reason.at_end()));
+    text.truncate(text.floor_char_boundary(MAX_EXIT_REASON_BYTES));
     end.send_replace(Some((!text.is_empty()).then_some(text)));
     // Children that are still ending in order would be killed by their next message if nothing could take it.
     lines.follow_children();

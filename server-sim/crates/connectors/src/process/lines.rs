@@ -13,16 +13,16 @@ use tokio::sync::watch;
 /// Longest line in bytes, without its end.
 pub const MAX_LINE: usize = 32 << 20;
 /// How much is kept of a longer one. Enough to find out what it was about.
-const START: usize = 64 << 10;
+const TRUNCATED_LINE_BYTES: usize = 64 << 10;
 /// Size of the pipes to and from a program.
 pub(super) const PIPE_BYTES: usize = 1 << 20;
 /// Memory for lines is taken in pieces of this size, and lines are parts of them. Larger ones are slower, because they leave the
 /// cache of the processor.
-const PIECE: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 /// The memory of lines above this size is given back at once.
-const LARGE: usize = 1 << 20;
+const LARGE_LINE_BYTES: usize = 1 << 20;
 /// A piece with less room than this is left to the lines in it.
-const LEAST_READ: usize = 16 << 10;
+const MIN_READ_BYTES: usize = 16 << 10;
 
 /// A line, without its end. `Bytes` are a part of what was read at once, mostly 64 KiB, and keep all of it in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,11 +157,11 @@ impl Lines {
         if line.last() == Some(&b'\r') {
             line.truncate(line.len() - 1);
         }
-        if line.len() > LARGE {
+        if line.len() > LARGE_LINE_BYTES {
             self.buffer = BytesMut::from(self.buffer.as_ref());
         }
         if line.len() > self.longest {
-            let start = Bytes::copy_from_slice(line.get(..START).unwrap_or(&line));
+            let start = Bytes::copy_from_slice(line.get(..TRUNCATED_LINE_BYTES).unwrap_or(&line));
             return Line::TooLong { start, bytes: line.len() as u64 };
         }
         Line::Whole(line.freeze())
@@ -172,7 +172,8 @@ impl Lines {
         self.searched = self.buffer.len();
         // The last byte may be half of the line's end.
         if self.skipped.is_none() && self.buffer.len() > self.longest + 1 {
-            let start = Bytes::copy_from_slice(self.buffer.get(..START).unwrap_or(&self.buffer));
+            let start =
+                Bytes::copy_from_slice(self.buffer.get(..TRUNCATED_LINE_BYTES).unwrap_or(&self.buffer));
             self.skipped = Some(Skipped { start, bytes: 0, ends_with_return: false });
             let buffer = std::mem::take(&mut self.buffer);
             self.skipped.iter_mut().for_each(|skipped| skipped.add(&buffer));
@@ -186,8 +187,8 @@ impl Lines {
 
     /// Reads once; `false` at the end.
     async fn read(&mut self) -> io::Result<bool> {
-        if self.buffer.capacity() - self.buffer.len() < LEAST_READ {
-            self.buffer.reserve(PIECE);
+        if self.buffer.capacity() - self.buffer.len() < MIN_READ_BYTES {
+            self.buffer.reserve(READ_BUFFER_BYTES);
         }
         if self.last_bytes.is_none() {
             tokio::select! {
@@ -198,7 +199,7 @@ impl Lines {
             }
         }
         let left = self.last_bytes.unwrap_or_default();
-        let mut rest = vec![0; left.min(PIECE)];
+        let mut rest = vec![0; left.min(READ_BUFFER_BYTES)];
         // The runtime may not know yet that there is something to read, so the system is asked.
         let read = match rustix::io::retry_on_intr(|| rustix::io::read(&self.pipe, &mut rest)) {
             Err(Errno::AGAIN) => 0,

@@ -6,30 +6,30 @@
 //! A program that grows faster than the measuring is the system's business, which ends connectors before the server.
 
 use super::group::{Group, Limit};
-use super::system::Seen;
+use super::system::ProcessInfo;
 use std::fs;
 use std::time::Duration;
 
 /// Time between two looks. One takes about 6 µs for each process of the machine.
-pub(super) const EVERY: Duration = Duration::from_millis(500);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 const MIB: u64 = 1 << 20;
 
 /// A program with a limit.
-pub(super) struct Watched {
+pub(super) struct LimitedGroup {
     pub group: Group,
     /// Bytes.
     pub limit: u64,
 }
 
 /// Ends the programs that use too much, and forgets those that have ended.
-pub(super) fn check(watched: &mut Vec<Watched>) {
+pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
     watched.retain(|watched| !watched.group.is_gone());
     if watched.is_empty() {
         return;
     }
-    let Ok(all) = Seen::all() else { return };
-    for Watched { group, limit } in &*watched {
+    let Ok(all) = ProcessInfo::all() else { return };
+    for LimitedGroup { group, limit } in &*watched {
         let of_group = || all.iter().filter(|process| process.session == group.id());
         // What processes share counts for each of them here. The exact figure is dear, so it is asked for only in doubt.
         if of_group().map(resident).sum::<u64>() <= *limit {
@@ -44,13 +44,13 @@ pub(super) fn check(watched: &mut Vec<Watched>) {
 }
 
 /// Bytes that only the program's own data take: pages of files can be dropped and read again.
-fn resident(process: &Seen) -> u64 {
+fn resident(process: &ProcessInfo) -> u64 {
     let text = fs::read_to_string(format!("/proc/{}/status", process.pid)).unwrap_or_default();
     sum(&text, &["RssAnon", "RssShmem", "VmSwap"]).unwrap_or_default()
 }
 
 /// The same, where a page that several processes use counts once over all of them.
-fn share(process: &Seen) -> Option<u64> {
+fn share(process: &ProcessInfo) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid)).ok()?;
     sum(&text, &["Pss_Anon", "Pss_Shmem", "SwapPss"])
 }
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn memory_of_this_process_is_seen() {
-        let me = Seen::of(rustix::process::getpid()).unwrap();
+        let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
         let before = resident(&me);
         let held = std::hint::black_box(vec![1_u8; 64 * MIB as usize]);
         let grown = resident(&me).saturating_sub(before);

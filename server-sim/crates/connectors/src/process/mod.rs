@@ -3,32 +3,32 @@
 //!
 //! | file | what |
 //! | --- | --- |
-//! | `launcher`, `order` | the thread that starts all programs, and what it is told |
+//! | `launcher`, `launch_request` | the thread that starts all programs, and what it is told |
 //! | `command` | what a program finds when it begins: environment, folders, limits |
-//! | `keeper` | the thread that stays with one program until nothing of it is left |
+//! | `reaper` | the thread that stays with one program until nothing of it is left |
 //! | `handle` | the handle of a running program |
 //! | `group` | a program and all its children: waiting for them, ending them |
 //! | `input`, `lines` | its stdin and stdout |
-//! | `last_words` | the line of its stderr that tells why it has ended |
+//! | `exit_reason` | the line of its stderr that tells why it has ended |
 //! | `memory`, `disk` | the limits of memory and of working files |
 //! | `task_folder`, `run_folder` | the folder of a task, and the one of a single run in it |
-//! | `leftovers` | ends what an earlier server process has left behind |
+//! | `orphans` | ends what an earlier server process has left behind |
 //! | `system` | what `/proc` says about processes |
 //! | `linux` | the system calls that only Linux has |
 
 mod command;
 mod disk;
+mod exit_reason;
 mod group;
 mod handle;
 mod input;
-mod keeper;
-mod last_words;
+mod launch_request;
 mod launcher;
-mod leftovers;
 mod lines;
 mod linux;
 mod memory;
-mod order;
+mod orphans;
+mod reaper;
 mod run_folder;
 mod system;
 mod task_folder;

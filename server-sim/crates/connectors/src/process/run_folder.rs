@@ -1,6 +1,6 @@
 //! The folder of one run of a program: gone with it.
 
-use super::system::{self, Seen};
+use super::system::{self, ProcessInfo};
 use rustix::process::Pid;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
@@ -58,7 +58,8 @@ impl RunFolder {
 
     /// Notes which program runs here, and for which part of the task.
     pub fn record(&self, pid: Pid, part: Option<&str>) -> io::Result<()> {
-        let process = Seen::of(pid).ok_or_else(|| io::Error::other("/proc does not show the new process"))?;
+        let process =
+            ProcessInfo::of(pid).ok_or_else(|| io::Error::other("/proc does not show the new process"))?;
         let mut file =
             OpenOptions::new().write(true).create_new(true).mode(0o600).open(self.path.join(PROCESS))?;
         let (started, boot, part) = (process.started, system::boot()?, part.unwrap_or_default());

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 /// Longest time that the end of killed processes takes, unless a disk or a network file system holds them.
-pub(super) const KILLED_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delays between checks whether processes have exited.
 pub(super) const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
@@ -20,7 +20,7 @@ pub(super) const FOLDER_VARIABLES: [&str; 3] = ["HOME", "TMPDIR", "AIRBYTE_STAGI
 
 /// A process at the moment of a look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct ProcessInfo {
     pub pid: Pid,
     /// The number of the process that began its session. A program begins one, and its children stay in it unless they leave.
     pub session: i32,
@@ -30,23 +30,28 @@ pub(super) struct Seen {
     pub is_dead: bool,
 }
 
-impl Seen {
+impl ProcessInfo {
     /// The process with this number; `None` if there is none.
-    pub fn of(pid: Pid) -> Option<Seen> {
-        Seen::parse(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    pub fn of(pid: Pid) -> Option<ProcessInfo> {
+        ProcessInfo::parse(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
     #[cfg(target_os = "linux")]
-    fn parse(pid: Pid, text: &str) -> Option<Seen> {
+    fn parse(pid: Pid, text: &str) -> Option<ProcessInfo> {
         use procfs::FromRead as _;
         let stat = procfs::process::Stat::from_read(text.as_bytes()).ok()?;
         let is_dead = matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1;
         // The session is -1 while the kernel releases a process.
-        (stat.session >= 0).then_some(Seen { pid, session: stat.session, started: stat.starttime, is_dead })
+        (stat.session >= 0).then_some(ProcessInfo {
+            pid,
+            session: stat.session,
+            started: stat.starttime,
+            is_dead,
+        })
     }
 
     #[cfg(not(target_os = "linux"))]
-    fn parse(_: Pid, _: &str) -> Option<Seen> {
+    fn parse(_: Pid, _: &str) -> Option<ProcessInfo> {
         None
     }
 
@@ -54,19 +59,19 @@ impl Seen {
     ///
     /// # Errors
     /// `/proc` cannot be read.
-    pub fn all() -> io::Result<Vec<Seen>> {
+    pub fn all() -> io::Result<Vec<ProcessInfo>> {
         let mut found = Vec::new();
         for entry in fs::read_dir("/proc")? {
             let name = entry?.file_name();
             let pid = name.to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw);
-            found.extend(pid.and_then(Seen::of).filter(|process| !process.is_dead));
+            found.extend(pid.and_then(ProcessInfo::of).filter(|process| !process.is_dead));
         }
         Ok(found)
     }
 
     /// Whether it still runs: this one, and not another one with its number.
     pub fn is_alive(&self) -> bool {
-        Seen::of(self.pid).is_some_and(|now| now.started == self.started && !now.is_dead)
+        ProcessInfo::of(self.pid).is_some_and(|now| now.started == self.started && !now.is_dead)
     }
 
     /// Whether it, or a process it descends from, was started as a connector in one of these folders.
@@ -98,13 +103,13 @@ fn is_below(path: &Path, folders: &[impl AsRef<Path>]) -> bool {
 ///
 /// # Errors
 /// `/proc` cannot be read; a process does not end although it was killed.
-pub(super) fn kill_all(belongs: impl Fn(&Seen, &[Seen]) -> bool) -> io::Result<()> {
-    let deadline = Instant::now() + KILLED_WITHIN;
+pub(super) fn kill_all(belongs: impl Fn(&ProcessInfo, &[ProcessInfo]) -> bool) -> io::Result<()> {
+    let deadline = Instant::now() + KILL_TIMEOUT;
     let mut backoff = POLL_BACKOFF;
-    let mut left: Vec<Seen> = Vec::new();
+    let mut left: Vec<ProcessInfo> = Vec::new();
     loop {
-        let all = Seen::all()?;
-        left.retain(Seen::is_alive);
+        let all = ProcessInfo::all()?;
+        left.retain(ProcessInfo::is_alive);
         for process in &all {
             if !left.contains(process) && belongs(process, &all) {
                 left.push(*process);
@@ -118,7 +123,7 @@ pub(super) fn kill_all(belongs: impl Fn(&Seen, &[Seen]) -> bool) -> io::Result<(
             );
             return Err(io::Error::new(io::ErrorKind::TimedOut, text));
         }
-        left.iter().for_each(Seen::kill);
+        left.iter().for_each(ProcessInfo::kill);
         thread::sleep(backoff.next_delay());
     }
 }
@@ -140,18 +145,21 @@ mod tests {
     fn names_with_brackets_do_not_shift_the_fields() {
         let pid = Pid::INIT;
         let numbers: Vec<String> = (4..=52).map(|field| field.to_string()).collect();
-        let stat = |state| Seen::parse(pid, &format!("1 (a) b (c)) {state} {}", numbers.join(" ")));
-        assert_eq!(stat("S"), Some(Seen { pid, session: 6, started: 22, is_dead: false }));
+        let stat = |state| ProcessInfo::parse(pid, &format!("1 (a) b (c)) {state} {}", numbers.join(" ")));
+        assert_eq!(stat("S"), Some(ProcessInfo { pid, session: 6, started: 22, is_dead: false }));
         assert!(!stat("Z").unwrap().is_dead, "its other threads go on");
-        assert_eq!(Seen::parse(pid, "1 (a"), None);
-        assert_eq!(Seen::parse(pid, "1 (a) S 1"), None);
+        assert_eq!(ProcessInfo::parse(pid, "1 (a"), None);
+        assert_eq!(ProcessInfo::parse(pid, "1 (a) S 1"), None);
     }
 
     #[test]
     fn this_process_is_seen_with_its_environment() {
-        let me = Seen::of(rustix::process::getpid()).unwrap();
-        assert!(me.is_alive() && Seen::all().unwrap().contains(&me));
-        assert!(!Seen { started: me.started + 1, ..me }.is_alive(), "another one with the same number");
+        let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
+        assert!(me.is_alive() && ProcessInfo::all().unwrap().contains(&me));
+        assert!(
+            !ProcessInfo { started: me.started + 1, ..me }.is_alive(),
+            "another one with the same number"
+        );
         let home = std::env::var_os("HOME").unwrap();
         assert!(me.was_started_below(&[&home]));
         assert!(!me.was_started_below(&[Path::new(&home).join("deeper")]));

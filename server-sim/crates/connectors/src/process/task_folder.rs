@@ -1,6 +1,6 @@
 //! The folder of one task.
 
-use super::leftovers::{self, Runs};
+use super::orphans::{self, Runs};
 use super::run_folder::{RUNS, create_private};
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write as _};
@@ -74,7 +74,7 @@ impl TaskFolder {
     /// `TimedOut` if a killed process does not end within 10 seconds, and whatever the disk says.
     pub async fn end_leftovers(&self) -> io::Result<()> {
         let folder = self.clone();
-        blocking(move || leftovers::end(folder.runs())).await
+        blocking(move || orphans::end(folder.runs())).await
     }
 
     /// Writes a file that only this user can read, whole or not at all, over the one that had its name.
@@ -101,7 +101,7 @@ impl TaskFolder {
     pub async fn remove(self) -> io::Result<()> {
         blocking(move || {
             let folder = if self.part.is_some() { self.files() } else { self.path.to_path_buf() };
-            leftovers::remove(self.runs(), &folder)
+            orphans::remove(self.runs(), &folder)
         })
         .await
     }

@@ -28,29 +28,29 @@ use std::collections::BTreeSet;
 /// Secrets that an error names.
 const MAX_NAMES: usize = 10;
 /// Levels and places of a specification that are looked at; it may refer to itself.
-const DEEPEST: usize = 24;
-const MAX_PLACES: usize = 50_000;
+const MAX_SPEC_DEPTH: usize = 24;
+const MAX_SPEC_NODES: usize = 50_000;
 /// Stands for every member and every element.
 const ANY: &str = "*";
 /// Members that hold a secret unless the specification says something about them.
-const TELLING: [&str; 8] =
+const SECRET_FIELD_NAMES: [&str; 8] =
     ["password", "passwd", "passphrase", "secret", "token", "apikey", "privatekey", "accesskey"];
 
 /// Where in a configuration its secrets are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SecretPlaces {
+pub struct SecretPaths {
     /// Paths of names.
     paths: BTreeSet<Vec<String>>,
     /// Names that the specification knows, secret or not.
     described: BTreeSet<String>,
 }
 
-impl SecretPlaces {
+impl SecretPaths {
     /// The places that a specification, a JSON Schema, marks as secret.
-    pub fn of(specification: &Value) -> SecretPlaces {
-        let mut places = SecretPlaces::default();
-        let mut budget = MAX_PLACES;
-        places.collect(specification, specification, &mut Vec::new(), DEEPEST, &mut budget);
+    pub fn of(specification: &Value) -> SecretPaths {
+        let mut places = SecretPaths::default();
+        let mut budget = MAX_SPEC_NODES;
+        places.collect(specification, specification, &mut Vec::new(), MAX_SPEC_DEPTH, &mut budget);
         places
     }
 
@@ -279,7 +279,7 @@ fn named(places: &[String]) -> String {
 fn tells(name: &str) -> bool {
     let plain: String =
         name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
-    TELLING.iter().any(|word| plain.ends_with(word))
+    SECRET_FIELD_NAMES.iter().any(|word| plain.ends_with(word))
 }
 
 /// All texts that a secret value has.
@@ -311,6 +311,10 @@ fn in_urls(text: &str, found: &mut BTreeSet<String>) {
         found.insert(password.to_owned());
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SecretPaths`")]
+pub type SecretPlaces = SecretPaths;
 
 #[cfg(test)]
 mod tests;

@@ -12,9 +12,9 @@ fn members(value: Value) -> Members {
     }
 }
 
-fn places() -> SecretPlaces {
+fn places() -> SecretPaths {
     let token = json!({"type": "string", "airbyte_secret": true});
-    SecretPlaces::of(&json!({
+    SecretPaths::of(&json!({
         "definitions": {"key": {"properties": {"pem": {"writeOnly": true}, "next": {"$ref": "#/definitions/key"}}}},
         "properties": {
             "host": {"type": "string"},
@@ -63,7 +63,7 @@ fn what_the_specification_marks_is_masked_wherever_it_is() {
 #[test]
 fn places_outlive_their_specification() {
     let stored = serde_json::to_string(&places()).unwrap();
-    assert_eq!(serde_json::from_str::<SecretPlaces>(&stored).unwrap(), places());
+    assert_eq!(serde_json::from_str::<SecretPaths>(&stored).unwrap(), places());
 }
 
 fn old() -> Members {
@@ -144,7 +144,7 @@ fn a_change_that_brings_all_secrets_is_made() {
 /// After an upgrade of the program its specification marks other members.
 #[test]
 fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
-    let (before, now) = (places(), SecretPlaces::of(&json!({"properties": {"password": {}, "host": {}}})));
+    let (before, now) = (places(), SecretPaths::of(&json!({"properties": {"password": {}, "host": {}}})));
     let seen = before.masked(&old());
     assert_eq!(now.change(&old(), &seen, seen.clone()), Ok(old()));
     let error = now.change(&old(), &seen, members(json!({"host": "evil"}))).unwrap_err();
@@ -160,7 +160,7 @@ fn a_secret_in_place_of_the_object_that_holds_it_is_masked() {
     let expected = format!("'{MASK}' is not of type 'object'");
     assert_eq!(places().secrets(&members(wrong)).mask(refusal), expected);
     // Every member may be an object with a password, except those that are described.
-    let places = SecretPlaces::of(&json!({
+    let places = SecretPaths::of(&json!({
         "properties": {"host": {"type": "string"}},
         "additionalProperties": {"properties": {"password": {"airbyte_secret": true}}},
     }));
@@ -178,7 +178,7 @@ fn a_new_configuration_has_no_masks() {
 }
 
 fn secrets(secret: &str) -> Secrets {
-    let places = SecretPlaces::of(&json!({"properties": {"p": {"airbyte_secret": true}}}));
+    let places = SecretPaths::of(&json!({"properties": {"p": {"airbyte_secret": true}}}));
     places.secrets(&members(json!({"p": secret})))
 }
 
@@ -273,7 +273,7 @@ fn ordinary_words_are_left_though_short_secrets_look_like_them() {
 
 #[test]
 fn overlapping_secrets_leave_nothing_of_each_other() {
-    let places = SecretPlaces::of(&json!({"additionalProperties": {"airbyte_secret": true}}));
+    let places = SecretPaths::of(&json!({"additionalProperties": {"airbyte_secret": true}}));
     let secrets = places.secrets(&members(json!({"a": "hunter", "b": "hunter2", "c": "er2020"})));
     assert_eq!(secrets.mask("x hunter2020 y"), format!("x {MASK} y"));
     let more = secrets.and(&places.secrets(&members(json!({"a": "new"}))));

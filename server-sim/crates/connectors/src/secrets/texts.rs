@@ -10,15 +10,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// Shorter secrets are left in texts: masking each "1" of a log would hide the log and tell the secret.
-const SHORTEST: usize = 3;
+const MIN_SECRET_BYTES: usize = 3;
 /// Shortest line of a secret of several lines that is masked by itself.
-const SHORTEST_LINE: usize = 8;
+const MIN_LINE_BYTES: usize = 8;
 /// Bytes of the shortest secret that is looked for in base64 and hex. Less of them looks like an ordinary word or number.
-const SHORTEST_CHANGED: usize = 5;
+const MIN_ENCODED_SECRET_BYTES: usize = 5;
 /// Most bytes that are looked for. The newest secrets come first; a service account's key with all its forms has 100 KB.
 const MAX_BYTES: usize = 512 << 10;
 /// Encodings around each other that are seen through, as of a URL in JSON.
-const LAYERS: usize = 2;
+const MAX_ENCODING_LAYERS: usize = 2;
 
 /// Secrets, however a text holds them. Cheap to clone.
 #[derive(Clone, Default)]
@@ -51,11 +51,11 @@ impl Secrets {
             is_new
         };
         let whole = || plain.iter().map(|secret| secret.trim());
-        let lines = whole().flat_map(str::lines).map(str::trim).filter(|line| line.len() >= SHORTEST_LINE);
-        let texts = whole().filter(|text| text.chars().count() >= SHORTEST).chain(lines);
+        let lines = whole().flat_map(str::lines).map(str::trim).filter(|line| line.len() >= MIN_LINE_BYTES);
+        let texts = whole().filter(|text| text.chars().count() >= MIN_SECRET_BYTES).chain(lines);
         let mut forms: Vec<Vec<u8>> = texts.flat_map(encoded::plain).filter(&mut is_new).collect();
         let first_changed = forms.len();
-        let long = whole().filter(|text| text.len() >= SHORTEST_CHANGED);
+        let long = whole().filter(|text| text.len() >= MIN_ENCODED_SECRET_BYTES);
         forms.extend(long.flat_map(encoded::changed).filter(&mut is_new));
         // The other kinds take many times the memory. This one fails above 2^31 states only.
         let automaton = AhoCorasick::builder().kind(Some(AhoCorasickKind::ContiguousNFA)).build(&forms);
@@ -78,7 +78,7 @@ impl Secrets {
     /// text.
     pub fn mask<'a>(&self, text: &'a str) -> Cow<'a, str> {
         let mut found = Vec::new();
-        self.find(text.as_bytes(), LAYERS, &|place| place, &mut found);
+        self.find(text.as_bytes(), MAX_ENCODING_LAYERS, &|place| place, &mut found);
         if found.is_empty() {
             return Cow::Borrowed(text);
         }

@@ -3,7 +3,7 @@
 //! Typed destinations write what is declared and drop the rest without an error, so every record is held against what was
 //! declared. Types only ever widen: a number beside integers makes numbers, a mix of anything else makes texts, which hold all.
 
-use super::members::{Malformed, elements, members};
+use super::json_fields::{Malformed, elements, members};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
@@ -11,9 +11,9 @@ use std::collections::HashMap;
 /// Most members of a record. Beyond it names are data, and no table has so many columns.
 pub(super) const MAX_COLUMNS: usize = 1000;
 /// Most members of an object inside a record that are declared one by one.
-const MAX_MEMBERS: usize = 200;
+const MAX_NESTED_FIELDS: usize = 200;
 /// Levels of objects and arrays inside a record that are declared member by member.
-const LEVELS: u32 = 6;
+const MAX_DECLARED_DEPTH: u32 = 6;
 
 /// What a member holds besides null.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -111,7 +111,7 @@ impl Columns {
 
     /// Declares the members of an object, which is valid JSON, but not `own`.
     pub(super) fn learn(&mut self, object: &str, own: &str) {
-        self.widen(object, Some(own), LEVELS);
+        self.widen(object, Some(own), MAX_DECLARED_DEPTH);
     }
 
     fn widen(&mut self, object: &str, own: Option<&str>, levels: u32) {
@@ -163,7 +163,7 @@ impl Type {
             b'{' => {
                 let mut columns = Columns::default();
                 columns.widen(value, None, levels - 1);
-                if columns.len() > MAX_MEMBERS { Type::AnyObject } else { Type::Object(columns) }
+                if columns.len() > MAX_NESTED_FIELDS { Type::AnyObject } else { Type::Object(columns) }
             }
             b'[' if levels == 0 => Type::AnyArray,
             b'[' => {
@@ -206,7 +206,7 @@ impl Type {
             }
             (Type::Object(columns), Some(b'{')) => {
                 columns.widen(value, None, levels.saturating_sub(1));
-                if columns.len() > MAX_MEMBERS {
+                if columns.len() > MAX_NESTED_FIELDS {
                     *self = Type::AnyObject;
                 }
             }
@@ -335,11 +335,11 @@ mod tests {
             format!("{{\"by\":{{{}}}}}", members.join(","))
         };
         let any = json!({"by": {"type": ["null", "object"], "additionalProperties": true}});
-        assert_eq!(types(&[&object(MAX_MEMBERS + 1)]), any);
-        assert_eq!(types(&[&object(1), &object(MAX_MEMBERS + 1), &object(1)]), any);
-        assert_ne!(types(&[&object(MAX_MEMBERS)]), any);
+        assert_eq!(types(&[&object(MAX_NESTED_FIELDS + 1)]), any);
+        assert_eq!(types(&[&object(1), &object(MAX_NESTED_FIELDS + 1), &object(1)]), any);
+        assert_ne!(types(&[&object(MAX_NESTED_FIELDS)]), any);
         let deep = format!("{}1{}", r#"{"a":"#.repeat(50), "}".repeat(50));
-        assert_eq!(types(&[&deep]).to_string().matches("properties").count(), LEVELS as usize);
+        assert_eq!(types(&[&deep]).to_string().matches("properties").count(), MAX_DECLARED_DEPTH as usize);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! What the sinks of a store have delivered, for a log that may have lost its end.
 
-use super::ledger::Offsets;
 use super::offsets::key;
+use super::pending_states::Offsets;
 use hstream_store::{Lsn, MetaStore, ShardId, StoreError};
-use hstream_task::saved;
+use hstream_task::checkpoint;
 
 /// The last batch of each shard that the sink has delivered whose task keeps what it has under this prefix.
 ///
@@ -13,7 +13,7 @@ use hstream_task::saved;
 /// # Errors
 /// What the store reports.
 pub async fn delivered(meta: &dyn MetaStore, task: &str) -> Result<Vec<(ShardId, Lsn)>, StoreError> {
-    let stored = match saved::list(meta, task, &key("")).await {
+    let stored = match checkpoint::list(meta, task, &key("")).await {
         // The next run of the sink reports it.
         Err(StoreError::Corrupt(_)) => return Ok(Vec::new()),
         stored => stored?,

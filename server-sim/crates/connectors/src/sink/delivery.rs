@@ -1,12 +1,12 @@
 //! A stream on its way to its destination, whose processes come and go.
 
+use super::batch_cursor::BatchCursor;
 use super::columns::Columns;
-use super::feed::Fed;
-use super::outlet::Outlet;
-use super::pace::{FIRST_SAMPLE, Pace};
+use super::feed::FeedEnd;
 use super::schema::Schema;
+use super::schema_throttle::{FIRST_SAMPLE_RECORDS, SchemaThrottle};
 use super::session::session;
-use super::unpacked::Unpacked;
+use super::stream_context::StreamContext;
 use super::waits::Wait;
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
@@ -17,11 +17,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long the first records are waited for that come behind the very first.
-const MOMENT: Duration = Duration::from_secs(1);
+const SAMPLE_LINGER: Duration = Duration::from_secs(1);
 /// Longest look at records before a start.
-const LONGEST_LOOK: Duration = Duration::from_secs(10);
+const MAX_SAMPLE_TIME: Duration = Duration::from_secs(10);
 
-impl Outlet {
+impl StreamContext {
     /// Delivers the stream until it is told to stop.
     ///
     /// # Errors
@@ -31,7 +31,7 @@ impl Outlet {
         if !schema.is_unknown() {
             schema.settle().map_err(Failure::lasting)?;
         }
-        let mut pace = Pace::default();
+        let mut throttle = SchemaThrottle::default();
         loop {
             // A process takes 100 MB: none runs before there is something to send.
             let mut shards = self.shards(IN_BULK)?;
@@ -42,22 +42,22 @@ impl Outlet {
             }
             self.waits(None);
             if schema.is_unknown() {
-                self.learn(&mut schema, FIRST_SAMPLE).await?;
+                self.learn(&mut schema, FIRST_SAMPLE_RECORDS).await?;
             }
             if self.stop.is_cancelled() {
                 return Ok(());
             }
             match session(self, &schema, shards).await? {
-                Fed::Stopped => return Ok(()),
-                Fed::Rotated | Fed::Refused => {
+                FeedEnd::Stopped => return Ok(()),
+                FeedEnd::Rotated | FeedEnd::Refused => {
                     let text = format!(
                         "stream {:?}: the input of the program has ended, another one goes on",
                         self.stream.name
                     );
                     self.run.log.line(Level::INFO, &text);
                 }
-                Fed::Undeclared => {
-                    let (pause, sample) = pace.grow(Instant::now());
+                FeedEnd::Undeclared => {
+                    let (pause, sample) = throttle.grow(Instant::now());
                     let text =
                         format!("stream {:?} has new members or types: the schema grows", self.stream.name);
                     self.run.log.line(Level::INFO, &text);
@@ -86,7 +86,7 @@ impl Outlet {
 
     /// The stream from behind what was confirmed.
     fn shards(&self, limits: ReadLimits) -> Result<Followers, Failure> {
-        let offsets = self.confirmed.ledger().offsets().clone();
+        let offsets = self.confirmed.pending_states().offsets().clone();
         let shards =
             self.stream.shards.iter().map(|shard| (shard.id, offsets.get(&shard.id).map(|at| at.next())));
         Followers::open(self.run.records.clone(), shards, limits).map_err(|error| self.unreadable(error))
@@ -110,10 +110,10 @@ impl Outlet {
         let mut shards = self.shards(IN_TURNS)?;
         let began = Instant::now();
         let (mut records, mut scratch) = (0, Vec::new());
-        while records < sample && began.elapsed() < LONGEST_LOOK && !self.stop.is_cancelled() {
+        while records < sample && began.elapsed() < MAX_SAMPLE_TIME && !self.stop.is_cancelled() {
             let found = match shards.try_next().await.map_err(|error| self.unreadable(error))? {
                 Some(found) => found,
-                None => match timeout_at(began + MOMENT, shards.ready()).await {
+                None => match timeout_at(began + SAMPLE_LINGER, shards.ready()).await {
                     Ok(ready) => {
                         ready.map_err(|error| self.unreadable(error))?;
                         continue;
@@ -123,7 +123,7 @@ impl Outlet {
             };
             let Found::Batch { shard, batch, skip } = found else { continue };
             // The feed will tell of it.
-            let Ok(mut batch) = Unpacked::open(shard, batch, skip).await else { continue };
+            let Ok(mut batch) = BatchCursor::open(shard, batch, skip).await else { continue };
             while records < sample
                 && let Some((_, record)) = batch.next()
             {

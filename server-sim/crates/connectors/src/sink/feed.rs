@@ -1,12 +1,12 @@
 //! What a destination gets: records, states between them, and a last word before the end of its input.
 
-use super::awaited::Awaited;
-use super::ledger::{Amount, Moved, Movement, Offsets, Reached, add};
+use super::batch_cursor::BatchCursor;
 use super::limits::Limits;
 use super::lines::Lines;
-use super::outlet::Outlet;
+use super::pending_states::{Amount, Offsets, ShardOffset, ShardProgress, StreamProgress, add};
 use super::schema::Schema;
-use super::unpacked::Unpacked;
+use super::stall_timer::StallTimer;
+use super::stream_context::StreamContext;
 use super::waits::{Next, Wait};
 use crate::airbyte::{Status, StreamName};
 use crate::process::Input;
@@ -17,17 +17,17 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
 
 /// Most bytes of lines that are written at once, one longer line aside.
-const MAX_AT_ONCE: usize = 256 * 1024;
+const MAX_WRITE_BYTES: usize = 256 * 1024;
 /// The same for a destination that is slow: what was begun has to be written to its end before the input can end.
-const LEAST_AT_ONCE: usize = 4 * 1024;
+const MIN_WRITE_BYTES: usize = 4 * 1024;
 /// Writes that take longer get smaller, and those that take a tenth of it larger.
-const SLOW: Duration = Duration::from_millis(100);
+const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// What an idle destination's pipe takes at once. Only what comes behind it shows how fast the destination reads.
 const PIPE_BYTES: usize = 64 * 1024;
 
 /// Why the input of a destination has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fed {
+pub(super) enum FeedEnd {
     /// The run was told to stop.
     Stopped,
     /// This process has had enough; another one goes on.
@@ -49,13 +49,13 @@ enum Filled {
 
 /// The records of a stream on their way into one process.
 pub(super) struct Feed<'a> {
-    outlet: &'a Outlet,
+    stream_context: &'a StreamContext,
     schema: &'a Schema,
-    awaited: &'a Awaited,
+    stall_timer: &'a StallTimer,
     limits: Limits,
     shards: Followers,
     lines: Lines,
-    batch: Option<Unpacked>,
+    batch: Option<BatchCursor>,
     buffer: Vec<u8>,
     /// Bytes of lines that are written at once.
     at_once: usize,
@@ -64,7 +64,7 @@ pub(super) struct Feed<'a> {
     /// How far each shard was sent.
     reached: Offsets,
     /// What was sent since the last state.
-    moved: Movement,
+    moved: StreamProgress,
     since_state: Sent,
     all: Sent,
     /// Since when there is no new record.
@@ -86,21 +86,26 @@ impl Sent {
 }
 
 impl<'a> Feed<'a> {
-    pub fn new(outlet: &'a Outlet, schema: &'a Schema, shards: Followers, awaited: &'a Awaited) -> Feed<'a> {
-        let settings = &outlet.run.settings;
+    pub fn new(
+        stream_context: &'a StreamContext,
+        schema: &'a Schema,
+        shards: Followers,
+        stall_timer: &'a StallTimer,
+    ) -> Feed<'a> {
+        let settings = &stream_context.run.settings;
         Feed {
-            outlet,
+            stream_context,
             schema,
-            awaited,
+            stall_timer,
             limits: Limits::new(&settings.state_every, &settings.rotate_after),
             shards,
-            lines: Lines::new(StreamName::new(&outlet.stream.name), schema),
+            lines: Lines::new(StreamName::new(&stream_context.stream.name), schema),
             batch: None,
             buffer: Vec::new(),
-            at_once: LEAST_AT_ONCE,
+            at_once: MIN_WRITE_BYTES,
             in_a_row: 0,
-            reached: outlet.confirmed.ledger().offsets().clone(),
-            moved: Movement::new(),
+            reached: stream_context.confirmed.pending_states().offsets().clone(),
+            moved: StreamProgress::new(),
             since_state: Sent::default(),
             all: Sent::default(),
             dry: None,
@@ -111,40 +116,40 @@ impl<'a> Feed<'a> {
     ///
     /// # Errors
     /// The stream cannot be read. The destination has got the end of its input all the same.
-    pub async fn run(mut self, input: &mut Input) -> Result<Fed, Failure> {
+    pub async fn run(mut self, input: &mut Input) -> Result<FeedEnd, Failure> {
         let fed = self.records(input).await;
-        if fed == Ok(Fed::Refused) {
+        if fed == Ok(FeedEnd::Refused) {
             return fed;
         }
         self.state();
         let status = if fed.is_ok() { Status::Complete } else { Status::Incomplete };
         self.lines.status(status, now_ms(), &mut self.buffer);
         // From here on it is waited for until it ends.
-        self.awaited.begins();
+        self.stall_timer.begins();
         let written = self.is_owner() && input.write(&self.buffer).await.is_ok();
         input.close().await;
-        if written { fed } else { fed.and(Ok(Fed::Refused)) }
+        if written { fed } else { fed.and(Ok(FeedEnd::Refused)) }
     }
 
-    async fn records(&mut self, input: &mut Input) -> Result<Fed, Failure> {
+    async fn records(&mut self, input: &mut Input) -> Result<FeedEnd, Failure> {
         loop {
             let filled = self.fill().await?;
             if self.state_due().is_some_and(|due| due <= Instant::now()) {
                 self.state();
             }
             if !self.buffer.is_empty() && !self.write(input).await {
-                return Ok(Fed::Refused);
+                return Ok(FeedEnd::Refused);
             }
-            if self.outlet.stop.is_cancelled() {
-                return Ok(Fed::Stopped);
+            if self.stream_context.stop.is_cancelled() {
+                return Ok(FeedEnd::Stopped);
             }
             if self.end_due().is_some_and(|due| due <= Instant::now()) {
-                return Ok(Fed::Rotated);
+                return Ok(FeedEnd::Rotated);
             }
             match filled {
                 Filled::Full => {}
                 Filled::Dry => self.wait().await?,
-                Filled::Undeclared => return Ok(Fed::Undeclared),
+                Filled::Undeclared => return Ok(FeedEnd::Undeclared),
             }
         }
     }
@@ -153,9 +158,9 @@ impl<'a> Feed<'a> {
     async fn fill(&mut self) -> Result<Filled, Failure> {
         while self.buffer.len() < self.at_once {
             let Some(batch) = &mut self.batch else {
-                match self.shards.try_next().await.map_err(|error| self.outlet.unreadable(error))? {
+                match self.shards.try_next().await.map_err(|error| self.stream_context.unreadable(error))? {
                     None => return Ok(Filled::Dry),
-                    Some(Found::Missing { shard, gap }) => self.outlet.missing(shard, gap).await,
+                    Some(Found::Missing { shard, gap }) => self.stream_context.missing(shard, gap).await,
                     Some(Found::Batch { shard, batch, skip }) => self.open(shard, batch, skip).await,
                 }
                 continue;
@@ -192,27 +197,27 @@ impl<'a> Feed<'a> {
     async fn open(&mut self, shard: ShardId, batch: StoredBatch, skip: u32) {
         let (lsn, records) = (batch.lsn, batch.records);
         let latest_ms = self.reached.get(&shard).map_or(0, |reached| reached.latest_ms);
-        match Unpacked::open(shard, batch, skip).await {
+        match BatchCursor::open(shard, batch, skip).await {
             Ok(mut batch) => {
                 batch.latest_ms = latest_ms.max(batch.time_ms);
                 self.lines.batch(shard, lsn, batch.time_ms, batch.latest_ms);
                 self.batch = Some(batch);
             }
             Err(why) => {
-                self.outlet.damaged(shard, lsn, records, &why).await;
-                let to = Reached { lsn, index: records.saturating_sub(1), whole: true, latest_ms };
+                self.stream_context.damaged(shard, lsn, records, &why).await;
+                let to = ShardOffset { lsn, index: records.saturating_sub(1), whole: true, latest_ms };
                 self.reached.insert(shard, to);
-                add(&mut self.moved, shard, Moved { to, amount: Amount::default() });
+                add(&mut self.moved, shard, ShardProgress { to, amount: Amount::default() });
             }
         }
     }
 
-    fn sent(&mut self, shard: ShardId, to: Reached, amount: Amount) {
+    fn sent(&mut self, shard: ShardId, to: ShardOffset, amount: Amount) {
         self.reached.insert(shard, to);
-        add(&mut self.moved, shard, Moved { to, amount });
+        add(&mut self.moved, shard, ShardProgress { to, amount });
         self.since_state.add(amount);
         self.all.add(amount);
-        self.outlet.sent_behind_state(self.since_state.amount.records);
+        self.stream_context.sent_behind_state(self.since_state.amount.records);
         self.dry = None;
     }
 
@@ -223,7 +228,7 @@ impl<'a> Feed<'a> {
 
     fn end_due(&self) -> Option<Instant> {
         let Sent { amount, began } = self.all;
-        Some(self.limits.end_due(amount, began?, self.dry, &self.outlet.confirmed.ledger()))
+        Some(self.limits.end_due(amount, began?, self.dry, &self.stream_context.confirmed.pending_states()))
     }
 
     /// Adds a state if there are records that it would cover.
@@ -232,32 +237,32 @@ impl<'a> Feed<'a> {
             return;
         }
         self.since_state = Sent::default();
-        self.outlet.sent_behind_state(0);
-        let mark = self.outlet.confirmed.ledger().send(std::mem::take(&mut self.moved));
+        self.stream_context.sent_behind_state(0);
+        let mark = self.stream_context.confirmed.pending_states().send(std::mem::take(&mut self.moved));
         self.lines.state(mark, &self.reached, &mut self.buffer);
     }
 
     /// Whether this node still owns the connector. To be asked right before anything leaves.
     fn is_owner(&self) -> bool {
-        self.outlet.run.claim.is_valid()
+        self.stream_context.run.claim.is_valid()
     }
 
     /// Writes the buffer; false if that is not possible any more.
     async fn write(&mut self, input: &mut Input) -> bool {
         let began = Instant::now();
-        self.awaited.begins();
+        self.stall_timer.begins();
         let written = self.is_owner() && input.write(&self.buffer).await.is_ok();
-        self.awaited.ends();
+        self.stall_timer.ends();
         self.in_a_row = self.in_a_row.saturating_add(self.buffer.len());
         self.buffer.clear();
         // A long line is rare.
-        self.buffer.shrink_to(2 * MAX_AT_ONCE);
+        self.buffer.shrink_to(2 * MAX_WRITE_BYTES);
         let took = began.elapsed();
-        if took > SLOW {
-            self.at_once = (self.at_once / 2).max(LEAST_AT_ONCE);
-        } else if took < SLOW / 10 && self.in_a_row > PIPE_BYTES && self.at_once < MAX_AT_ONCE {
-            self.at_once = (self.at_once * 2).min(MAX_AT_ONCE);
-            if self.at_once == MAX_AT_ONCE {
+        if took > SLOW_WRITE {
+            self.at_once = (self.at_once / 2).max(MIN_WRITE_BYTES);
+        } else if took < SLOW_WRITE / 10 && self.in_a_row > PIPE_BYTES && self.at_once < MAX_WRITE_BYTES {
+            self.at_once = (self.at_once * 2).min(MAX_WRITE_BYTES);
+            if self.at_once == MAX_WRITE_BYTES {
                 input.enlarge();
             }
         }
@@ -272,13 +277,13 @@ impl<'a> Feed<'a> {
         let due = [state, end].into_iter().flatten().min();
         let next = state.map(|due| (due, Next::State)).or_else(|| Some((end?, Next::End)));
         let next = next.map(|(due, next)| (SystemTime::now() + due.saturating_duration_since(now), next));
-        self.outlet.waits(Some(Wait::NoRecords(next)));
+        self.stream_context.waits(Some(Wait::NoRecords(next)));
         let ready = tokio::select! {
-            ready = self.shards.ready() => ready.map_err(|error| self.outlet.unreadable(error)),
-            () = self.outlet.stop.cancelled() => Ok(()),
+            ready = self.shards.ready() => ready.map_err(|error| self.stream_context.unreadable(error)),
+            () = self.stream_context.stop.cancelled() => Ok(()),
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Ok(()),
         };
-        self.outlet.waits(None);
+        self.stream_context.waits(None);
         ready
     }
 }

@@ -1,7 +1,7 @@
 //! The messages that a destination gets: RECORD, STATE and the status of its stream, one JSON object a line. Nothing else goes
 //! in, because some destinations break on it.
 
-use super::ledger::{Mark, Offsets};
+use super::pending_states::{Offsets, StateId};
 use super::schema::{DATA, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
 use crate::airbyte::write::{self, Json, put_line};
 use crate::airbyte::{Status, StreamName};
@@ -122,8 +122,8 @@ impl Lines {
     }
 
     /// Appends a state that covers every record before it.
-    pub fn state(&self, mark: Mark, offsets: &Offsets, out: &mut Vec<u8>) {
-        let Mark { run, state } = mark;
+    pub fn state(&self, mark: StateId, offsets: &Offsets, out: &mut Vec<u8>) {
+        let StateId { run, state } = mark;
         let mut text = format!(r#"{{"run":{run},"state":{state},"shards":{{"#);
         for (place, (shard, reached)) in offsets.iter().enumerate() {
             let comma = if place == 0 { "" } else { "," };
@@ -168,7 +168,7 @@ fn json_text(out: &mut Vec<u8>, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::super::columns::Columns;
-    use super::super::ledger::Reached;
+    use super::super::pending_states::ShardOffset;
     use super::*;
     use crate::settings;
     use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
@@ -241,11 +241,15 @@ mod tests {
     fn a_state_has_its_number_and_the_last_record_of_each_shard() {
         let schema = Schema::new(&settings::Schema::Learned, &[], Columns::default());
         let offsets = [
-            (7, Reached { lsn: 5, index: 3, whole: false, latest_ms: 0 }),
-            (8, Reached { lsn: 6, index: 0, whole: true, latest_ms: 0 }),
+            (7, ShardOffset { lsn: 5, index: 3, whole: false, latest_ms: 0 }),
+            (8, ShardOffset { lsn: 6, index: 0, whole: true, latest_ms: 0 }),
         ];
         let mut out = Vec::new();
-        Lines::new(StreamName::new("s"), &schema).state(Mark { run: 2, state: 9 }, &offsets.into(), &mut out);
+        Lines::new(StreamName::new("s"), &schema).state(
+            StateId { run: 2, state: 9 },
+            &offsets.into(),
+            &mut out,
+        );
         let message: Value = serde_json::from_slice(&out).unwrap();
         let state = json!({"run": 2, "state": 9, "shards": {"7": "7-5-3", "8": "8-6-0"}});
         assert_eq!(message["state"]["stream"]["stream_state"], state);

@@ -6,48 +6,48 @@
 //! | file | what |
 //! | --- | --- |
 //! | `delivery` | one stream: waits for records, learns their schema, lets one process follow the other |
-//! | `outlet` | what these processes share, and what is told of the stream |
+//! | `stream_context` | what these processes share, and what is told of the stream |
 //! | `session` | one process, from its start to its end |
-//! | `named` | the streams that the settings name |
+//! | `stream_selection` | the streams that the settings name |
 //! | `rejected` | records that the destination does not take |
-//! | `feed`, `echoes` | what goes in; what comes out |
-//! | `ledger` | the states that were sent, and how far their echoes confirm them |
+//! | `feed`, `state_acks` | what goes in; what comes out |
+//! | `pending_states` | the states that were sent, and how far their echoes confirm them |
 //! | `offsets`, `delivered` | the same in the metadata store; that of all sinks when a node starts |
-//! | `unpacked` | a batch whose records go out one after the other |
+//! | `batch_cursor` | a batch whose records go out one after the other |
 //! | `lines` | the lines that the destination gets |
-//! | `schema`, `columns`, `members` | what the destination is told about records; what they have; their text |
-//! | `limits`, `pace`, `awaited` | when states, new processes and new schemas are due; when a destination has stalled |
+//! | `schema`, `columns`, `json_fields` | what the destination is told about records; what they have; their text |
+//! | `limits`, `schema_throttle`, `stall_timer` | when states, new processes and new schemas are due; when a destination has stalled |
 //! | `waits` | what is told of a sink that sends nothing |
 
-mod awaited;
+mod batch_cursor;
 mod columns;
 mod delivered;
 mod delivery;
-mod echoes;
 mod feed;
-mod ledger;
+mod json_fields;
 mod limits;
 mod lines;
-mod members;
-mod named;
 mod offsets;
-mod outlet;
-mod pace;
+mod pending_states;
 mod rejected;
 mod schema;
+mod schema_throttle;
 mod session;
+mod stall_timer;
+mod state_acks;
+mod stream_context;
+mod stream_selection;
 #[cfg(test)]
 mod tests;
-mod unpacked;
 mod waits;
 
 pub use delivered::delivered;
-pub use named::{MAX_STREAMS, objection};
 pub use offsets::begin;
+pub use stream_selection::{MAX_STREAMS, objection};
 
 use super::run::{End, Failure, Run};
-use outlet::{Outlet, Shared};
 use std::sync::Arc;
+use stream_context::{SinkContext, StreamContext};
 use tokio::task::JoinSet;
 
 #[doc(hidden)]
@@ -62,19 +62,21 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     let run = Arc::new(run);
     let names = &run.settings.streams;
     if names.len() > MAX_STREAMS {
-        return Err(Failure::lasting(named::too_many()));
+        return Err(Failure::lasting(stream_selection::too_many()));
     }
-    let reach = run.take_over().await?;
+    let fencing = run.take_over().await?;
     begin(&run.saved, &*run.records, &run.streams, &run.settings).await?;
     let stop = run.stop.child_token();
-    let shared = Shared::new(&run, reach);
+    let shared = SinkContext::new(&run, fencing);
     let mut streams = JoinSet::new();
     for (place, name) in names.iter().enumerate() {
         let folder = run.folder.part(&format!("stream-{place}")).await;
         let folder =
             folder.map_err(|error| Failure::passing(format!("the folder of the connector: {error}")))?;
         let (run, name, stop, shared) = (run.clone(), name.clone(), stop.clone(), shared.clone());
-        streams.spawn(async move { Outlet::open(run, &name, stop, folder, shared).await?.deliver().await });
+        streams.spawn(
+            async move { StreamContext::open(run, &name, stop, folder, shared).await?.deliver().await },
+        );
     }
     let mut end = Ok(End::Stopped);
     while let Some(ended) = streams.join_next().await {

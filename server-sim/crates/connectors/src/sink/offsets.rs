@@ -1,20 +1,20 @@
 //! Where a stream goes on: the offsets that destinations have confirmed, kept for the next run.
 
-use super::ledger::{Ledger, Movement, Offsets, Reached};
+use super::pending_states::{Offsets, PendingStates, ShardOffset, StreamProgress};
 use crate::run::Failure;
 use crate::settings::{Begin, Settings};
 use bytes::Bytes;
 use hstream_store::{LogStore, ReadLimits, StoreError};
 use hstream_streams::stream::{Stream, Streams};
-use hstream_task::{Progress, Saved};
+use hstream_task::{CheckpointStore, Progress};
 use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 /// Time between two writes. Destinations may confirm a thousand times a second.
-const PAUSE: Duration = Duration::from_millis(100);
-const ONE: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
 
 pub(super) fn key(stream: &str) -> String {
     format!("offsets/{stream}")
@@ -27,7 +27,7 @@ pub(super) fn key(stream: &str) -> String {
 /// # Errors
 /// What the stores report.
 pub async fn begin(
-    saved: &Saved,
+    saved: &CheckpointStore,
     log: &dyn LogStore,
     streams: &Streams,
     settings: &Settings,
@@ -54,7 +54,7 @@ async fn ends(log: &dyn LogStore, stream: &Stream) -> Result<Offsets, StoreError
     log.catch_up(&shards).await?;
     shards
         .into_iter()
-        .map(|shard| Ok((shard, Reached { lsn: log.tail(shard)?, index: 0, whole: true, latest_ms: 0 })))
+        .map(|shard| Ok((shard, ShardOffset { lsn: log.tail(shard)?, index: 0, whole: true, latest_ms: 0 })))
         .collect()
 }
 
@@ -62,7 +62,11 @@ async fn ends(log: &dyn LogStore, stream: &Stream) -> Result<Offsets, StoreError
 ///
 /// # Errors
 /// What the store reports.
-pub(super) async fn load(saved: &Saved, log: &dyn LogStore, stream: &Stream) -> Result<Offsets, Failure> {
+pub(super) async fn load(
+    saved: &CheckpointStore,
+    log: &dyn LogStore,
+    stream: &Stream,
+) -> Result<Offsets, Failure> {
     let Some(stored) = saved.get(&key(&stream.name)).await? else { return Ok(Offsets::new()) };
     let mut offsets: Offsets = serde_json::from_slice(&stored).map_err(|error| {
         Failure::lasting(format!(
@@ -74,7 +78,7 @@ pub(super) async fn load(saved: &Saved, log: &dyn LogStore, stream: &Stream) -> 
     offsets.retain(|shard, _| stream.shard(*shard).is_some());
     for (shard, reached) in offsets.iter_mut().filter(|(_, reached)| reached.latest_ms == 0) {
         // Release 0.6 did not keep it. Its times never stepped back: the last one was the highest.
-        let chunk = log.read(*shard, reached.lsn, ONE).await?;
+        let chunk = log.read(*shard, reached.lsn, ONE_BATCH).await?;
         let last = chunk.batches.first().filter(|batch| batch.lsn == reached.lsn);
         reached.latest_ms = last.map_or(0, |batch| batch.time_ms);
     }
@@ -90,17 +94,17 @@ fn change(stream: &str, offsets: &Offsets) -> Vec<(String, Bytes)> {
 /// The ledger of a stream, written down as it moves.
 #[derive(Debug)]
 pub(super) struct Confirmed {
-    ledger: Mutex<Ledger>,
+    pending_states: Mutex<PendingStates>,
     moved: Notify,
 }
 
 impl Confirmed {
-    pub fn new(ledger: Ledger) -> Confirmed {
-        Confirmed { ledger: Mutex::new(ledger), moved: Notify::new() }
+    pub fn new(pending_states: PendingStates) -> Confirmed {
+        Confirmed { pending_states: Mutex::new(pending_states), moved: Notify::new() }
     }
 
-    pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock()
+    pub fn pending_states(&self) -> MutexGuard<'_, PendingStates> {
+        self.pending_states.lock()
     }
 
     /// The ledger has moved.
@@ -114,7 +118,7 @@ impl Confirmed {
     /// The offsets cannot be written: another node owns the connector, or the store fails for a minute.
     pub async fn keep(
         &self,
-        saved: &Saved,
+        saved: &CheckpointStore,
         stream: &Stream,
         progress: &Progress,
         end: impl Future<Output = ()>,
@@ -131,20 +135,25 @@ impl Confirmed {
             }
             tokio::select! {
                 () = &mut end => return self.save(saved, stream, progress).await,
-                () = sleep(PAUSE) => {}
+                () = sleep(SAVE_INTERVAL) => {}
             }
         }
     }
 
-    async fn save(&self, saved: &Saved, stream: &Stream, progress: &Progress) -> Result<(), Failure> {
-        let (offsets, moved): (Offsets, Movement) = {
-            let mut ledger = self.ledger();
-            (ledger.offsets().clone(), ledger.take_unsaved())
+    async fn save(
+        &self,
+        saved: &CheckpointStore,
+        stream: &Stream,
+        progress: &Progress,
+    ) -> Result<(), Failure> {
+        let (offsets, moved): (Offsets, StreamProgress) = {
+            let mut pending_states = self.pending_states();
+            (pending_states.offsets().clone(), pending_states.take_unsaved())
         };
         if moved.is_empty() {
             return Ok(());
         }
-        saved.put_patiently(change(&stream.name, &offsets)).await?;
+        saved.put_with_retry(change(&stream.name, &offsets)).await?;
         for (shard, moved) in moved {
             let last = moved.to.record(shard);
             progress.confirmed(&stream.name, &last, moved.amount.records, moved.amount.bytes);

@@ -1,9 +1,9 @@
 //! Records that a destination does not take and names one by one: the error stream gets them, and the rest goes on.
 
-use super::outlet::Outlet;
-use super::unpacked::Unpacked;
+use super::batch_cursor::BatchCursor;
+use super::stream_context::StreamContext;
 use crate::airbyte::Rejected;
-use crate::notes::{self, Note};
+use crate::error_stream::{self, ErrorEntry};
 use crate::run::Failure;
 use crate::task_log::Level;
 use hstream_records::content::Content;
@@ -17,9 +17,9 @@ pub(super) const MAX_WAITING: usize = 1000;
 const MAX_BYTES: usize = 1 << 20;
 /// Characters of a reason that are kept.
 const MAX_CHARS: usize = 1000;
-const ONE: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
+const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
 
-impl Outlet {
+impl StreamContext {
     /// Writes these records into the error stream and returns once they are durable there. To be called before a state counts
     /// that covers them.
     ///
@@ -39,7 +39,7 @@ impl Outlet {
                     "the destination rejects the record {record}, which it was never sent"
                 )));
             }
-            let mut note = Note::new();
+            let mut note = ErrorEntry::new();
             note.insert("stream".to_owned(), json!(self.stream.name));
             note.insert("record".to_owned(), json!(record.to_string()));
             note.insert("detail".to_owned(), json!(reason(&why)));
@@ -57,14 +57,19 @@ impl Outlet {
     }
 
     /// Repeats a record in its note, if the log still has it. Returns how long it is. `batch` is the one of the record before.
-    async fn repeat(&self, record: &RecordId, batch: &mut Option<Unpacked>, note: &mut Note) -> usize {
+    async fn repeat(
+        &self,
+        record: &RecordId,
+        batch: &mut Option<BatchCursor>,
+        note: &mut ErrorEntry,
+    ) -> usize {
         let RecordId { shard_id, batch_id, batch_index } = *record;
         if batch.as_ref().is_none_or(|batch| (batch.shard, batch.lsn) != (shard_id, batch_id)) {
-            let chunk = self.run.records.read(shard_id, batch_id, ONE).await.ok();
+            let chunk = self.run.records.read(shard_id, batch_id, ONE_BATCH).await.ok();
             let stored =
                 chunk.and_then(|chunk| chunk.batches.into_iter().find(|batch| batch.lsn == batch_id));
             *batch = match stored {
-                Some(stored) => Unpacked::open(shard_id, stored, 0).await.ok(),
+                Some(stored) => BatchCursor::open(shard_id, stored, 0).await.ok(),
                 None => None,
             };
         }
@@ -74,7 +79,7 @@ impl Outlet {
             Content::Object(text) | Content::Text(text) => text.as_bytes(),
             Content::Binary(bytes) => bytes,
         };
-        notes::repeat(note, content);
+        error_stream::repeat(note, content);
         content.len()
     }
 }

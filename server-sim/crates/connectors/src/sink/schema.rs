@@ -1,7 +1,7 @@
 //! What a destination is told about the records of a stream.
 
 use super::columns::{Columns, MAX_COLUMNS};
-use super::members::{Malformed, is_portable, members};
+use super::json_fields::{Malformed, is_portable, members};
 use crate::settings;
 use hstream_records::content::Content;
 use serde_json::{Map, Value, json};

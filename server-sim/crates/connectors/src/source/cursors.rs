@@ -1,8 +1,8 @@
 //! The cursors that the user of a connector names. Sources of databases leave that choice to their users.
 
 use crate::airbyte::{ConfiguredCatalog, SyncMode};
-use crate::near::list;
 use crate::settings::Cursor;
+use crate::suggestions::list;
 use std::collections::BTreeMap;
 
 /// Has streams read on from their cursor, where the source lets the user choose one. Returns these by the source's names.

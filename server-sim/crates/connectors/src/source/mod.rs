@@ -7,34 +7,34 @@
 //! | --- | --- |
 //! | `plan` | what is read, and from where |
 //! | `cursors` | where the user says by what a stream is read on |
-//! | `kept` | what the task keeps from run to run |
+//! | `checkpoint` | what the task keeps from run to run |
 //! | `name`, `target` | the names of our streams; where the records of each stream go |
 //! | `reading` | what becomes of the messages |
 //! | `append` | a batch into the log |
-//! | `waiting`, `saver` | states that wait until the records before them are durable; states on their way into the store |
-//! | `silence` | whether a source has stalled |
-//! | `verdict` | whether a run has completed |
+//! | `pending_states`, `saver` | states that wait until the records before them are durable; states on their way into the store |
+//! | `idle_timer` | whether a source has stalled |
+//! | `outcome` | whether a run has completed |
 
 mod append;
+mod checkpoint;
 mod cursors;
-mod kept;
+mod idle_timer;
 mod name;
+mod outcome;
+mod pending_states;
 mod plan;
 mod reading;
 mod saver;
-mod silence;
 mod target;
 #[cfg(test)]
 mod tests;
-mod verdict;
-mod waiting;
 
 use super::airbyte::{ConfiguredCatalog, States};
 use super::process::Process;
 use super::run::{End, Failure, Run};
 use super::task_log::Level;
+use checkpoint::DiscoveredStreams;
 use hstream_records::lanes::Lanes;
-use kept::Offered;
 use plan::Plan;
 use reading::Reading;
 use std::ffi::OsString;
@@ -43,11 +43,11 @@ use target::Targets;
 use tokio::time::sleep;
 
 /// Longest time between the end of output and the end of the process.
-const EXIT_WITHIN: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest time between SIGTERM and SIGKILL.
-const TERM_WITHIN: Duration = Duration::from_secs(10);
+const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 /// Longest time for storing what was read when a run ends early. What is not stored by then comes again in the next run.
-const STORE_WITHIN: Duration = Duration::from_secs(15);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a source once: until it has ended and everything it sent is durable, or until it is told to stop.
 ///
@@ -71,21 +71,21 @@ pub async fn run(run: Run) -> Result<End, Failure> {
 }
 
 async fn conduct(run: &Run) -> Result<End, Failure> {
-    let reach = run.take_over().await?;
+    let fencing = run.take_over().await?;
     let Plan { config, catalog, states, mut runs } = Plan::make(run).await?;
     let lanes = Lanes::new(run.max_record_size, Some((run.producer, run.number)));
     let targets = Targets::open(run, &catalog, &mut runs.names).await?;
-    reach.enter(targets.shards()).await?;
+    fencing.enter(targets.shards()).await?;
     let mut process = launch(run, &config, &catalog, &states).await?;
     process.input.close().await;
     let group = process.group.clone();
-    let mut reading = Reading::new(run, reach, targets, lanes, states);
+    let mut reading = Reading::new(run, fencing, targets, lanes, states);
 
     let stopping = async {
         run.stop.cancelled().await;
         // Its output ends with it, and what it has sent by then counts.
-        group.end(TERM_WITHIN).await;
-        sleep(STORE_WITHIN).await;
+        group.end(SIGTERM_GRACE).await;
+        sleep(FLUSH_TIMEOUT).await;
     };
     let read = tokio::select! {
         read = reading.read(&mut process.output) => read,
@@ -96,20 +96,20 @@ async fn conduct(run: &Run) -> Result<End, Failure> {
         let exit = if ended_by_itself {
             tokio::select! {
                 exit = group.exit() => Some(exit),
-                () = sleep(EXIT_WITHIN) => None,
+                () = sleep(EXIT_TIMEOUT) => None,
                 () = run.stop.cancelled() => None,
             }
         } else {
             None
         };
-        group.end(TERM_WITHIN).await;
+        group.end(SIGTERM_GRACE).await;
         exit
     };
     let hurry = async {
         if ended_by_itself {
             run.stop.cancelled().await;
         }
-        sleep(STORE_WITHIN).await;
+        sleep(FLUSH_TIMEOUT).await;
     };
     let storing = async {
         tokio::select! {
@@ -124,15 +124,15 @@ async fn conduct(run: &Run) -> Result<End, Failure> {
         return Ok(End::Stopped);
     }
     let (targets, errors) = reading.said();
-    let incomplete = verdict::judge(&targets.statuses(), errors, exit, group.last_stderr_line())?;
-    let warning = verdict::warning(&incomplete);
+    let incomplete = outcome::judge(&targets.statuses(), errors, exit, group.last_stderr_line())?;
+    let warning = outcome::warning(&incomplete);
     runs.completed = true;
     let mut changes = vec![runs.change()];
     if let Some(warning) = warning {
         run.log.line(Level::WARN, &warning);
         run.progress.note(warning);
         // It may have skipped a stream that it offers no more.
-        changes.push(Offered::forget());
+        changes.push(DiscoveredStreams::forget());
     }
     reading.save(changes).await?;
     Ok(End::Completed)

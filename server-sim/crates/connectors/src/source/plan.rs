@@ -4,8 +4,8 @@
 //! configuration has changed, if the last run has not completed or has skipped a stream, or once a day. A stream or a field that is new in the source
 //! is noticed then.
 
+use super::checkpoint::{Checkpoint, DiscoveredStreams};
 use super::cursors;
-use super::kept::{Offered, Runs};
 use super::reading::configure;
 use crate::airbyte::{self, Catalog, ConfiguredCatalog, States, StreamName, SyncMode};
 use crate::run::{Failure, Run};
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// How long a source may still answer when the run is told to stop.
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const STOP_GRACE: Duration = Duration::from_secs(15);
 
 /// The plan of one run.
 #[derive(Debug)]
@@ -26,13 +26,13 @@ pub(super) struct Plan {
     pub catalog: ConfiguredCatalog,
     /// Where the source goes on.
     pub states: States,
-    pub runs: Runs,
+    pub runs: Checkpoint,
 }
 
 impl Plan {
     /// Finds out what there is to read, and notes that a run has begun.
     pub async fn make(run: &Run) -> Result<Plan, Failure> {
-        let mut runs = Runs::load(&run.saved).await?;
+        let mut runs = Checkpoint::load(&run.saved).await?;
         let (config, offered) = offered(run, runs.completed).await?;
         // A stream that was there before may come back.
         let wrong = |why| Failure { why, final_: runs.names.is_empty() };
@@ -87,14 +87,16 @@ fn whole(catalog: &ConfiguredCatalog) -> impl Iterator<Item = &StreamName> {
 
 /// What the source offers, and the configuration it has from now on.
 async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure> {
-    if completed && let Some(catalog) = Offered::load(&run.saved, &asked(run, &run.config), now_ms()).await? {
+    if completed
+        && let Some(catalog) = DiscoveredStreams::load(&run.saved, &asked(run, &run.config), now_ms()).await?
+    {
         return Ok((run.config.clone(), catalog));
     }
     let asking = airbyte::discover(&run.launcher, &run.program, &run.folder, &run.log, &run.config);
     let overdue = async {
         run.stop.cancelled().await;
         // The source may have used up a token, and the one that replaces it comes with the answer.
-        sleep(ANSWER_WITHIN).await;
+        sleep(STOP_GRACE).await;
     };
     let (answer, config) = tokio::select! {
         answer = asking => answer,
@@ -105,7 +107,7 @@ async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure
     }
     let catalog = answer?;
     let config = config.unwrap_or_else(|| run.config.clone());
-    let offered = Offered { asked: asked(run, &config), at_ms: now_ms(), catalog };
+    let offered = DiscoveredStreams { asked: asked(run, &config), at_ms: now_ms(), catalog };
     offered.save(&run.saved).await?;
     Ok((config, offered.catalog))
 }

@@ -1,15 +1,17 @@
 //! What becomes of the messages of a source: records go into batches, and states wait until the records before them are durable.
 
 use super::append::Destination;
+use super::idle_timer::IdleTimer;
+use super::outcome::Errors;
+use super::pending_states::PendingStates;
 use super::saver::Saver;
-use super::silence::Silence;
 use super::target::Targets;
-use super::verdict::Errors;
-use super::waiting::Waiting;
-use crate::airbyte::{Changes, Cut, Message, Record, State, States, StreamName, Tally, Trace, Worth};
-use crate::notes::{self, Notes};
+use crate::airbyte::{
+    Changes, Cut, Message, Record, State, StateUsability, States, StreamName, Tally, Trace,
+};
+use crate::error_stream::{self, ErrorStream};
+use crate::fencing::Fencing;
 use crate::process::{Line, Lines, MAX_LINE};
-use crate::reach::Reach;
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
 use bytes::Bytes;
@@ -25,11 +27,11 @@ use std::sync::Arc;
 use tokio::task::{JoinError, JoinSet};
 
 /// Most bytes that were read and are neither durable nor saved. Beyond it the source is held back.
-const MAX_HELD: usize = 16 << 20;
+const MAX_BUFFERED_BYTES: usize = 16 << 20;
 /// Bytes of lines that are read in a row before batches leave.
-const ROUND: usize = 256 << 10;
+const MAX_ROUND_BYTES: usize = 256 << 10;
 /// Characters of a key that a message shows.
-const KEY_CHARS: usize = 100;
+const MAX_KEY_CHARS: usize = 100;
 
 /// What a run has read and not yet done with.
 pub(super) struct Reading<'r> {
@@ -40,13 +42,13 @@ pub(super) struct Reading<'r> {
     appends: JoinSet<Result<LaneId, Failure>>,
     states: States,
     /// By the stream that a state is about; `None` for all.
-    waiting: Waiting<Option<StreamName>, State>,
+    waiting: PendingStates<Option<StreamName>, State>,
     saver: Saver,
-    notes: Notes,
+    notes: ErrorStream,
     /// Of all streams together, for states that are about all.
     tally: Tally,
     errors: Errors,
-    silence: Silence,
+    idle_timer: IdleTimer,
     /// Texts of the record at hand.
     key: String,
     emitted_at: String,
@@ -55,7 +57,7 @@ pub(super) struct Reading<'r> {
 impl<'r> Reading<'r> {
     pub fn new(
         run: &'r Run,
-        reach: Arc<Reach>,
+        fencing: Arc<Fencing>,
         targets: Targets,
         lanes: Lanes<Arc<Stream>>,
         states: States,
@@ -66,15 +68,15 @@ impl<'r> Reading<'r> {
             run,
             targets,
             lanes,
-            notes: Notes::open(reach, streams, error_stream, run.name.as_str(), claim.clone()),
+            notes: ErrorStream::open(fencing, streams, error_stream, run.name.as_str(), claim.clone()),
             destination: Arc::new(Destination { log, claim, progress: run.progress.clone() }),
             appends: JoinSet::new(),
             states,
-            waiting: Waiting::default(),
+            waiting: PendingStates::default(),
             saver: Saver::new(run.saved.clone()),
             tally: Tally::default(),
             errors: Errors::default(),
-            silence: Silence::new(run.program.stall, run.progress.clone()),
+            idle_timer: IdleTimer::new(run.program.stall, run.progress.clone()),
             key: String::new(),
             emitted_at: String::new(),
         }
@@ -89,8 +91,8 @@ impl<'r> Reading<'r> {
     pub async fn read(&mut self, output: &mut Lines) -> Result<(), Failure> {
         loop {
             self.depart();
-            let room = self.lanes.held() + self.waiting.held() + self.saver.held() < MAX_HELD;
-            self.silence.held_back(!room);
+            let room = self.lanes.held() + self.waiting.held() + self.saver.held() < MAX_BUFFERED_BYTES;
+            self.idle_timer.held_back(!room);
             tokio::select! {
                 biased;
                 Some(stored) = self.appends.join_next() => self.stored(stored)?,
@@ -99,7 +101,7 @@ impl<'r> Reading<'r> {
                     Some(line) => self.round(line, output).await?,
                     None => return Ok(()),
                 },
-                () = self.silence.too_long() => {
+                () = self.idle_timer.too_long() => {
                     return Err(Failure::passing("the source has stalled: it sends nothing"));
                 }
             }
@@ -130,8 +132,8 @@ impl<'r> Reading<'r> {
 
     /// Takes a line and those behind it that are there already, so that a fast source costs a batch and not a record at a time.
     async fn round(&mut self, first: Line, output: &mut Lines) -> Result<(), Failure> {
-        self.silence.broken();
-        let (mut line, mut left) = (first, ROUND);
+        self.idle_timer.broken();
+        let (mut line, mut left) = (first, MAX_ROUND_BYTES);
         loop {
             let bytes = match line {
                 Line::Whole(line) => self.take(line).await?,
@@ -161,7 +163,7 @@ impl<'r> Reading<'r> {
             Some(Message::Trace(Trace::Error(error))) => self.errors.add(error),
             Some(Message::Trace(Trace::StreamStatus(status))) => {
                 if let Some(reset_ms) = status.quota_reset {
-                    self.silence.quota(reset_ms);
+                    self.idle_timer.quota(reset_ms);
                 }
                 if let (Some(target), _) = self.targets.find(status.stream.borrowed()) {
                     target.status = Some(status.status);
@@ -228,7 +230,7 @@ impl<'r> Reading<'r> {
     /// Deals with a record that no batch can take.
     async fn leave_out(&mut self, record: &Record, TooLarge { bytes }: TooLarge) -> Result<(), Failure> {
         let (stream, most) = (record.stream(), self.run.max_record_size);
-        let key: String = self.key.chars().take(KEY_CHARS).collect();
+        let key: String = self.key.chars().take(MAX_KEY_CHARS).collect();
         let what = format!(
             "a record of stream {stream} with the key {:?} takes {bytes} bytes, and a batch may have {most}",
             self.run.log.mask(&key)
@@ -270,7 +272,7 @@ impl<'r> Reading<'r> {
             )));
         }
         let Value::Object(mut note) = note else { return Ok(()) };
-        notes::repeat(&mut note, data);
+        error_stream::repeat(&mut note, data);
         self.notes.put("too large", note).await.map_err(Failure::passing)?;
         self.run.log.line(Level::WARN, what);
         self.run.progress.note("some records were too large; the error stream has a note for each");
@@ -291,16 +293,16 @@ impl<'r> Reading<'r> {
             Failure::passing(format!("records are missing: {stream}{missing}"))
         })?;
         match self.states.check(&state).map_err(Failure::passing)? {
-            Worth::Cursor => {
+            StateUsability::Cursor => {
                 let bytes = state.text.len();
                 self.waiting.push(about, self.lanes.front().read(), state, bytes);
                 self.release();
             }
-            Worth::Empty => {
+            StateUsability::Empty => {
                 let text = "the source has sent an empty state, which does not replace the last good one";
                 self.run.log.line(Level::WARN, text);
             }
-            Worth::NoCursor => {}
+            StateUsability::NoCursor => {}
         }
         Ok(())
     }

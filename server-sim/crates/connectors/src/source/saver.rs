@@ -4,17 +4,17 @@ use crate::airbyte::Changes;
 use crate::run::Failure;
 use futures::future::BoxFuture;
 use hstream_store::StoreError;
-use hstream_task::Saved;
+use hstream_task::CheckpointStore;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// Time between two writes. A source may send a state with every record, and all that a crash costs are repeats.
-const EVERY: Duration = Duration::from_millis(200);
+const SAVE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Saves the newest states while the run goes on.
 pub(super) struct Saver {
-    saved: Saved,
+    saved: CheckpointStore,
     /// What is written next; of each key the last value only.
     changes: Changes,
     /// Streams of ours whose position is in `changes`.
@@ -25,7 +25,7 @@ pub(super) struct Saver {
 }
 
 impl Saver {
-    pub fn new(saved: Saved) -> Saver {
+    pub fn new(saved: CheckpointStore) -> Saver {
         let (changes, streams) = (Changes::new(), BTreeSet::new());
         Saver { saved, changes, streams, held: 0, writing: None, due: Instant::now() }
     }
@@ -68,7 +68,7 @@ impl Saver {
             sleep_until(self.due).await;
         }
         let writing = self.writing.get_or_insert_with(|| {
-            self.due = Instant::now() + EVERY;
+            self.due = Instant::now() + SAVE_INTERVAL;
             let (changes, streams) = (std::mem::take(&mut self.changes), std::mem::take(&mut self.streams));
             Box::pin(save(self.saved.clone(), changes, streams))
         });
@@ -80,11 +80,11 @@ impl Saver {
 }
 
 async fn save(
-    saved: Saved,
+    saved: CheckpointStore,
     changes: Changes,
     streams: BTreeSet<String>,
 ) -> Result<BTreeSet<String>, Failure> {
-    match saved.put_patiently(changes).await {
+    match saved.put_with_retry(changes).await {
         Ok(()) => Ok(streams),
         Err(StoreError::Conflict { .. }) => Err(Failure::lost()),
         Err(error) => Err(Failure::passing(format!("the state of the source cannot be saved: {error}"))),

@@ -11,13 +11,13 @@ use std::time::SystemTime;
 use tracing::Level;
 
 /// Bytes of a file. A page costs reading one or two of them.
-pub(super) const FILE: u64 = 256 << 10;
+pub(super) const MAX_FILE_BYTES: u64 = 256 << 10;
 /// Files that are kept.
-pub(super) const FILES: usize = 32;
+pub(super) const MAX_FILES: usize = 32;
 /// Longest line in bytes; the rest is left out.
 const MAX_LINE: usize = 8 << 10;
 /// Most bytes of a page.
-const PAGE: usize = 1 << 20;
+const MAX_PAGE_BYTES: usize = 1 << 20;
 
 /// Writes the log.
 #[derive(Debug)]
@@ -58,7 +58,9 @@ impl Files {
         let mut block = Block::default();
         for text in texts {
             block.add(text);
-            if self.newest.as_ref().map_or(0, |newest| newest.bytes) + block.text.len() as u64 >= FILE {
+            if self.newest.as_ref().map_or(0, |newest| newest.bytes) + block.text.len() as u64
+                >= MAX_FILE_BYTES
+            {
                 self.put(std::mem::take(&mut block));
             }
         }
@@ -96,7 +98,7 @@ impl Files {
                 // What is there was refused half-way.
                 file.set_len(0)?;
                 let files = first_lines(&self.folder)?;
-                for first in files.iter().take(files.len().saturating_sub(FILES)) {
+                for first in files.iter().take(files.len().saturating_sub(MAX_FILES)) {
                     fs::remove_file(self::path(&self.folder, *first))?;
                 }
                 self.newest.insert(Newest { file, bytes: 0 })
@@ -109,7 +111,7 @@ impl Files {
         }
         newest.bytes += block.text.len() as u64;
         self.next += block.lines;
-        if newest.bytes >= FILE {
+        if newest.bytes >= MAX_FILE_BYTES {
             self.newest = None;
         }
         Ok(())
@@ -195,7 +197,7 @@ pub(super) fn read(folder: &Path, begin: u64, count: u64) -> io::Result<String> 
         let skipped = usize::try_from(begin.saturating_sub(*first)).unwrap_or(usize::MAX);
         for line in content.split_inclusive(|byte| *byte == b'\n').skip(skipped) {
             // The last one may be half written.
-            if left == 0 || page.len() + line.len() > PAGE || !line.ends_with(b"\n") {
+            if left == 0 || page.len() + line.len() > MAX_PAGE_BYTES || !line.ends_with(b"\n") {
                 return Ok(page);
             }
             page.push_str(&String::from_utf8_lossy(line));

@@ -16,9 +16,9 @@ use tokio::sync::{Notify, watch};
 pub use tracing::Level;
 
 /// Most bytes that wait for the disk.
-const MAX_WAITING: usize = 1 << 20;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 /// Time between two writes. A program that floods its log costs the disk 5 MB/s and no more.
-const PAUSE: Duration = Duration::from_millis(200);
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The log of one task, in files below its folder: lines with time and level, numbered from 1. The newest 8 MiB are kept.
 ///
@@ -92,7 +92,7 @@ impl TaskLog {
         let mut waiting = queue.waiting();
         waiting.taken += 1;
         let kept = beginning(text);
-        if waiting.bytes + kept.len() > MAX_WAITING {
+        if waiting.bytes + kept.len() > MAX_QUEUED_BYTES {
             waiting.lost += 1;
             return;
         }
@@ -172,7 +172,7 @@ async fn write(queue: Arc<Queue>, mut files: Files) {
             return;
         }
         tokio::select! {
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep(WRITE_INTERVAL) => {}
             () = queue.hurry.notified() => {}
         }
     }

@@ -1,6 +1,6 @@
-use super::files::{FILE, FILES};
+use super::files::{MAX_FILE_BYTES, MAX_FILES};
 use super::*;
-use crate::secrets::SecretPlaces;
+use crate::secrets::SecretPaths;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +9,7 @@ const SOON: Duration = Duration::from_secs(60);
 
 fn secrets(password: &str) -> Secrets {
     let config = serde_json::json!({ "password": password });
-    SecretPlaces::default().secrets(config.as_object().unwrap())
+    SecretPaths::default().secrets(config.as_object().unwrap())
 }
 
 /// Level and text of each line of a page.
@@ -89,8 +89,8 @@ fn only_the_newest_lines_are_kept_and_pages_follow_each_other() {
     }
     let sizes: Vec<u64> =
         fs::read_dir(&folder).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).collect();
-    assert_eq!(sizes.len(), FILES);
-    assert!(sizes.iter().sum::<u64>() < FILES as u64 * (FILE + 1000), "{sizes:?}");
+    assert_eq!(sizes.len(), MAX_FILES);
+    assert!(sizes.iter().sum::<u64>() < MAX_FILES as u64 * (MAX_FILE_BYTES + 1000), "{sizes:?}");
 
     let gone = files::read(&folder, 1, 100).unwrap();
     let oldest: u64 = gone.trim_end_matches("]\n").rsplit_once(' ').unwrap().1.parse().unwrap();
@@ -124,7 +124,7 @@ async fn a_disk_that_stalls_holds_nothing_up_and_what_is_lost_is_told() {
     for number in 0..LINES {
         log.line(Level::INFO, &format!("{number} {}", "x".repeat(100)));
     }
-    assert!(log.queue.0.waiting().bytes < MAX_WAITING + 1000);
+    assert!(log.queue.0.waiting().bytes < MAX_QUEUED_BYTES + 1000);
     // The disk answers again, and refuses the first line: a pipe has no length.
     let reader = fs::File::open(&stalled).unwrap();
     fs::remove_file(&stalled).unwrap();

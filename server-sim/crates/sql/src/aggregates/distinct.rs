@@ -1,7 +1,7 @@
 //! `COUNT(DISTINCT …)`
 
 use super::state::State;
-use crate::stored::{signed, write_signed};
+use crate::state_codec::{signed, write_signed};
 use crate::value::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

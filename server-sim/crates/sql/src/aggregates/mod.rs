@@ -4,14 +4,14 @@
 //! as `7` or as `7.0`: so a result does not depend on the step in which a row came.
 
 mod distinct;
-mod extremes;
+mod min_max;
 mod numbers;
 mod state;
 
 use crate::evaluator::Evaluated;
 use crate::value::Value;
 use distinct::Distinct;
-use extremes::{Extreme, Top};
+use min_max::{MinMax, Top};
 use numbers::{Average, Count, Sum};
 use state::State;
 use std::fmt::Debug;
@@ -53,8 +53,8 @@ impl Function {
             Function::CountDistinct => States::of(Distinct::default()),
             Function::Sum => States::of(Sum::default()),
             Function::Average => States::of(Average::default()),
-            Function::Least => States::of(Extreme::<false>::default()),
-            Function::Greatest => States::of(Extreme::<true>::default()),
+            Function::Least => States::of(MinMax::<false>::default()),
+            Function::Greatest => States::of(MinMax::<true>::default()),
             Function::Top { most, is_distinct } => States::of(Top::new(most, is_distinct)),
         }
     }

@@ -3,7 +3,7 @@
 use super::state::State;
 use crate::functions::number;
 use crate::number::finite;
-use crate::stored::{signed, write_signed};
+use crate::state_codec::{signed, write_signed};
 use crate::value::Value;
 
 /// `COUNT`

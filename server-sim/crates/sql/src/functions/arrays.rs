@@ -54,7 +54,7 @@ fn distinct<'v, 'a>(elements: impl IntoIterator<Item = &'v str>) -> Value<'a> {
 
 fn values<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, String> {
     let elements = array.elements()?.into_iter();
-    elements.map(|element| Value::of_json(element).ok_or_else(|| array.is_no("an array"))).collect()
+    elements.map(|element| Value::of_json(element).ok_or_else(|| array.type_error("an array"))).collect()
 }
 
 /// The elements in their order, NULLs last.
@@ -64,7 +64,7 @@ fn sorted<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, String> {
     // Sorting needs one order for all.
     let class = |value: &Value<'_>| if value.kind() == Type::Float { Type::Integer } else { value.kind() };
     if let Some(other) = values.iter().find(|value| class(value) != class(&values[0])) {
-        return Err(format!("{}, and cannot be compared", other.is_no(values[0].kind().name())));
+        return Err(format!("{}, and cannot be compared", other.type_error(values[0].kind().name())));
     }
     values.sort_by(|left, right| left.order(right).unwrap_or(std::cmp::Ordering::Equal));
     values.extend(nulls);

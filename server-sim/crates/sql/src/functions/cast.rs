@@ -36,14 +36,14 @@ impl Target {
         let cast = value.elements()?.into_iter().map(|json| match Value::of_json(json) {
             Some(Value::Null) => Ok("null".to_owned()),
             Some(value) => element.cast(&value).map(|value| value.to_json()),
-            None => Err(value.is_no("an array")),
+            None => Err(value.type_error("an array")),
         });
         Ok(Value::array(cast.collect::<Result<Vec<_>, _>>()?))
     }
 }
 
 fn cast<'a>(value: &Value<'a>, to: Type) -> Outcome<'a> {
-    let refused = || value.is_no(&format!("what a cast to {} takes", to.name()));
+    let refused = || value.type_error(&format!("what a cast to {} takes", to.name()));
     Ok(match (to, value) {
         (to, value) if value.kind() == to => value.clone(),
         (Type::Text, value) => Value::text(value.to_text().into_owned()),
@@ -72,7 +72,7 @@ fn cast<'a>(value: &Value<'a>, to: Type) -> Outcome<'a> {
         }
         (Type::Date | Type::Time | Type::Timestamp | Type::Interval, Value::Text(text)) => to.read(text)?,
         (Type::Bytes, Value::Text(text)) => Value::Bytes(text.as_bytes().to_vec().into()),
-        (Type::Json, Value::Text(text)) => json(text).ok_or_else(|| value.is_no("JSON"))?,
+        (Type::Json, Value::Text(text)) => json(text).ok_or_else(|| value.type_error("JSON"))?,
         _ => return Err(refused()),
     })
 }
@@ -89,9 +89,9 @@ fn parsed(text: &str) -> Option<Value<'static>> {
 fn json(text: &str) -> Option<Value<'static>> {
     let mut member = Vec::new();
     let object = format!(r#"{{"":{text}}}"#);
-    crate::wire::write_object_of_text(&mut member, object.as_bytes()).ok()?;
-    let mut members = crate::wire::members(&member);
+    crate::struct_codec::write_object_of_text(&mut member, object.as_bytes()).ok()?;
+    let mut members = crate::struct_codec::members(&member);
     // A text such as `1, "b": 2` would be two members.
     let (_, value) = members.next()??;
-    if members.next().is_some() { None } else { crate::wire::read(value).map(Value::into_owned) }
+    if members.next().is_some() { None } else { crate::struct_codec::read(value).map(Value::into_owned) }
 }

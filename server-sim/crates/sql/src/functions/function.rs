@@ -44,7 +44,7 @@ impl Function {
         Function { name, arguments: (fewest, most), takes_null: false, run }
     }
 
-    pub(super) const fn that_takes_null(self) -> Function {
+    pub(super) const fn accepting_null(self) -> Function {
         Function { takes_null: true, ..self }
     }
 }
@@ -52,7 +52,7 @@ impl Function {
 pub(super) fn text<'v>(value: &'v Value<'_>) -> Result<&'v str, String> {
     match value {
         Value::Text(text) => Ok(text),
-        other => Err(other.is_no("a STRING")),
+        other => Err(other.type_error("a STRING")),
     }
 }
 
@@ -60,10 +60,10 @@ pub(crate) fn number(value: &Value<'_>) -> Result<f64, String> {
     match value {
         Value::Integer(value) => Ok(*value as f64),
         Value::Float(value) => Ok(*value),
-        other => Err(other.is_no("a number")),
+        other => Err(other.type_error("a number")),
     }
 }
 
 pub(super) fn whole_number(value: &Value<'_>) -> Result<i64, String> {
-    value.as_integer().ok_or_else(|| value.is_no("an INTEGER"))
+    value.as_integer().ok_or_else(|| value.type_error("an INTEGER"))
 }

@@ -9,7 +9,7 @@ pub(crate) mod cast;
 mod function;
 mod numbers;
 mod operators;
-mod texts;
+mod strings;
 
 pub(crate) use function::{Function, MAX_BYTES, Outcome, TOO_LONG, number};
 pub(crate) use operators::{
@@ -18,7 +18,7 @@ pub(crate) use operators::{
 
 /// Every function that can be called by name.
 pub(crate) fn all() -> impl Iterator<Item = &'static Function> {
-    [numbers::FUNCTIONS, texts::FUNCTIONS, arrays::FUNCTIONS].into_iter().flatten()
+    [numbers::FUNCTIONS, strings::FUNCTIONS, arrays::FUNCTIONS].into_iter().flatten()
 }
 
 /// The function of a name, in any case.

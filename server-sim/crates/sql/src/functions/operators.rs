@@ -26,7 +26,7 @@ pub(crate) static IN: Function = Function::new("IN", (2, usize::MAX), |of| {
     }
     Ok(found)
 })
-.that_takes_null();
+.accepting_null();
 
 /// `{a, …}`
 pub(crate) static ARRAY: Function = Function::new("{}", (0, usize::MAX), |of| {
@@ -38,7 +38,7 @@ pub(crate) static ARRAY: Function = Function::new("{}", (0, usize::MAX), |of| {
     let array = Value::array(elements);
     if length > MAX_BYTES { Err(TOO_LONG.into()) } else { Ok(array) }
 })
-.that_takes_null();
+.accepting_null();
 
 /// `x[i]`
 pub(crate) static ITEM: Function = Function::new("[]", (2, 2), |of| step(&of[0], &of[1]));
@@ -87,7 +87,7 @@ fn path<'a>(value: &Value<'_>, path: &Value<'_>) -> Outcome<'a> {
         if found == Value::Null {
             break;
         }
-        found = step(&found, &Value::of_json(key).ok_or_else(|| path.is_no("a path"))?)?;
+        found = step(&found, &Value::of_json(key).ok_or_else(|| path.type_error("a path"))?)?;
     }
     Ok(found)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Select {
     /// How it groups its rows, if it does. Its items are about groups then.
     pub(crate) grouping: Option<Grouping>,
     /// The first part that is read, and does not run yet.
-    pub(crate) beyond: Option<&'static str>,
+    pub(crate) unsupported: Option<&'static str>,
 }
 
 /// What a result has.

@@ -1,7 +1,7 @@
 //! The parser's state, its token cursor and its error messages. The grammar rules are in the sibling modules.
 
 use super::ast::Aggregate;
-use super::lexer::{self, Placed, Token};
+use super::lexer::{self, SpannedToken, Token};
 use crate::expression::{Expression, Operation};
 use crate::record::Column;
 use hstream_query::engine::SqlError;
@@ -10,13 +10,13 @@ use std::collections::HashMap;
 /// Most levels of an expression, and of parentheses.
 pub(super) const MAX_LEVELS: usize = 100;
 /// Longest name, in characters.
-const LONGEST_NAME: usize = 255;
+const MAX_NAME_CHARS: usize = 255;
 /// How much two names have in common, between 0 and 1, when one is taken for the other.
-const NEAR: f64 = 0.6;
+const MIN_SIMILARITY: f64 = 0.6;
 
 pub(super) struct Parser<'a> {
     pub(super) text: &'a str,
-    pub(super) tokens: Vec<Placed>,
+    pub(super) tokens: Vec<SpannedToken>,
     pub(super) next: usize,
     /// What was looked for in place of the next token.
     pub(super) expected: Vec<&'static str>,
@@ -54,12 +54,12 @@ impl<'a> Parser<'a> {
     }
 
     /// The token behind the next one.
-    pub(super) fn peek_behind(&self) -> &Token {
+    pub(super) fn peek_second(&self) -> &Token {
         self.tokens.get(self.next + 1).map_or(&Token::End, |placed| &placed.token)
     }
 
     /// Where the next token begins.
-    pub(super) fn place(&self) -> usize {
+    pub(super) fn offset(&self) -> usize {
         self.tokens[self.next].start
     }
 
@@ -136,8 +136,8 @@ impl<'a> Parser<'a> {
             self.expected.push(what);
             return Err(self.unexpected());
         };
-        if name.is_empty() || name.chars().count() > LONGEST_NAME {
-            return Err(self.refused(&format!("a name has 1 to {LONGEST_NAME} characters")));
+        if name.is_empty() || name.chars().count() > MAX_NAME_CHARS {
+            return Err(self.refused(&format!("a name has 1 to {MAX_NAME_CHARS} characters")));
         }
         let name = name.clone();
         self.advance();
@@ -169,12 +169,12 @@ impl<'a> Parser<'a> {
     }
 
     /// An error at the next token.
-    pub(super) fn refused(&self, said: &str) -> SqlError {
-        self.refused_at(self.place(), said)
+    pub(super) fn refused(&self, message: &str) -> SqlError {
+        self.refused_at(self.offset(), message)
     }
 
-    pub(super) fn refused_at(&self, place: usize, said: &str) -> SqlError {
-        lexer::error(self.text, place, said)
+    pub(super) fn refused_at(&self, offset: usize, message: &str) -> SqlError {
+        lexer::error(self.text, offset, message)
     }
 
     /// The error for a token that nothing takes.
@@ -219,12 +219,15 @@ pub(super) fn listed(names: &[&str]) -> String {
 
 /// The known name that is nearest to a word, as the end of an error text.
 pub(crate) fn nearest<'n>(word: &str, names: impl IntoIterator<Item = &'n str>) -> String {
-    if word.len() > LONGEST_NAME {
+    if word.len() > MAX_NAME_CHARS {
         return String::new();
     }
     let word = word.to_lowercase();
-    let likeness = |name: &str| strsim::normalized_damerau_levenshtein(&word, &name.to_lowercase());
-    let near = names.into_iter().map(|name| (likeness(name), name)).filter(|(likeness, _)| *likeness >= NEAR);
+    let similarity = |name: &str| strsim::normalized_damerau_levenshtein(&word, &name.to_lowercase());
+    let near = names
+        .into_iter()
+        .map(|name| (similarity(name), name))
+        .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY);
     match near.max_by(|(left, _), (right, _)| left.total_cmp(right)) {
         Some((_, name)) => format!("; did you mean {name}?"),
         None => String::new(),

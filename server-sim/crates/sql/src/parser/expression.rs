@@ -69,11 +69,11 @@ impl Parser<'_> {
 
     /// An expression without columns.
     pub(super) fn constant(&mut self) -> Result<Expression, SqlError> {
-        let (place, known) = (self.place(), self.columns.len());
+        let (offset, known) = (self.offset(), self.columns.len());
         self.no_aggregates = Some("a constant has no aggregates");
         let constant = self.expression()?;
         if self.columns.len() > known {
-            return Err(self.refused_at(place, "expected a constant; texts stand in single quotes"));
+            return Err(self.refused_at(offset, "expected a constant; texts stand in single quotes"));
         }
         Ok(constant)
     }
@@ -103,7 +103,7 @@ impl Parser<'_> {
             token if Self::is_word(token, "OR") => Some((Infix::Joined("OR", Operation::Or), OR)),
             token if Self::is_word(token, "AND") => Some((Infix::Joined("AND", Operation::And), AND)),
             token if Self::is_word(token, "IS") || begins_range(token) => Some((Infix::Range, RANGE)),
-            token if Self::is_word(token, "NOT") && begins_range(self.peek_behind()) => {
+            token if Self::is_word(token, "NOT") && begins_range(self.peek_second()) => {
                 Some((Infix::Range, RANGE))
             }
             _ => None,
@@ -252,7 +252,7 @@ impl Parser<'_> {
     fn named(&mut self, word: &str) -> Result<Expression, SqlError> {
         let constant = |value| Ok(Expression::Constant(value));
         let upper = word.to_ascii_uppercase();
-        match (upper.as_str(), self.peek_behind().clone()) {
+        match (upper.as_str(), self.peek_second().clone()) {
             ("CAST", Token::Symbol("(")) => {
                 self.advance();
                 self.advance();
@@ -310,7 +310,7 @@ impl Parser<'_> {
         };
         let count =
             digits.trim().parse::<i64>().map_err(|_| self.refused("an interval has a whole number"))?;
-        let place = self.place();
+        let offset = self.offset();
         self.advance();
         let Some(unit) = UNITS.into_iter().find(|unit| {
             let plural = |word: &str| word.len() == unit.len() + 1 && word.ends_with(['s', 'S']);
@@ -327,7 +327,7 @@ impl Parser<'_> {
         };
         self.advance();
         Interval::of(if is_negative { -count } else { count }, unit)
-            .ok_or_else(|| self.refused_at(place, "this interval is too long"))
+            .ok_or_else(|| self.refused_at(offset, "this interval is too long"))
     }
 
     fn target(&mut self) -> Result<cast::Target, SqlError> {
@@ -351,7 +351,7 @@ impl Parser<'_> {
     }
 
     fn function(&mut self, name: &str) -> Result<Expression, SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         if let Some((name, arguments)) =
             aggregates::NAMES.into_iter().find(|(aggregate, _)| *aggregate == name)
         {
@@ -365,13 +365,13 @@ impl Parser<'_> {
         self.advance();
         self.advance();
         let arguments = self.until(")")?;
-        self.counted(place, name, function.arguments, arguments.len())?;
+        self.counted(offset, name, function.arguments, arguments.len())?;
         self.call(Operation::Function(function), arguments)
     }
 
     pub(super) fn counted(
         &self,
-        place: usize,
+        offset: usize,
         name: &str,
         (fewest, most): (usize, usize),
         found: usize,
@@ -381,12 +381,12 @@ impl Parser<'_> {
         }
         let takes = if fewest == most { fewest.to_string() } else { format!("{fewest} to {most}") };
         let arguments = if most == 1 { "argument" } else { "arguments" };
-        Err(self.refused_at(place, &format!("{name} takes {takes} {arguments}, not {found}")))
+        Err(self.refused_at(offset, &format!("{name} takes {takes} {arguments}, not {found}")))
     }
 
     /// `name`, `stream.name` or `@key`
     pub(super) fn column(&mut self) -> Result<Expression, SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         if let Token::Word(word) = self.peek().clone()
             && word.starts_with('@')
         {
@@ -401,7 +401,7 @@ impl Parser<'_> {
         }
         let mut name = self.name("a column")?;
         if self.operator(&[(".", ())]).is_some() {
-            self.qualifiers.push((name, place));
+            self.qualifiers.push((name, offset));
             if matches!(self.peek(), Token::Word(word) if word.starts_with('@')) {
                 return self.column();
             }

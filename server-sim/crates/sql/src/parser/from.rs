@@ -24,7 +24,7 @@ pub(super) struct From {
 /// A window over a stream.
 pub(super) struct Windowed {
     pub(super) name: &'static str,
-    pub(super) place: usize,
+    pub(super) offset: usize,
     pub(super) window: Window,
     /// What gives the time of a row, and its text.
     pub(super) time: Option<(Expression, String)>,
@@ -66,7 +66,7 @@ impl Parser<'_> {
     }
 
     fn source(&mut self, from: &mut From) -> Result<(), SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         if *self.peek() == Token::Symbol("(") {
             return Err(
                 self.refused("queries inside FROM are not supported: give them a stream of their own")
@@ -74,7 +74,7 @@ impl Parser<'_> {
         }
         // SLIDE is how the manual calls SESSION.
         const WINDOWS: [&str; 4] = ["TUMBLE", "HOP", "SESSION", "SLIDE"];
-        let window = match (self.peek(), self.peek_behind()) {
+        let window = match (self.peek(), self.peek_second()) {
             (Token::Word(word), Token::Symbol("(")) => {
                 let window = WINDOWS.into_iter().find(|name| name.eq_ignore_ascii_case(word));
                 let near = || nearest(word, WINDOWS);
@@ -88,23 +88,23 @@ impl Parser<'_> {
         }
         let stream = self.name("a stream")?;
         if let Some(name) = window {
-            let windowed = self.windowed(name, place)?;
+            let windowed = self.windowed(name, offset)?;
             from.window.get_or_insert(windowed);
         }
         let alias = if self.word("AS") { Some(self.name("a name")?) } else { None };
         if from.streams.len() == MAX_SOURCES {
-            return Err(self.refused_at(place, &format!("a query reads at most {MAX_SOURCES} streams")));
+            return Err(self.refused_at(offset, &format!("a query reads at most {MAX_SOURCES} streams")));
         }
         from.streams.push((stream, alias));
         Ok(())
     }
 
     /// `, [time,] INTERVAL …)`
-    fn windowed(&mut self, name: &'static str, place: usize) -> Result<Windowed, SqlError> {
+    fn windowed(&mut self, name: &'static str, offset: usize) -> Result<Windowed, SqlError> {
         self.expect_symbol(",")?;
         let mut time = None;
         if !(Self::is_word(self.peek(), "INTERVAL")
-            && matches!(self.peek_behind(), Token::Number(_) | Token::Text(_)))
+            && matches!(self.peek_second(), Token::Number(_) | Token::Text(_)))
         {
             self.no_aggregates = Some("the time of a row has no aggregates");
             let first = self.next;
@@ -123,27 +123,27 @@ impl Parser<'_> {
             _ => Window::Session { gap: length },
         };
         if window.per_row() > MAX_WINDOWS {
-            let said = format!(
+            let message = format!(
                 "a record would belong to {} windows, and {MAX_WINDOWS} are the most: take longer steps",
                 window.per_row()
             );
-            return Err(self.refused_at(place, &said));
+            return Err(self.refused_at(offset, &message));
         }
         self.expect_symbol(")")?;
-        Ok(Windowed { name, place, window, time })
+        Ok(Windowed { name, offset, window, time })
     }
 
     /// An interval in milliseconds.
     pub(super) fn length(&mut self, what: &str, least: i64) -> Result<i64, SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         let interval = self.interval()?;
         let length = i64::try_from(interval.length_micros() / 1000).ok().filter(|length| *length >= least);
         match length {
             _ if interval.months != 0 => {
-                Err(self.refused_at(place, &format!("{what} is some days or less long, as months differ")))
+                Err(self.refused_at(offset, &format!("{what} is some days or less long, as months differ")))
             }
             Some(length) => Ok(length),
-            None => Err(self.refused_at(place, &format!("{what} lasts for some time"))),
+            None => Err(self.refused_at(offset, &format!("{what} lasts for some time"))),
         }
     }
 
@@ -152,12 +152,12 @@ impl Parser<'_> {
         let known = || from.streams.iter().flat_map(|(stream, alias)| alias.iter().chain([stream]));
         match self.qualifiers.iter().find(|(name, _)| !known().any(|known| known == name)) {
             None => Ok(()),
-            Some((name, place)) => {
+            Some((name, offset)) => {
                 let near = nearest(name, known().map(String::as_str));
                 let hint =
                     if near.is_empty() { format!("; members of {name} are {name}->'…'") } else { near };
-                let said = format!("FROM names no stream {name}{hint}");
-                Err(SqlError { class: "Bind", ..self.refused_at(*place, &said) })
+                let message = format!("FROM names no stream {name}{hint}");
+                Err(SqlError { class: "Bind", ..self.refused_at(*offset, &message) })
             }
         }
     }

@@ -13,7 +13,7 @@ use std::ops::Range;
 const MAX_TOP: usize = 1000;
 
 /// Most values of `GROUP BY`, and most aggregates.
-const MAX_BY: usize = 100;
+const MAX_GROUP_BY_VALUES: usize = 100;
 const MAX_AGGREGATES: usize = 1000;
 
 impl Parser<'_> {
@@ -23,7 +23,7 @@ impl Parser<'_> {
         name: &str,
         arguments: (usize, usize),
     ) -> Result<Expression, SqlError> {
-        let (first, place) = (self.next, self.place());
+        let (first, offset) = (self.next, self.offset());
         if let Some(reason) = self.no_aggregates {
             return Err(self.refused(reason));
         }
@@ -42,7 +42,7 @@ impl Parser<'_> {
             self.no_aggregates = Some("an aggregate has no aggregates inside");
             let found = self.until(")")?;
             self.no_aggregates = None;
-            self.counted(place, name, arguments, found.len())?;
+            self.counted(offset, name, arguments, found.len())?;
             let mut found = found.into_iter();
             let argument = found.next().ok_or_else(|| self.unexpected())?;
             let function = match name {
@@ -56,8 +56,8 @@ impl Parser<'_> {
                     let most = found.next().and_then(|most| most.evaluate(&[]).ok()?.as_integer());
                     let most = most.and_then(|most| usize::try_from(most).ok());
                     let most = most.filter(|most| (1..=MAX_TOP).contains(most)).ok_or_else(|| {
-                        let said = format!("how many values {name} gives is a number from 1 to {MAX_TOP}");
-                        self.refused_at(place, &said)
+                        let message = format!("how many values {name} gives is a number from 1 to {MAX_TOP}");
+                        self.refused_at(offset, &message)
                     })?;
                     Function::Top { most, is_distinct: name == "TOPKDISTINCT" }
                 }
@@ -67,7 +67,7 @@ impl Parser<'_> {
         let text = format!("{name}{}", self.written(first + 1..self.next));
         let index = self.aggregates.iter().position(|known| known.text == text);
         if index.is_none() && self.aggregates.len() == MAX_AGGREGATES {
-            return Err(self.refused_at(place, &format!("a query has at most {MAX_AGGREGATES} aggregates")));
+            return Err(self.refused_at(offset, &format!("a query has at most {MAX_AGGREGATES} aggregates")));
         }
         let index = index.unwrap_or_else(|| {
             self.aggregates.push(Aggregate { function, argument, text });
@@ -78,7 +78,7 @@ impl Parser<'_> {
 
     /// Whether `DISTINCT` stands here, and not a column of that name.
     fn begins_distinct(&self) -> bool {
-        let begins_value = match self.peek_behind() {
+        let begins_value = match self.peek_second() {
             Token::Word(word) => !super::expression::is_reserved(word),
             Token::Quoted(_) | Token::Text(_) | Token::Number(_) | Token::Symbol("(" | "{") => true,
             _ => false,
@@ -108,16 +108,18 @@ impl Parser<'_> {
             })?;
             self.no_aggregates = None;
         }
-        let place = self.place();
-        if by.len() > MAX_BY {
-            return Err(self.refused_at(place, &format!("a query groups by at most {MAX_BY} values")));
+        let offset = self.offset();
+        if by.len() > MAX_GROUP_BY_VALUES {
+            return Err(
+                self.refused_at(offset, &format!("a query groups by at most {MAX_GROUP_BY_VALUES} values"))
+            );
         }
         let having = if self.word("HAVING") { Some(self.condition()?) } else { None };
         if !is_grouped && self.aggregates.is_empty() {
             return match (having, &from.window) {
-                (Some(_), _) => Err(self.refused_at(place, "HAVING needs a GROUP BY; WHERE is for rows")),
+                (Some(_), _) => Err(self.refused_at(offset, "HAVING needs a GROUP BY; WHERE is for rows")),
                 (None, Some(window)) => {
-                    Err(self.refused_at(window.place, &format!("{} needs a GROUP BY", window.name)))
+                    Err(self.refused_at(window.offset, &format!("{} needs a GROUP BY", window.name)))
                 }
                 (None, None) => Ok(None),
             };
@@ -139,19 +141,19 @@ impl Parser<'_> {
             }
         }
         for (tokens, item) in items.iter_mut() {
-            let place = self.tokens[tokens.start].start;
+            let offset = self.tokens[tokens.start].start;
             match item {
                 Item::All => {
-                    let said = "groups have no members of their own: name them instead of *";
-                    return Err(self.refused_at(place, said));
+                    let message = "groups have no members of their own: name them instead of *";
+                    return Err(self.refused_at(offset, message));
                 }
                 Item::Key(expression) | Item::Member(_, expression) => {
-                    *expression = self.grouped(expression, &grouping, place)?;
+                    *expression = self.grouped(expression, &grouping, offset)?;
                 }
             }
         }
         if let Some((condition, text)) = having {
-            grouping.having = Some((self.grouped(&condition, &grouping, place)?, text));
+            grouping.having = Some((self.grouped(&condition, &grouping, offset)?, text));
         }
         if grouping.window.is_some() {
             add_window(items, grouping.by.len());
@@ -164,26 +166,27 @@ impl Parser<'_> {
         &self,
         expression: &Expression,
         grouping: &Grouping,
-        place: usize,
+        offset: usize,
     ) -> Result<Expression, SqlError> {
         self.of_groups(expression, grouping).map_err(|name| {
-            let said = format!("{name} stands neither in GROUP BY nor in an aggregate such as MAX({name})");
-            self.refused_at(place, &said)
+            let message =
+                format!("{name} stands neither in GROUP BY nor in an aggregate such as MAX({name})");
+            self.refused_at(offset, &message)
         })
     }
 
     /// An expression over rows as one over their groups, or the column that groups do not have.
     fn of_groups(&self, expression: &Expression, grouping: &Grouping) -> Result<Expression, String> {
-        if let Some(place) = grouping.by.iter().position(|(known, _)| known == expression) {
-            return Ok(Expression::Column(place));
+        if let Some(offset) = grouping.by.iter().position(|(known, _)| known == expression) {
+            return Ok(Expression::Column(offset));
         }
         Ok(match expression {
             Expression::Constant(_) => expression.clone(),
             Expression::Column(column) => {
                 let name = self.name_of(*column);
-                let place = WINDOW.iter().position(|known| *known == name);
-                let place = place.filter(|_| grouping.window.is_some()).ok_or(name)?;
-                Expression::Column(grouping.by.len() + place)
+                let offset = WINDOW.iter().position(|known| *known == name);
+                let offset = offset.filter(|_| grouping.window.is_some()).ok_or(name)?;
+                Expression::Column(grouping.by.len() + offset)
             }
             Expression::Call { operation: Operation::Aggregate(index), .. } => {
                 Expression::Column(grouping.first_aggregate() + index)

@@ -26,17 +26,17 @@ pub(super) enum Token {
 
 /// A token and its bytes in the text.
 #[derive(Debug, Clone)]
-pub(super) struct Placed {
+pub(super) struct SpannedToken {
     pub(super) token: Token,
     pub(super) start: usize,
     pub(super) end: usize,
 }
 
 /// The tokens of a text without its comments; the last one is [`Token::End`].
-pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, SqlError> {
+pub(super) fn tokens(text: &str) -> Result<Vec<SpannedToken>, SqlError> {
     if text.len() > MAX_BYTES {
-        let said = format!("the text has {} bytes, and may have {MAX_BYTES}", text.len());
-        return Err(SqlError { class: "Parse", at: None, text: said });
+        let message = format!("the text has {} bytes, and may have {MAX_BYTES}", text.len());
+        return Err(SqlError { class: "Parse", at: None, text: message });
     }
     let mut tokens = Vec::new();
     let mut start = 0;
@@ -67,10 +67,10 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, SqlError> {
             let symbol = symbol.ok_or_else(|| error(text, start, &format!("{first} means nothing here")))?;
             (Token::Symbol(symbol), symbol.len())
         };
-        tokens.push(Placed { token, start, end: start + length });
+        tokens.push(SpannedToken { token, start, end: start + length });
         start += length;
     }
-    tokens.push(Placed { token: Token::End, start: text.len(), end: text.len() });
+    tokens.push(SpannedToken { token: Token::End, start: text.len(), end: text.len() });
     Ok(tokens)
 }
 
@@ -82,9 +82,9 @@ fn is_of_word(c: char) -> bool {
 fn until(text: &str, quote: char) -> Option<(String, usize)> {
     let mut content = String::new();
     let mut chars = text.char_indices().skip(1).peekable();
-    while let Some((place, c)) = chars.next() {
+    while let Some((offset, c)) = chars.next() {
         if c == quote && chars.next_if(|(_, next)| *next == quote).is_none() {
-            return Some((content, place + 1));
+            return Some((content, offset + 1));
         }
         content.push(c);
     }
@@ -111,14 +111,14 @@ fn number(text: &str) -> usize {
 }
 
 /// An error at a byte of a text.
-pub(super) fn error(text: &str, at: usize, said: &str) -> SqlError {
+pub(super) fn error(text: &str, at: usize, message: &str) -> SqlError {
     let before = &text[..at];
     let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let line = before.matches('\n').count() + 1;
     SqlError {
         class: "Parse",
         at: Some((line, before[line_start..].chars().count() + 1)),
-        text: said.to_owned(),
+        text: message.to_owned(),
     }
 }
 

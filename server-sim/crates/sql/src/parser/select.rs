@@ -12,7 +12,7 @@ const MAX_ITEMS: usize = 1000;
 impl Parser<'_> {
     /// A query with all that stands behind it, which may add to some options: `SELECT … [EMIT …] [WITH (…)]`.
     pub(super) fn select(&mut self, mut options: Options) -> Result<Select, SqlError> {
-        let start = self.place();
+        let start = self.offset();
         self.expect_word("SELECT")?;
         let mut items = self.items()?;
         self.expect_word("FROM")?;
@@ -47,13 +47,13 @@ impl Parser<'_> {
             items: items.into_iter().map(|(_, item)| item).collect(),
             filter,
             grouping,
-            beyond: from.is_joined.then_some("joins"),
+            unsupported: from.is_joined.then_some("joins"),
         })
     }
 
     /// `EMIT CHANGES`, `EMIT FINAL` or `EMIT ON WINDOW CLOSE`, if it stands here. Queries that fill a stream or a view emit changes anyway.
     fn emits(&mut self, grouping: Option<&mut Grouping>) -> Result<bool, SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         if !self.word("EMIT") {
             return Ok(false);
         }
@@ -67,7 +67,7 @@ impl Parser<'_> {
         }
         match grouping.filter(|grouping| grouping.window.is_some()) {
             Some(grouping) => grouping.is_final = true,
-            None => return Err(self.refused_at(place, "only groups of time windows have final results")),
+            None => return Err(self.refused_at(offset, "only groups of time windows have final results")),
         }
         Ok(true)
     }
@@ -76,10 +76,10 @@ impl Parser<'_> {
     fn items(&mut self) -> Result<Vec<(Range<usize>, Item)>, SqlError> {
         let mut items: Vec<(Range<usize>, Item)> = Vec::new();
         loop {
-            let place = self.place();
+            let offset = self.offset();
             let (tokens, item) = self.item()?;
             if items.len() == MAX_ITEMS {
-                return Err(self.refused_at(place, &format!("a query has at most {MAX_ITEMS} columns")));
+                return Err(self.refused_at(offset, &format!("a query has at most {MAX_ITEMS} columns")));
             }
             let is_same = |other: &Item| match (&item, other) {
                 (Item::Member(name, _), Item::Member(other, _)) => name == other,
@@ -89,10 +89,10 @@ impl Parser<'_> {
                 None => items.push((tokens, item)),
                 Some(same) if *same == item => {}
                 Some(Item::Member(name, _)) => {
-                    let said = format!("two columns are called {name}: rename one with AS");
-                    return Err(self.refused_at(place, &said));
+                    let message = format!("two columns are called {name}: rename one with AS");
+                    return Err(self.refused_at(offset, &message));
                 }
-                Some(_) => return Err(self.refused_at(place, "a result has one @key")),
+                Some(_) => return Err(self.refused_at(offset, "a result has one @key")),
             }
             if !self.symbol(",") {
                 return Ok(items);
@@ -102,7 +102,7 @@ impl Parser<'_> {
 
     /// A condition and its text.
     pub(super) fn condition(&mut self) -> Result<(Expression, String), SqlError> {
-        let start = self.place();
+        let start = self.offset();
         let condition = self.expression()?;
         let text = self.text[start..self.tokens[self.next - 1].end].to_owned();
         // AND checks that it is a condition.
@@ -114,12 +114,12 @@ impl Parser<'_> {
         if self.symbol("*") {
             return Ok((first..self.next, Item::All));
         }
-        let place = self.place();
+        let offset = self.offset();
         if let (Token::Word(stream) | Token::Quoted(stream), Token::Symbol(".")) =
-            (self.peek().clone(), self.peek_behind())
+            (self.peek().clone(), self.peek_second())
             && self.tokens.get(first + 2).is_some_and(|placed| placed.token == Token::Symbol("*"))
         {
-            self.qualifiers.push((stream, place));
+            self.qualifiers.push((stream, offset));
             (0..3).for_each(|_| self.advance());
             return Ok((first..self.next, Item::All));
         }

@@ -12,7 +12,7 @@ const KINDS: [(&str, Kind); 4] =
     [("STREAM", Kind::Stream), ("QUERY", Kind::Query), ("VIEW", Kind::View), ("CONNECTOR", Kind::Connector)];
 
 /// What can be paused.
-const RUNNING: [(&str, Kind); 2] = [("QUERY", Kind::Query), ("CONNECTOR", Kind::Connector)];
+const PAUSABLE_KINDS: [(&str, Kind); 2] = [("QUERY", Kind::Query), ("CONNECTOR", Kind::Connector)];
 
 const OPTIONS: [&str; 8] =
     ["REPLICATE", "DURATION", "SHARDS", "START", "DEAD_LETTER_STREAM", "GRACE", "KEEP", "TTL"];
@@ -55,10 +55,10 @@ impl Parser<'_> {
             return Ok(Statement::Terminate(self.name("a query")?));
         }
         if self.word("PAUSE") {
-            return Ok(Statement::Pause(self.one_of(&RUNNING)?, self.name("a name")?));
+            return Ok(Statement::Pause(self.one_of(&PAUSABLE_KINDS)?, self.name("a name")?));
         }
         if self.word("RESUME") {
-            return Ok(Statement::Resume(self.one_of(&RUNNING)?, self.name("a name")?));
+            return Ok(Statement::Resume(self.one_of(&PAUSABLE_KINDS)?, self.name("a name")?));
         }
         // SELECT was looked for first, without a note of it.
         self.expected.insert(0, "SELECT");
@@ -109,12 +109,12 @@ impl Parser<'_> {
         if self.word("VIEW") {
             let name = self.name("a view")?;
             self.expect_word("AS")?;
-            let place = self.place();
+            let offset = self.offset();
             self.is_view = true;
             let Select { query, options, .. } = self.select(Options::default())?;
             if !query.is_grouped {
-                let said = "a view needs a GROUP BY; CREATE STREAM … AS keeps every row";
-                return Err(self.refused_at(place, said));
+                let message = "a view needs a GROUP BY; CREATE STREAM … AS keeps every row";
+                return Err(self.refused_at(offset, message));
             }
             return Ok(Statement::CreateView { name, query, options, or_replace });
         }
@@ -170,22 +170,22 @@ impl Parser<'_> {
             let Select { query, options, .. } = self.select(Options::default())?;
             return Ok(Statement::InsertSelect { stream, query, options });
         }
-        let place = self.place();
+        let offset = self.offset();
         let record = if self.word("VALUES") { self.inserted_object()? } else { self.inserted_columns()? };
-        let record = record.map_err(|error| self.refused_at(place, &error.to_string()))?;
+        let record = record.map_err(|error| self.refused_at(offset, &error.to_string()))?;
         Ok(Statement::Insert { stream, record })
     }
 
     /// `CAST ('…' AS JSONB)` or `CAST ('…' AS BYTEA)`
     fn inserted_object(&mut self) -> Result<serde_json::Result<Output>, SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         match self.evaluated()? {
             Value::Bytes(bytes) => Ok(Ok(record::raw(&bytes))),
             Value::Json(json) if json.starts_with('{') => Ok(record::of_object(&json)),
             _ => {
-                let said =
+                let message =
                     "expected (columns) VALUES (values), or a text as JSONB with an object, or as BYTEA";
-                Err(self.refused_at(place, said))
+                Err(self.refused_at(offset, message))
             }
         }
     }
@@ -207,13 +207,13 @@ impl Parser<'_> {
         })?;
         self.expect_symbol(")")?;
         self.expect_word("VALUES")?;
-        let place = self.place();
+        let offset = self.offset();
         self.expect_symbol("(")?;
         let values = self.list(Self::evaluated)?;
         self.expect_symbol(")")?;
         if names.len() != values.len() {
-            let said = format!("there are {} columns and {} values", names.len(), values.len());
-            return Err(self.refused_at(place, &said));
+            let message = format!("there are {} columns and {} values", names.len(), values.len());
+            return Err(self.refused_at(offset, &message));
         }
         let (mut key, mut members) = (String::new(), Vec::new());
         for (name, value) in names.into_iter().zip(values) {
@@ -227,8 +227,8 @@ impl Parser<'_> {
 
     /// The value of a constant expression.
     fn evaluated(&mut self) -> Result<Value<'static>, SqlError> {
-        let place = self.place();
-        self.constant()?.evaluate(&[]).map(Value::into_owned).map_err(|error| self.refused_at(place, &error))
+        let offset = self.offset();
+        self.constant()?.evaluate(&[]).map(Value::into_owned).map_err(|error| self.refused_at(offset, &error))
     }
 
     /// `WITH (name = value, …)`, if it stands here. Some options are about the groups of a query.
@@ -246,18 +246,20 @@ impl Parser<'_> {
     }
 
     fn option(&mut self, options: &mut Options, grouping: Option<&mut Grouping>) -> Result<(), SqlError> {
-        let place = self.place();
+        let offset = self.offset();
         let name = self.name("an option")?.to_ascii_uppercase();
         if !OPTIONS.contains(&name.as_str()) {
             let known = listed(&OPTIONS);
             let near = nearest(&name, OPTIONS);
-            return Err(self.refused_at(place, &format!("there is no option {name}: expected {known}{near}")));
+            return Err(
+                self.refused_at(offset, &format!("there is no option {name}: expected {known}{near}"))
+            );
         }
         if let "GRACE" | "KEEP" | "TTL" = name.as_str() {
-            return self.lasting(&name, place, grouping);
+            return self.lasting(&name, offset, grouping);
         }
         self.expect_symbol("=")?;
-        let place = self.place();
+        let offset = self.offset();
         match name.as_str() {
             "DEAD_LETTER_STREAM" => options.dead_letters = Some(self.name("a stream")?),
             "START" => options.from_earliest = self.one_of(&[("EARLIEST", true), ("LATEST", false)])?,
@@ -265,15 +267,16 @@ impl Parser<'_> {
                 let micros =
                     u64::try_from(self.interval()?.length_micros()).ok().filter(|micros| *micros > 0);
                 let micros =
-                    micros.ok_or_else(|| self.refused_at(place, "a stream keeps records for some time"))?;
+                    micros.ok_or_else(|| self.refused_at(offset, "a stream keeps records for some time"))?;
                 options.duration = Some(Duration::from_micros(micros));
             }
             _ => {
                 let Value::Integer(number) = self.evaluated()? else {
-                    return Err(self.refused_at(place, &format!("{name} is a whole number")));
+                    return Err(self.refused_at(offset, &format!("{name} is a whole number")));
                 };
                 let number = u32::try_from(number).ok().filter(|number| *number > 0);
-                let number = number.ok_or_else(|| self.refused_at(place, &format!("{name} is 1 or more")))?;
+                let number =
+                    number.ok_or_else(|| self.refused_at(offset, &format!("{name} is 1 or more")))?;
                 *(if name == "SHARDS" { &mut options.shards } else { &mut options.replicate }) = Some(number);
             }
         }
@@ -281,7 +284,12 @@ impl Parser<'_> {
     }
 
     /// How long groups stay.
-    fn lasting(&mut self, name: &str, place: usize, grouping: Option<&mut Grouping>) -> Result<(), SqlError> {
+    fn lasting(
+        &mut self,
+        name: &str,
+        offset: usize,
+        grouping: Option<&mut Grouping>,
+    ) -> Result<(), SqlError> {
         let has_window = grouping.as_ref().map(|grouping| grouping.window.is_some());
         let refused = match (name, has_window) {
             (_, None) => "stands behind a query with GROUP BY",
@@ -291,7 +299,7 @@ impl Parser<'_> {
             _ => "",
         };
         let Some(grouping) = grouping.filter(|_| refused.is_empty()) else {
-            return Err(self.refused_at(place, &format!("{name} {refused}")));
+            return Err(self.refused_at(offset, &format!("{name} {refused}")));
         };
         self.expect_symbol("=")?;
         let length = self.length(name, i64::from(name == "TTL"))?;

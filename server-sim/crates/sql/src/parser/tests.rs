@@ -256,8 +256,8 @@ fn errors_say_where_what_and_what_was_meant() {
         ),
     ] {
         let error = refused(text);
-        let (_, said) = error.split_once(" exception ").unwrap();
-        assert_eq!(said, expected, "{text}");
+        let (_, message) = error.split_once(" exception ").unwrap();
+        assert_eq!(message, expected, "{text}");
     }
     assert!(refused("SELECT ride.a FROM rides;").starts_with("Bind "));
     assert!(refused(&format!("SHOW {};", "S".repeat(300))).len() < 200);
@@ -323,5 +323,5 @@ fn the_text_of_a_query_is_read_alone() {
     });
     assert_eq!(names.collect::<Vec<_>>(), ["a", "b+1", "@time", "c", "d e", "ABS(a)", "a AND b"]);
     assert_eq!(select.filter.unwrap().1, "a  >  1");
-    assert_eq!(select.beyond, None);
+    assert_eq!(select.unsupported, None);
 }

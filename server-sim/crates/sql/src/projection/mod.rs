@@ -1,27 +1,27 @@
 //! A query without groups at work: rows that a condition lets through, and what the query takes of them.
 
 use crate::evaluator::Evaluated;
-use crate::intake::Intake;
-use crate::members::{Members, Source};
 use crate::parser::Select;
 use crate::record::{self, Columns, Records};
 use crate::results::{NO_ROW, Refusal, Results, write_member};
+use crate::scan::Scan;
+use crate::select_list::{SelectList, Source};
 use crate::value::Value;
 use bytes::Bytes;
-use hstream_query::engine::{Rows, SqlError, Step, Work};
+use hstream_query::engine::{Operator, Rows, SqlError, Step};
 use std::collections::HashSet;
 
 /// It has no states: each row stands for itself.
 #[derive(Debug)]
 pub(crate) struct Projection {
-    intake: Intake,
+    scan: Scan,
     shape: Shape,
 }
 
 /// What each result has.
 #[derive(Debug)]
 struct Shape {
-    members: Members,
+    members: SelectList,
     /// The columns that results have as they are.
     copied: Columns,
     /// For `*`: the names of members that come from elsewhere.
@@ -30,14 +30,14 @@ struct Shape {
 
 impl Projection {
     pub(crate) fn new(select: Select) -> Projection {
-        let (members, expressions) = Members::new(select.items, select.columns.len());
+        let (members, expressions) = SelectList::new(select.items, select.columns.len());
         let filter = select.filter.map(|(condition, _)| condition);
         let shape = Shape {
             copied: Columns::new(&select.columns, &members.copied),
             all_but: members.has_all.then(|| members.iter().map(|(name, _)| name.to_owned()).collect()),
             members,
         };
-        Projection { intake: Intake::new(&select.columns, filter, expressions), shape }
+        Projection { scan: Scan::new(&select.columns, filter, expressions), shape }
     }
 }
 
@@ -72,7 +72,7 @@ impl Shape {
     }
 }
 
-impl Work for Projection {
+impl Operator for Projection {
     /// This query has none.
     fn restore(&mut self, _: &[u8], _: &[u8]) -> Result<bool, SqlError> {
         Ok(false)
@@ -82,10 +82,10 @@ impl Work for Projection {
         let mut results = Results::default();
         // Results are about as large as their rows. What is not written takes no memory.
         results.reserve(batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum());
-        let wanted = self.shape.all_but.is_none().then(|| self.intake.named());
+        let wanted = self.shape.all_but.is_none().then(|| self.scan.named());
         let records = Records::read(batches, wanted, |place, why| results.leave_out(NO_ROW, place, why));
         let mut copied = Vec::new();
-        self.intake.read(&records, &mut results, |evaluated, results| {
+        self.scan.read(&records, &mut results, |evaluated, results| {
             for (place, row) in evaluated.rows.iter().copied().enumerate() {
                 let written = self.shape.write((&records, row), &mut copied, (evaluated, place), results);
                 if let Err((reason, why)) = written {

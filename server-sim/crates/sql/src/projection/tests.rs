@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 fn results(text: &str, records: &[Bytes]) -> Vec<String> {
-    work(text).step(&[batch(records)], 0).unwrap().results.iter().map(shown).collect()
+    operator(text).step(&[batch(records)], 0).unwrap().results.iter().map(shown).collect()
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_row_that_fails_fails_alone_and_is_counted() {
         object(r#"{"a": null}"#),
         record(RAW, "", b"[1]"),
     ];
-    let step = work("SELECT SQRT(a) AS root FROM s WHERE a < 5").step(&[batch(&records)], 0).unwrap();
+    let step = operator("SELECT SQRT(a) AS root FROM s WHERE a < 5").step(&[batch(&records)], 0).unwrap();
     let shown: Vec<String> = step.results.iter().map(shown).collect();
     assert_eq!(shown, [r#"k {"root":{"$numberDouble":"2"}}"#, r#"k {"root":null}"#]);
     assert_eq!(
@@ -94,7 +94,7 @@ fn records_that_are_damaged_or_grow_too_large_are_counted() {
     let value = record(JSON, "", &[0x0a, 7, 0x0a, 1, b'a', 0x12, 2, 0x1a, 9]);
     let large = object(&format!(r#"{{"a": "{}"}}"#, "x".repeat(600_000)));
     let records = [broken, value, Bytes::from_static(&[0xff]), large, object(r#"{"a": "x"}"#)];
-    let step = work("SELECT a, a AS b FROM s").step(&[batch(&records)], 0).unwrap();
+    let step = operator("SELECT a, a AS b FROM s").step(&[batch(&records)], 0).unwrap();
     assert_eq!(step.results.iter().map(shown).collect::<Vec<_>>(), [r#"k {"a":"x","b":"x"}"#]);
     assert_eq!(
         dropped(&step),
@@ -124,7 +124,7 @@ fn a_greedy_query_gets_no_more_memory_than_others() {
     let records = vec![object(&format!(r#"{{"a": "{}"}}"#, "x".repeat(100_000))); 20];
     let copies = vec!["TO_STR(a)"; 2000].join(", ");
     let text = format!("SELECT ARRAY_LENGTH({{{copies}}}) AS x, TAKE(1, a) AS y FROM s");
-    let step = work(&text).step(&[batch(&records)], 0).unwrap();
+    let step = operator(&text).step(&[batch(&records)], 0).unwrap();
     assert_eq!(shown(&step.results[19]), r#"k {"x":null,"y":"x"}"#);
     let failed = |index| ("NULL for a value that failed", Some(index), "the result is too long");
     assert_eq!(dropped(&step), (5..25).map(failed).collect::<Vec<_>>());
@@ -170,8 +170,8 @@ fn the_deepest_expression_fits_a_small_stack() {
     for (open, close) in [("(1 + ", ")"), ("NOT ", ""), ("TRIM(", ")"), ("1 = ", "")] {
         let text = format!("SELECT a FROM s WHERE {}a{}", open.repeat(49), close.repeat(49));
         let run = move || {
-            let mut work = work(&text);
-            let step = work.step(&[batch(&[object(r#"{"a": 1}"#), object(r#"{"a": true}"#)])], 0);
+            let mut operator = operator(&text);
+            let step = operator.step(&[batch(&[object(r#"{"a": 1}"#), object(r#"{"a": true}"#)])], 0);
             step.unwrap().results.len()
         };
         std::thread::Builder::new().stack_size(1 << 20).spawn(run).unwrap().join().unwrap();
@@ -240,11 +240,11 @@ proptest! {
             .collect();
         let text = format!("SELECT a, {first} AS x, {second} AS y FROM s WHERE {filter} OR a IS NOT NULL");
         let run = |sizes: &mut dyn Iterator<Item = usize>| {
-            let (mut work, mut rest, mut results, mut failed) = (work(&text), records.as_slice(), Vec::new(), 0);
+            let (mut operator, mut rest, mut results, mut failed) = (operator(&text), records.as_slice(), Vec::new(), 0);
             while !rest.is_empty() {
                 let (now, later) = rest.split_at(sizes.next().unwrap_or(1).min(rest.len()));
                 rest = later;
-                let step = work.step(&[batch(now)], 0).unwrap();
+                let step = operator.step(&[batch(now)], 0).unwrap();
                 results.extend(step.results.iter().map(|result| without_labels(&shown(result))));
                 failed += step.dropped.len();
             }

@@ -130,7 +130,7 @@ fn line(result: &Output) -> Result<Text, Problem> {
 fn problem(failure: &Failure) -> Problem {
     match failure {
         Failure::NoSource(_) => Problem::not_found(&failure.to_string()),
-        Failure::Engine(error) => status_to_problem(status(crate::query::wrong_sql(error))),
+        Failure::Engine(error) => status_to_problem(status(crate::query::invalid_sql(error))),
         _ => status_to_problem(status(ServerError::new(Class::ServerNotAvailable, failure.to_string()))),
     }
 }

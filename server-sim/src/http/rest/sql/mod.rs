@@ -74,7 +74,7 @@ async fn statement(request: Request, context: &HttpContext) -> Result<String, Pr
 
 /// What a text says; `None` if it is no statement, or if this node does not know SQL. Whoever runs it is told why.
 pub(super) fn read(node: &Access, sql: &str) -> Option<Statement> {
-    node.as_server().queries.foundation().engine().ok()?.read(sql).ok()
+    node.as_server().queries.context().engine().ok()?.read(sql).ok()
 }
 
 /// Runs a statement that comes to an end.

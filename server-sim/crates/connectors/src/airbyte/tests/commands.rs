@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::process::{Launcher, TaskFolder};
-use crate::secrets::SecretPlaces;
+use crate::secrets::SecretPaths;
 use crate::task_log::TaskLog;
 use crate::{ConnectorKind, Program};
 use serde_json::json;
@@ -161,7 +161,7 @@ async fn an_answer_counts_whatever_the_exit_code_is() {
 async fn secrets_that_the_log_knows_are_masked() {
     let failed = r#"{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"hunter22 is wrong"}}"#;
     let connector = Connector::new(&say(&[failed])).await;
-    let places = SecretPlaces::of(&json!({"properties": {"token": {"airbyte_secret": true}}}));
+    let places = SecretPaths::of(&json!({"properties": {"token": {"airbyte_secret": true}}}));
     connector.log.set_secrets(places.secrets(json!({"token": "hunter22"}).as_object().unwrap()));
     let error = connector.check().await.0.unwrap_err();
     assert!(error.why.ends_with(": ********** is wrong"), "{error}");

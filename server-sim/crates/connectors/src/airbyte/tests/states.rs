@@ -56,7 +56,7 @@ fn a_source_gets_the_newest_state_of_each_stream_as_it_came() {
     assert_eq!(file(&states), None);
     for text in [USERS.replace("1.2500", "1"), ORDERS.into(), USERS.into()] {
         let state = state(&text);
-        assert_eq!(states.check(&state), Ok(Worth::Cursor));
+        assert_eq!(states.check(&state), Ok(StateUsability::Cursor));
         assert_eq!(states.put(&state).len(), 1);
     }
     assert_eq!(file(&states), Some(format!("[{ORDERS},\n{USERS}]")));
@@ -96,10 +96,10 @@ fn an_empty_state_never_replaces_one() {
     let kept = of_stream("a", r#"{"at":1}"#);
     states.put(&kept);
     for (blob, worth) in [
-        ("{}", Worth::Empty),
-        ("{ }", Worth::Empty),
-        ("null", Worth::Empty),
-        (r#"{"__ab_no_cursor_state_message":true}"#, Worth::NoCursor),
+        ("{}", StateUsability::Empty),
+        ("{ }", StateUsability::Empty),
+        ("null", StateUsability::Empty),
+        (r#"{"__ab_no_cursor_state_message":true}"#, StateUsability::NoCursor),
     ] {
         let empty = of_stream("a", blob);
         assert_eq!(states.check(&empty), Ok(worth), "{blob}");
@@ -117,11 +117,11 @@ fn an_empty_state_never_replaces_one() {
 #[test]
 fn kinds_are_not_mixed_within_a_run() {
     let mut states = States::restore([Bytes::from_static(LEGACY.as_bytes())]);
-    assert_eq!(states.check(&state(USERS)), Ok(Worth::Cursor), "a new release of the connector");
-    assert_eq!(states.check(&state(r#"{"type":"LEGACY","data":{}}"#)), Ok(Worth::Empty));
+    assert_eq!(states.check(&state(USERS)), Ok(StateUsability::Cursor), "a new release of the connector");
+    assert_eq!(states.check(&state(r#"{"type":"LEGACY","data":{}}"#)), Ok(StateUsability::Empty));
     let mixed = states.check(&state(GLOBAL)).unwrap_err();
     assert!(mixed.starts_with("the source sent a GLOBAL state after STREAM states in one run"));
-    assert_eq!(states.check(&state(ORDERS)), Ok(Worth::Cursor));
+    assert_eq!(states.check(&state(ORDERS)), Ok(StateUsability::Cursor));
 }
 
 #[test]

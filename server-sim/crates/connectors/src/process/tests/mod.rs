@@ -1,12 +1,12 @@
 //! Against real programs.
 
-mod beginning;
-mod ending;
-mod leftovers;
+mod orphans;
 mod pipes;
+mod startup;
+mod termination;
 
 use super::group::Limit;
-use super::system::Seen;
+use super::system::ProcessInfo;
 use super::*;
 use crate::task_log::TaskLog;
 use crate::{ConnectorKind, Program};
@@ -86,14 +86,14 @@ async fn rest(process: &mut Process) -> Vec<String> {
 }
 
 /// The process whose number the program prints next.
-async fn printed_process(process: &mut Process) -> Seen {
+async fn printed_process(process: &mut Process) -> ProcessInfo {
     seen(text(process).await.parse().unwrap()).unwrap()
 }
 
-fn seen(pid: i32) -> Option<Seen> {
-    Seen::of(Pid::from_raw(pid).unwrap())
+fn seen(pid: i32) -> Option<ProcessInfo> {
+    ProcessInfo::of(Pid::from_raw(pid).unwrap())
 }
 
-async fn ends(process: Seen) {
+async fn ends(process: ProcessInfo) {
     eventually("the end of a process", SOON, || async { (!process.is_alive()).then_some(()) }).await;
 }

@@ -1,9 +1,9 @@
 //! Whole runs: a log on disk, the catalogue of streams, and the destination of the connectors' tests as program.
 
-mod ceiling;
 mod delivery;
-mod endings;
 mod schemas;
+mod termination;
+mod throughput;
 
 use crate::process::{Launcher, TaskFolder};
 use crate::run::{End, Failure, Run};
@@ -17,7 +17,7 @@ use hstream_store::disk::LocalDisk;
 use hstream_store::embedded::{Clock, EmbeddedOptions, EmbeddedStore};
 use hstream_store::{Expect, FIRST_LSN, Lsn, NewBatch, ReadLimits};
 use hstream_streams::stream::{NewStream, Stream, Streams};
-use hstream_task::{Progress, Saved};
+use hstream_task::{CheckpointStore, Progress};
 use hstream_testkit::eventually;
 use hstreamdb_proto::api::{
     BatchHStreamRecords, BatchedRecord, CompressionType, HStreamRecord, HStreamRecordHeader,
@@ -151,8 +151,8 @@ impl Node {
         self.root.path().join(name)
     }
 
-    fn saved(&self) -> Saved {
-        Saved::new(self.store.meta(), self.ownership.clone(), self.claim.clone(), "task")
+    fn saved(&self) -> CheckpointStore {
+        CheckpointStore::new(self.store.meta(), self.ownership.clone(), self.claim.clone(), "task")
     }
 
     /// Another node takes the connector, and this one takes it again.

@@ -1,0 +1,89 @@
+//! What earlier processes and deleted connectors have left, on the disk and in the store.
+
+use super::catalog::STATUSES;
+use super::context::ConnectorContext;
+use super::definition::TASKS;
+use super::process::TaskFolder;
+use super::scratch_dir::SCRATCH_PREFIX;
+use hstream_store::Expect;
+use hstream_streams::error::Result;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// The folders of tasks and commands that are there before this process makes any. Other files may be there, too.
+pub(super) async fn left(tasks: PathBuf) -> Vec<String> {
+    let names = tokio::task::spawn_blocking(move || {
+        let entries = std::fs::read_dir(tasks)?;
+        entries.map(|entry| Ok(entry?.file_name())).collect::<std::io::Result<Vec<_>>>()
+    });
+    // Without the folder nothing is left.
+    let Ok(Ok(names)) = names.await else { return Vec::new() };
+    let ours = |name: &String| name.starts_with(SCRATCH_PREFIX) || is_task(name);
+    names.into_iter().filter_map(|name| name.into_string().ok()).filter(ours).collect()
+}
+
+/// Ends what connectors of an earlier process have left running, and removes folders of tasks that are gone.
+pub(super) async fn sweep(context: &ConnectorContext, left: Vec<String>) {
+    let known: BTreeSet<String> = {
+        let catalog = context.catalog.read();
+        catalog.definitions().map(|definition| definition.task.clone()).collect()
+    };
+    for name in left {
+        let swept = async {
+            let folder = TaskFolder::open(&context.tasks, &name).await?;
+            if known.contains(&name) { folder.end_leftovers().await } else { folder.remove().await }
+        };
+        if let Err(error) = swept.await {
+            tracing::warn!(task = name, %error, "what a connector has left remains");
+        }
+    }
+}
+
+/// Removes what connectors have left in the store that do not exist any more.
+pub(super) async fn clean(context: &ConnectorContext) -> Result<()> {
+    // Before the definitions: a definition is written before anything else of its connector.
+    let kept = context.meta.list(TASKS).await?;
+    let statuses = context.meta.list(STATUSES).await?;
+    context.catalog.fresh().await?;
+    let (tasks, names): (BTreeSet<String>, BTreeSet<String>) = {
+        let catalog = context.catalog.read();
+        let all = catalog.definitions();
+        all.map(|definition| (definition.task.clone(), definition.name.clone())).unzip()
+    };
+    let of_task = |key: &str| {
+        let task = key.strip_prefix(TASKS).and_then(|key| key.split('/').next());
+        task.is_some_and(|task| tasks.contains(task))
+    };
+    let of_name = |key: &str| key.strip_prefix(STATUSES).is_some_and(|name| names.contains(name));
+    let kept = kept.iter().filter(|(key, _)| !of_task(key));
+    let statuses = statuses.iter().filter(|(key, _)| !of_name(key));
+    for (key, _) in kept.chain(statuses) {
+        context.meta.delete(key, Expect::Any).await?;
+    }
+    Ok(())
+}
+
+/// Whether a name is that of a task: a UUID.
+fn is_task(name: &str) -> bool {
+    let dashes = [8, 13, 18, 23];
+    let fits = |(index, byte): (usize, u8)| match dashes.contains(&index) {
+        true => byte == b'-',
+        false => byte.is_ascii_hexdigit(),
+    };
+    name.len() == 36 && name.bytes().enumerate().all(fits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_folders_of_tasks_are_swept() {
+        assert!(is_task("9f3c1c1e-0d6c-4f5e-8a3b-2f0c7f1f9a10"));
+        for other in
+            ["", "data", "9f3c1c1e-0d6c-4f5e-8a3b-2f0c7f1f9a1", "9f3c1c1e00d6c04f5e08a3b02f0c7f1f9a10"]
+        {
+            assert!(!is_task(other), "{other:?}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! What all connectors of a node share.
+
+use super::catalog::{Catalog, status_key};
+use super::definition::Definition;
+use super::process::{Launcher, TaskFolder};
+use super::registry::Registry;
+use super::run::Failure;
+use super::run_slots::RunSlots;
+use super::scratch_dir::{SCRATCH_PREFIX, ScratchDir};
+use super::specs::Specs;
+use super::task_log::TaskLog;
+use hstream_cluster::ownership::{Claim, Ownership};
+use hstream_store::{Follower, LogStore, MetaStore, StoreError};
+use hstream_streams::auth::Tokens;
+use hstream_streams::stream::Streams;
+use hstream_task::{CheckpointStore, Status};
+use parking_lot::Mutex;
+use std::io;
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+
+/// What connectors stand on.
+#[derive(Debug)]
+pub struct ConnectorsStart {
+    /// The programs that the operator allows.
+    pub registry: Registry,
+    /// Where tasks have their folders.
+    pub tasks: PathBuf,
+    /// The records of every stream.
+    pub records: Arc<dyn LogStore>,
+    /// Everything else.
+    pub meta: Arc<dyn MetaStore>,
+    /// The catalogue of streams.
+    pub streams: Arc<Streams>,
+    /// Who serves what.
+    pub ownership: Arc<Ownership>,
+    /// Largest encoded batch in bytes.
+    pub max_record_size: usize,
+    /// What those may do that make connectors.
+    pub tokens: Tokens,
+}
+
+/// What connectors need of their node.
+#[derive(Debug)]
+pub(super) struct ConnectorContext {
+    pub start: ConnectorsStart,
+    pub catalog: Arc<Follower<Catalog>>,
+    pub run_slots: RunSlots,
+    pub specs: Specs,
+    /// Started with the first program.
+    launcher: Mutex<Option<Arc<Launcher>>>,
+    /// Cancelled once nothing runs any more that an earlier process has left. No run begins before.
+    pub is_swept: CancellationToken,
+}
+
+impl Deref for ConnectorContext {
+    type Target = ConnectorsStart;
+
+    fn deref(&self) -> &ConnectorsStart {
+        &self.start
+    }
+}
+
+impl ConnectorContext {
+    pub fn new(start: ConnectorsStart, catalog: Arc<Follower<Catalog>>) -> ConnectorContext {
+        let (run_slots, specs, launcher) =
+            (RunSlots::new(&start.registry), Specs::default(), Mutex::default());
+        ConnectorContext { start, catalog, run_slots, specs, launcher, is_swept: CancellationToken::new() }
+    }
+
+    /// What starts programs.
+    pub fn launcher(&self) -> io::Result<Arc<Launcher>> {
+        let mut launcher = self.launcher.lock();
+        match &*launcher {
+            Some(launcher) => Ok(launcher.clone()),
+            None => Ok(launcher.insert(Launcher::start()?).clone()),
+        }
+    }
+
+    /// A place for a command, once there is room for one.
+    ///
+    /// # Errors
+    /// What the disk says, as a sentence.
+    pub async fn scratch_dir(&self) -> Result<ScratchDir, Failure> {
+        let turn = self.run_slots.command().await;
+        let open = async {
+            let launcher = self.launcher()?;
+            let name = format!("{SCRATCH_PREFIX}{:016x}", rand::random::<u64>());
+            let folder = TaskFolder::open(&self.tasks, &name).await?;
+            let log = TaskLog::open(&folder).await?;
+            Ok(ScratchDir { launcher, folder, log, _turn: turn })
+        };
+        open.await.map_err(|error: io::Error| Failure::passing(self.folder_error(&error)))
+    }
+
+    /// Why a task has no folder.
+    pub fn folder_error(&self, error: &io::Error) -> String {
+        format!(
+            "the server cannot use {}, where connectors have their folders: {error}; see --io-tasks-path",
+            self.tasks.display()
+        )
+    }
+
+    /// Writes a definition as the owner of its connector; durable on return, and in the catalogue.
+    pub async fn write(&self, claim: &Claim, definition: &Definition) -> Result<(), StoreError> {
+        let key = Definition::key(&definition.name);
+        let values = vec![(key.clone(), definition.encode()?)];
+        self.ownership.write(claim, &*self.meta, values).await?;
+        self.catalog.fetch(&key).await?;
+        Ok(())
+    }
+
+    /// Writes a status as the owner of its connector.
+    pub async fn write_status(&self, claim: &Claim, name: &str, status: &Status) -> Result<(), StoreError> {
+        let values = vec![(status_key(name), status.encode()?)];
+        self.ownership.write(claim, &*self.meta, values).await
+    }
+
+    /// What the task of a connector keeps, for the connector's owner.
+    pub fn saved(&self, claim: &Claim, definition: &Definition) -> CheckpointStore {
+        CheckpointStore::new(self.meta.clone(), self.ownership.clone(), claim.clone(), definition.saved())
+    }
+}

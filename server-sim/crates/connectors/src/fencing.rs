@@ -1,0 +1,198 @@
+//! Where the runs of a connector append, so that a later run can shut the earlier ones out before it begins.
+//!
+//! A run writes down a shard before it appends there, under the guard of its claim. Who owns the connector next therefore knows all
+//! shards that an earlier owner can write to, and takes its epoch in each: a process that stood still or an append that was held
+//! up comes too late, whatever it believes.
+
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use hstream_store::{LogStore, NewBatch, ProducerStamp, ShardId, StoreError};
+use hstream_task::CheckpointStore;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// Where a task keeps its shards.
+const SHARDS: &str = "shards";
+/// Shards in which an epoch is taken at the same time.
+const MAX_CONCURRENT_FENCES: usize = 32;
+/// The epoch that no run has.
+const NO_EPOCH: u32 = u32::MAX;
+
+/// The shards that one run appends to.
+#[derive(Debug)]
+pub struct Fencing {
+    log: Arc<dyn LogStore>,
+    saved: CheckpointStore,
+    /// Of the records; notes have another one.
+    producer: u128,
+    epoch: u32,
+    entered: Mutex<Shards>,
+    /// Sequence of the next note in each shard.
+    notes: Mutex<BTreeMap<ShardId, u64>>,
+}
+
+/// Shards by what is appended there.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Shards {
+    records: BTreeSet<ShardId>,
+    notes: BTreeSet<ShardId>,
+}
+
+impl Fencing {
+    /// Shuts all earlier runs out. `epoch` is the number of the run.
+    ///
+    /// # Errors
+    /// A later run has begun; what the stores report.
+    pub async fn take_over(
+        log: Arc<dyn LogStore>,
+        saved: CheckpointStore,
+        producer: u128,
+        epoch: u32,
+    ) -> Result<Fencing, StoreError> {
+        let fencing =
+            Fencing { log, saved, producer, epoch, entered: Mutex::default(), notes: Mutex::default() };
+        let stored = fencing.saved.get(SHARDS).await?;
+        let Some(stored) = stored else { return Ok(fencing) };
+        let earlier: Shards = serde_json::from_slice(&stored).map_err(|error| {
+            StoreError::Corrupt(format!("where earlier runs have written cannot be read: {error}"))
+        })?;
+        fencing.fence(&earlier).await?;
+        Ok(fencing)
+    }
+
+    /// Shuts all runs out, for good: the connector is deleted.
+    ///
+    /// # Errors
+    /// What the stores report.
+    pub async fn close(
+        log: Arc<dyn LogStore>,
+        saved: CheckpointStore,
+        producer: u128,
+    ) -> Result<(), StoreError> {
+        match Fencing::take_over(log, saved, producer, NO_EPOCH).await {
+            Ok(_) => Ok(()),
+            // It can be deleted all the same.
+            Err(StoreError::Corrupt(why)) => {
+                tracing::warn!("a run of a deleted connector may still write: {why}");
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// To be called before records are appended to these shards.
+    ///
+    /// # Errors
+    /// Another node has the connector, or a later run has begun; what the stores report.
+    pub async fn enter(&self, records: BTreeSet<ShardId>) -> Result<(), StoreError> {
+        self.add(Shards { records, ..Shards::default() }).await
+    }
+
+    /// Appends a note and returns once it is durable.
+    ///
+    /// # Errors
+    /// As [`Fencing::enter`].
+    pub async fn append_note(&self, shard: ShardId, note: NewBatch) -> Result<(), StoreError> {
+        self.add(Shards { notes: [shard].into(), ..Shards::default() }).await?;
+        let mut sequences = self.notes.lock().await;
+        let sequence = sequences.entry(shard).or_default();
+        loop {
+            let stamp = ProducerStamp { id: !self.producer, epoch: self.epoch, sequence: *sequence };
+            let appended = self.log.append(shard, NewBatch { producer: Some(stamp), ..note.clone() }).await?;
+            *sequence += 1;
+            // Otherwise an earlier note has this place, whose answer was lost.
+            if !appended.repeat {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn add(&self, more: Shards) -> Result<(), StoreError> {
+        let mut entered = self.entered.lock().await;
+        if more.records.is_subset(&entered.records) && more.notes.is_subset(&entered.notes) {
+            return Ok(());
+        }
+        let all = Shards { records: &entered.records | &more.records, notes: &entered.notes | &more.notes };
+        let value = serde_json::to_vec(&all).map_err(|error| StoreError::Io(error.to_string()))?;
+        self.saved.put(vec![(SHARDS.to_owned(), value.into())]).await?;
+        self.fence(&more).await?;
+        *entered = all;
+        Ok(())
+    }
+
+    async fn fence(&self, shards: &Shards) -> Result<(), StoreError> {
+        let records = shards.records.iter().map(|shard| (*shard, self.producer));
+        let notes = shards.notes.iter().map(|shard| (*shard, !self.producer));
+        // Collected first, as the compiler finds it hard to see that the futures may move between threads.
+        let fenced: Vec<_> = records.chain(notes).map(|(shard, id)| self.fence_one(shard, id)).collect();
+        stream::iter(fenced).buffer_unordered(MAX_CONCURRENT_FENCES).try_collect().await
+    }
+
+    async fn fence_one(&self, shard: ShardId, producer: u128) -> Result<(), StoreError> {
+        match self.log.fence(shard, producer, self.epoch).await {
+            // A shard that is gone takes no batches.
+            Err(StoreError::ShardNotFound(_)) => Ok(()),
+            fenced => fenced,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use hstream_cluster::NodeId;
+    use hstream_cluster::ownership::{Kind, Ownership, Session};
+    use hstream_store::disk::{Disk, FaultDisk};
+    use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+    use hstream_store::{FIRST_LSN, ReadLimits, ShardSpec, StampError};
+
+    fn batch(text: &'static str) -> NewBatch {
+        NewBatch { bytes: Bytes::from_static(text.as_bytes()), records: 1, producer: None }
+    }
+
+    #[tokio::test]
+    async fn a_run_shuts_earlier_ones_out_wherever_they_could_write() {
+        let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
+        let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
+        let store = EmbeddedStore::open(disk, options).await.unwrap();
+        let log = store.log();
+        let specs: Vec<_> =
+            (1..=3).map(|shard| ShardSpec { shard, retention_secs: 0, replicas: 1 }).collect();
+        log.create_shards(&specs).await.unwrap();
+        let ownership = Ownership::alone(Arc::new(Session::exclusive(NodeId(1))));
+        let claim = ownership.claim(Kind::Connector, "people").await.unwrap();
+        let saved = CheckpointStore::new(store.meta(), ownership, claim, "task");
+        let begin = |epoch| Fencing::take_over(log.clone(), saved.clone(), 7, epoch);
+        let append = |shard, epoch| {
+            let producer = Some(ProducerStamp { id: 7, epoch, sequence: 0 });
+            log.append(shard, NewBatch { producer, ..batch("record") })
+        };
+
+        let first = begin(1).await.unwrap();
+        first.enter([1, 2].into()).await.unwrap();
+        first.append_note(3, batch("note 1")).await.unwrap();
+        // The same shard for both, and the answer to an earlier note was lost.
+        first.append_note(1, batch("note 2")).await.unwrap();
+        first.notes.lock().await.insert(1, 0);
+        first.append_note(1, batch("note 3")).await.unwrap();
+        log.delete_shards(&[2]).await.unwrap();
+
+        // It has not written anything, and need not.
+        let second = begin(2).await.unwrap();
+        let fenced = |current, got| StoreError::Stamp(StampError::Fenced { current, got });
+        assert_eq!(append(1, 1).await, Err(fenced(2, 1)));
+        assert_eq!(first.append_note(3, batch("late")).await, Err(fenced(2, 1)));
+        second.enter([1].into()).await.unwrap();
+        append(1, 2).await.unwrap();
+
+        Fencing::close(log.clone(), saved.clone(), 7).await.unwrap();
+        assert_eq!(append(1, 2).await, Err(fenced(u32::MAX, 2)), "it is deleted");
+        let limits = ReadLimits { max_batches: 10, max_bytes: 1 << 20 };
+        let stored = log.read(1, FIRST_LSN, limits).await.unwrap().batches;
+        let texts: Vec<&[u8]> = stored.iter().map(|batch| batch.bytes.as_ref()).collect();
+        assert_eq!(texts, [&b"note 2"[..], b"note 3", b"record"]);
+    }
+}

@@ -1,0 +1,63 @@
+//! The line of stderr that tells why a program has ended.
+
+use bytes::Bytes;
+use memchr::memmem;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// An older line has nothing to do with the end. After an error some programs take a while to end.
+const MAX_LINE_AGE: Duration = Duration::from_secs(30);
+
+/// Finds it while the lines come.
+#[derive(Debug, Default)]
+pub(super) struct ExitReason(Option<(Instant, Bytes)>);
+
+impl ExitReason {
+    /// Takes the next line.
+    pub fn hear(&mut self, line: &Bytes) {
+        if tells(line) {
+            self.0 = Some((Instant::now(), line.clone()));
+        }
+    }
+
+    /// The program has ended.
+    pub fn at_end(self) -> Bytes {
+        let recent = self.0.filter(|(at, _)| at.elapsed() <= MAX_LINE_AGE);
+        recent.map(|(_, line)| line).unwrap_or_default()
+    }
+}
+
+/// Stack traces are indented, and the line that says what happened is not. Python warns about versions and libraries in lines such as
+/// `…/api.py:273: FutureWarning: …`.
+fn tells(line: &[u8]) -> bool {
+    line.first().is_some_and(|first| !first.is_ascii_whitespace())
+        && line.iter().any(u8::is_ascii_alphabetic)
+        && ["Warning:", "WARNING:"].iter().all(|word| memmem::find(line, word.as_bytes()).is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::advance;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_words_are_an_error_of_the_last_seconds() {
+        let heard = async |lines: &[(u64, &'static str)]| {
+            let mut words = ExitReason::default();
+            for (pause, line) in lines {
+                words.hear(&Bytes::from_static(line.as_bytes()));
+                advance(Duration::from_secs(*pause)).await;
+            }
+            String::from_utf8(words.at_end().to_vec()).unwrap()
+        };
+        let warning = "/lib/api.py:273: FutureWarning: You are using a Python version which Google will stop supporting";
+        assert_eq!(heard(&[(0, "KeyError: 'a'"), (0, "  at b"), (5, "---")]).await, "KeyError: 'a'");
+        assert_eq!(
+            heard(&[(0, "KeyError: 'a'"), (0, warning), (0, "  warnings.warn(")]).await,
+            "KeyError: 'a'"
+        );
+        assert_eq!(heard(&[(0, warning)]).await, "");
+        assert_eq!(heard(&[(3600, "loading the model")]).await, "");
+        assert_eq!(heard(&[]).await, "");
+    }
+}

@@ -1,0 +1,165 @@
+//! The thread that stays with one program: it prepares its folder, waits for its end, and sees to it that no child and no file
+//! stays behind. It needs no runtime, so programs are cleared away while one shuts down, too.
+
+use super::command::command;
+use super::disk;
+use super::group::{Exit, Group, GroupState, KillOnDrop, Stage};
+use super::launch_request::LaunchRequest;
+use super::memory::LimitedGroup;
+use super::run_folder::RunFolder;
+use super::system::{self, ProcessInfo};
+use super::task_folder::TaskFolder;
+use crate::registry::Program;
+use crate::task_log::{Level, TaskLog};
+use parking_lot::Mutex;
+use rustix::io::Errno;
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+use std::ffi::OsString;
+use std::io;
+use std::process::{Child, ChildStderr, ChildStdin, ChildStdout};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, mpsc};
+use std::thread;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+
+/// Everything that a program is started with.
+pub(super) struct Reaper {
+    pub program: Program,
+    pub arguments: Vec<OsString>,
+    pub task: TaskFolder,
+    pub log: TaskLog,
+    /// The launching thread must not end before its programs: they would end with it.
+    pub launcher: mpsc::Sender<LaunchRequest>,
+    pub stderr: watch::Receiver<Option<Option<String>>>,
+}
+
+/// A program that has just been started.
+pub(super) struct Started {
+    pub stdin: ChildStdin,
+    pub stdout: ChildStdout,
+    pub stderr: ChildStderr,
+    pub held: KillOnDrop,
+}
+
+impl Reaper {
+    /// Blocks until nothing is left of the program.
+    pub fn run(self, reply: oneshot::Sender<io::Result<Started>>) {
+        let folder = match RunFolder::create(self.task.path()) {
+            Ok(folder) => folder,
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        // Kept until nothing is left of the program.
+        let _launcher = self.launcher.clone();
+        let limit = self.program.disk;
+        match self.start(&folder) {
+            Ok((started, stage, released)) => {
+                let group = started.held.0.clone();
+                let _watch = limit.map(|limit| disk::watch(&group, folder.path(), limit));
+                // If the caller has given up, the answer comes back and kills the program as it is dropped.
+                drop(reply.send(Ok(started)));
+                keep(&group, &stage, &released, &folder);
+            }
+            Err(error) => {
+                folder.remove();
+                drop(reply.send(Err(error)));
+            }
+        }
+    }
+
+    fn start(self, folder: &RunFolder) -> io::Result<(Started, watch::Sender<Stage>, mpsc::Receiver<()>)> {
+        let mut child = self.spawn(folder)?;
+        let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
+        let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let (Some(id), (Some(stdin), Some(stdout), Some(stderr))) = (id, pipes) else {
+            child.kill()?;
+            return Err(io::Error::other("the system gave the program no number or no pipes"));
+        };
+        let (stage_sender, stage) = watch::channel(Stage::Runs);
+        let (release, released) = mpsc::channel();
+        let state = GroupState {
+            id,
+            stage,
+            stderr: self.stderr,
+            log: self.log,
+            release,
+            is_killed: AtomicBool::new(false),
+            exceeded: OnceLock::new(),
+            is_collected: Mutex::new(false),
+        };
+        let group = Group { state: Arc::new(state) };
+        let held = KillOnDrop(group.clone());
+        if let Err(error) = folder.record(id, self.task.part_name()) {
+            drop(held);
+            keep(&group, &stage_sender, &released, folder);
+            return Err(error);
+        }
+        if let Some(limit) = self.program.memory {
+            let _ = self.launcher.send(LaunchRequest::Watch(LimitedGroup { group: group.clone(), limit }));
+        }
+        Ok((Started { stdin, stdout, stderr, held }, stage_sender, released))
+    }
+
+    fn spawn(&self, folder: &RunFolder) -> io::Result<Child> {
+        let (reply, child) = mpsc::sync_channel(1);
+        let command = command(&self.program, &self.arguments, folder);
+        let gone = || io::Error::other("the thread that starts programs has ended");
+        self.launcher.send(LaunchRequest::Start(Box::new(command), reply)).map_err(|_| gone())?;
+        child.recv().map_err(|_| gone())?.map_err(|error| {
+            let path = &self.program.path;
+            let why = match error.kind() {
+                io::ErrorKind::NotFound if !folder.work().exists() => "its task was removed".to_owned(),
+                io::ErrorKind::NotFound if path.exists() => {
+                    "the interpreter that its first line names does not exist".to_owned()
+                }
+                _ => error.to_string(),
+            };
+            io::Error::new(error.kind(), format!("{} cannot be started: {why}", path.display()))
+        })
+    }
+}
+
+/// Waits for the end of the program and, once that is wanted, of its children; then removes what it leaves.
+fn keep(group: &Group, stage: &watch::Sender<Stage>, released: &mpsc::Receiver<()>, folder: &RunFolder) {
+    let state = &group.state;
+    let exit = wait(state.id);
+    let exit = Exit { exceeded: state.exceeded.get().copied(), ..exit };
+    stage.send_replace(Stage::Ended(exit));
+    let _ = released.recv();
+    let session = state.id.as_raw_pid();
+    // Children may need the time after SIGTERM as much as the program does.
+    let mut backoff = system::POLL_BACKOFF;
+    while !state.is_killed.load(Ordering::Relaxed)
+        && ProcessInfo::all().is_ok_and(|all| all.iter().any(|process| process.session == session))
+    {
+        thread::sleep(backoff.next_delay());
+    }
+    let mut is_told = false;
+    while let Err(error) = system::kill_all(|process, _| {
+        process.session == session || process.was_started_below(&[folder.path()])
+    }) {
+        if !is_told {
+            state.log.line(Level::WARN, &error.to_string());
+            is_told = true;
+        }
+        thread::sleep(Duration::from_secs(1));
+    }
+    group.collect();
+    folder.remove();
+    stage.send_replace(Stage::Gone(exit));
+}
+
+/// Waits for the end of the program without taking it off the system's list: its number stays its own.
+fn wait(id: Pid) -> Exit {
+    loop {
+        match waitid(WaitId::Pid(id), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
+            Ok(Some(status)) => {
+                let (code, signal) = (status.exit_status(), status.terminating_signal());
+                return Exit { code, signal, exceeded: None };
+            }
+            Err(Errno::INTR) => {}
+            // A server whose parent had it ignore the end of children is not told how they ended.
+            Ok(None) | Err(_) => return Exit::default(),
+        }
+    }
+}

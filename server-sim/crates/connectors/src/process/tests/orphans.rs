@@ -1,0 +1,143 @@
+//! What an earlier server process has left.
+
+use super::*;
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+
+const TASKS: &str = "HSTREAM_TEST_TASKS";
+
+/// The children that stay: one with the environment of the program, one without any.
+const PROGRAM: &str = "sleep 1000 & echo $!; env -i sleep 1000 & echo $!; echo $$; wait";
+
+/// Not a test of its own: the server that is killed.
+#[tokio::test]
+#[ignore = "run by a_killed_server_leaves_no_program_and_the_next_one_ends_its_children"]
+async fn launch_until_killed() {
+    let Some(root) = std::env::var_os(TASKS) else { return };
+    let folder = TaskFolder::open(Path::new(&root), "task").await.unwrap();
+    let log = TaskLog::open(&folder).await.unwrap();
+    let launcher = Launcher::start().unwrap();
+    let program = program("/bin/sh", &["-c", PROGRAM]);
+    let mut process = launcher.launch(&program, vec![], &folder, &log).await.unwrap();
+    for _ in 0..3 {
+        println!("\nprocess {}", text(&mut process).await);
+    }
+    std::future::pending::<()>().await;
+}
+
+#[tokio::test]
+async fn a_killed_server_leaves_no_program_and_the_next_one_ends_its_children() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = Command::new(std::env::current_exe().unwrap())
+        .args(["launch_until_killed", "--ignored", "--nocapture"])
+        .env(TASKS, root.path())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    let numbers = lines.map_while(Result::ok).filter_map(|line| line.strip_prefix("process ")?.parse().ok());
+    let processes: Vec<ProcessInfo> = numbers.take(3).map(|pid| seen(pid).unwrap()).collect();
+    server.kill().unwrap();
+    server.wait().unwrap();
+    let [children @ .., program] = &processes[..] else { panic!("the server ended on its own") };
+    ends(*program).await;
+    assert!(children.len() == 2 && children.iter().all(ProcessInfo::is_alive), "{children:?}");
+
+    let folder = TaskFolder::open(root.path(), "task").await.unwrap();
+    folder.end_leftovers().await.unwrap();
+    assert!(!children.iter().any(ProcessInfo::is_alive), "{children:?}");
+    assert_eq!(fs::read_dir(folder.path().join("run")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn a_stranger_with_the_number_of_a_leftover_is_not_touched() {
+    let (task, stranger) = (Task::new().await, Task::new().await);
+    let mut process = stranger.shell("sleep 1000 & echo $!; read line", &[]).await;
+    let child = printed_process(&mut process).await;
+    let leader = seen(process.group.id()).unwrap();
+    let boot = crate::process::system::boot().unwrap();
+    let leave = |started: u64, boot: &str| {
+        let run = task.folder.path().join("run/7000000");
+        fs::create_dir(&run).unwrap();
+        fs::write(run.join("process"), format!("{} {started} {boot} \n", leader.pid)).unwrap();
+    };
+    for (started, boot) in [(leader.started - 1, &boot[..]), (leader.started, "another start of the machine")]
+    {
+        leave(started, boot);
+        task.folder.end_leftovers().await.unwrap();
+        assert!(leader.is_alive() && child.is_alive());
+        assert_eq!(task.runs(), 0);
+    }
+    // The stranger has ended, its child keeps the number in use.
+    process.input.write(b"\n").await.unwrap();
+    process.group.exit().await;
+    leave(leader.started - 1, &boot);
+    task.folder.end_leftovers().await.unwrap();
+    assert!(child.is_alive());
+}
+
+#[tokio::test]
+async fn a_leftover_is_known_by_number_and_start() {
+    let (task, other) = (Task::new().await, Task::new().await);
+    // Nothing but the note says that it belongs to the task.
+    let process = other.shell("sleep 1000", &[]).await;
+    let leader = seen(process.group.id()).unwrap();
+    let run = task.folder.path().join("run/7000000");
+    fs::create_dir(&run).unwrap();
+    let boot = crate::process::system::boot().unwrap();
+    fs::write(run.join("process"), format!("{} {} {boot} \n", leader.pid, leader.started)).unwrap();
+    task.folder.end_leftovers().await.unwrap();
+    assert!(!leader.is_alive());
+}
+
+#[tokio::test]
+async fn leftovers_of_a_part_are_its_own() {
+    let task = Task::new().await;
+    let mut running = Vec::new();
+    for name in ["users", "orders"] {
+        let part = task.folder.part(name).await.unwrap();
+        let sleep = program("/bin/sleep", &["1000"]);
+        let process = task.launcher.launch(&sleep, vec![], &part, &task.log).await.unwrap();
+        let program = seen(process.group.id()).unwrap();
+        running.push((part, process, program));
+    }
+    let [(users, _, user), (_, _, order)] = &running[..] else { panic!() };
+    users.end_leftovers().await.unwrap();
+    assert!(!user.is_alive() && order.is_alive());
+    task.folder.end_leftovers().await.unwrap();
+    assert!(!order.is_alive());
+}
+
+#[tokio::test]
+async fn processes_are_found_though_their_folder_was_removed_under_them() {
+    let task = Task::new().await;
+    let process = task.shell("sleep 1000", &[]).await;
+    let program = seen(process.group.id()).unwrap();
+    fs::remove_dir_all(task.folder.path()).unwrap();
+    task.folder.end_leftovers().await.unwrap();
+    assert!(!program.is_alive());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_is_removed_while_a_program_starts_keeps_no_program() {
+    let root = tempfile::tempdir().unwrap();
+    let task = Task::new().await;
+    let sleep = program("/bin/sleep", &["1000"]);
+    for round in 0..40 {
+        let folder = TaskFolder::open(root.path(), "task").await.unwrap();
+        let launch = async {
+            let process = task.launcher.launch(&sleep, vec![], &folder, &task.log).await;
+            if let Ok(process) = process {
+                assert_eq!(process.group.exit().await.signal, Some(9));
+                process.group.end(SOON).await;
+            }
+        };
+        let remove = async {
+            tokio::time::sleep(Duration::from_micros(round * 100)).await;
+            folder.clone().remove().await.unwrap();
+        };
+        tokio::time::timeout(SOON, async { tokio::join!(launch, remove) }).await.unwrap();
+        assert!(!folder.path().exists());
+    }
+}

@@ -1,0 +1,324 @@
+//! One connector while this node owns it: one run after the other.
+
+use super::connector::Connector;
+use super::context::{ConnectorContext, ConnectorsStart};
+use super::definition::Definition;
+use super::registry::{ConnectorKind, Program};
+use super::run::{End, Failure, Run};
+use super::schedule::delay_after;
+use super::settings::merge;
+use super::task_log::{Level, TaskLog};
+use super::{sink, source};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use hstream_cluster::ownership::Claim;
+use hstream_store::{StoreError, now_ms};
+use hstream_streams::auth::Tokens;
+use hstream_task::{Activity, Progress, Runner, Status, StopSignal, TaskHandle as _};
+use serde_json::Value;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// How often the status of a running connector is written, if it has changed.
+const STATUS_INTERVAL: Duration = Duration::from_secs(10);
+/// A wait for a turn that is longer is written into the status.
+const MAX_UNREPORTED_WAIT: Duration = Duration::from_secs(1);
+/// Time for a run to end in order once another node has the connector, or may have it.
+const LOST_CLAIM_GRACE: Duration = Duration::from_secs(5);
+
+/// The runs of one connector.
+struct RunLoop {
+    connector: Arc<Connector>,
+    claim: Claim,
+    progress: Arc<Progress>,
+    stop_signal: StopSignal,
+    /// Those before, if they are still ending: their program writes what it has.
+    before: Option<Arc<Runner>>,
+}
+
+impl Connector {
+    /// Starts its runs after `pause` and after the end of those that it had, and goes on with what is known of these. The caller has
+    /// its turn.
+    pub fn start(self: &Arc<Self>, claim: Claim, earlier: Status, pause: Duration) {
+        let delivered = earlier.delivered();
+        let progress = Arc::new(Progress::after(earlier));
+        let before = self.runner().filter(|runner| !runner.has_ended());
+        let runs = |stop_signal| {
+            let (connector, claim, progress) = (self.clone(), claim.clone(), progress.clone());
+            RunLoop { connector, claim, progress, stop_signal, before }.run_all(pause)
+        };
+        let runner = Runner::start(claim.clone(), progress.clone(), runs);
+        self.replace_runs(runner, delivered);
+    }
+}
+
+impl RunLoop {
+    fn name(&self) -> &str {
+        self.connector.name()
+    }
+
+    fn context(&self) -> &ConnectorContext {
+        &self.connector.context
+    }
+
+    /// Waits until nothing is left of the runs before these.
+    async fn follow(&mut self) {
+        let Some(runner) = self.before.take() else { return };
+        // Else another node has had the connector, and has reported more.
+        let counts = runner.is_current();
+        let what = "the program of the last run still writes what it has";
+        self.progress.begin(Activity::New, |status| status.waits_for = Some((what.to_owned(), None)));
+        tokio::select! {
+            () = runner.ended() => {}
+            () = self.stop_signal.cut.cancelled() => runner.end(Duration::ZERO).await,
+        }
+        if counts {
+            self.progress.go_on_from(runner.progress());
+        }
+        self.progress.begin(Activity::New, |_| {});
+    }
+
+    async fn run_all(mut self, mut pause: Duration) {
+        self.follow().await;
+        let status = self.progress.status();
+        let (mut failures, mut last_failed) = (status.failures, status.activity == Activity::Failed);
+        // The definition for which the maker lacked a right after the last run.
+        let mut denied: Option<Arc<Definition>> = None;
+        loop {
+            let is_allowed =
+                |tokens: &Tokens| denied.as_ref().map_or(Ok(()), |last| last.check_maker(tokens));
+            let begins = async {
+                self.context().is_swept.cancelled().await;
+                tokio::select! {
+                    () = sleep(pause) => {}
+                    () = self.context().tokens.until_allowed(is_allowed), if denied.is_some() => {}
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.stop_signal.stop.cancelled() => break,
+                () = begins => {}
+            }
+            let Some(definition) = self.connector.definition() else { break };
+            // Without it another node may go on; this one does as soon as the program is here again.
+            let Ok(program) = self.context().registry.program(definition.kind, &definition.target) else {
+                break;
+            };
+            let (outcome, advanced) = self.run_once(&definition, program, last_failed).await;
+            if self.stop_signal.stop.is_cancelled() {
+                break;
+            }
+            let interval = definition.settings().ok().and_then(|settings| settings.interval);
+            let next = delay_after(&outcome, advanced, interval, &mut failures, rand::random());
+            last_failed = outcome.is_err();
+            self.report_end(&outcome, next, failures);
+            let Some(next) = next else { return self.stop_signal.retry_write(|| self.write()).await };
+            denied = definition.check_maker(&self.context().tokens).is_err().then_some(definition);
+            if next > MAX_UNREPORTED_WAIT || denied.is_some() {
+                self.write().await;
+            }
+            pause = next;
+        }
+        self.write().await;
+    }
+
+    /// Waits for its turn and runs the program once; true if the next run begins further ahead.
+    async fn run_once(
+        &self,
+        definition: &Definition,
+        program: Arc<Program>,
+        last_failed: bool,
+    ) -> (Result<End, Failure>, bool) {
+        self.progress.begin(Activity::InLine, |_| {});
+        let report_later = async {
+            sleep(MAX_UNREPORTED_WAIT).await;
+            self.write().await;
+            std::future::pending::<std::convert::Infallible>().await
+        };
+        let turn = tokio::select! {
+            biased;
+            () = self.stop_signal.stop.cancelled() => return (Ok(End::Stopped), false),
+            turn = self.context().run_slots.run(&program) => turn,
+            never = report_later => match never {},
+        };
+        self.progress.begin_run();
+        self.progress.begin(Activity::Running, |status| status.restarts += u32::from(last_failed));
+        let outcome = self.run(definition, program).await;
+        drop(turn);
+        // A run that was cut off may have been waiting.
+        self.progress.waits(None);
+        (outcome, self.progress.has_advanced())
+    }
+
+    async fn run(&self, definition: &Definition, program: Arc<Program>) -> Result<End, Failure> {
+        let ConnectorsStart { records, streams, .. } = &**self.context();
+        let settings = definition.settings().map_err(Failure::lasting)?;
+        definition.check_maker(&self.context().tokens).map_err(Failure::passing)?;
+        let saved = self.context().saved(&self.claim, definition);
+        let number = saved.next_run().await?;
+        let folder_error = |error| Failure::passing(self.context().folder_error(&error));
+        let files = self.connector.files(&definition.task).await.map_err(folder_error)?;
+        files.folder.end_leftovers().await.map_err(|error| {
+            Failure::passing(format!("what an earlier run has left cannot be ended: {error}"))
+        })?;
+        let log = files.log;
+        log.set_secrets(self.connector.secrets(&definition.secret_texts()));
+        let (controls, configurations) = mpsc::channel(1);
+        let config = serde_json::to_vec(&definition.config.own).map_err(|error| {
+            // It was JSON when it came.
+            Failure::lasting(format!("its configuration cannot be written: {error}"))
+        })?;
+        let me = self.context().ownership.me();
+        if let Some(before) = self.progress.status().node.filter(|node| *node != me) {
+            log.line(Level::INFO, &format!("the runs before were on node {before}, which has their log"));
+        }
+        self.progress.begin(Activity::Running, |status| status.node = Some(me));
+        log.line(Level::INFO, &format!("run {number} begins: {}", program.file_name()));
+        let run = Run {
+            name: definition.name.clone(),
+            number,
+            program,
+            config: config.into(),
+            settings,
+            sync_modes: definition.sync_modes.clone(),
+            launcher: self.context().launcher().map_err(|error| Failure::passing(error.to_string()))?,
+            folder: files.folder.clone(),
+            log: log.clone(),
+            saved,
+            producer: definition.producer(),
+            claim: self.claim.clone(),
+            records: records.clone(),
+            streams: streams.clone(),
+            max_record_size: self.context().max_record_size,
+            stop: self.stop_signal.stop.clone(),
+            progress: self.progress.clone(),
+            controls,
+        };
+        let kind = definition.kind;
+        let run = async move {
+            match kind {
+                ConnectorKind::Source => source::run(run).await,
+                ConnectorKind::Sink => sink::run(run).await,
+            }
+        };
+        let run = AssertUnwindSafe(Box::pin(run)).catch_unwind();
+        // Dropping the run kills its program; what it has sent as a configuration is stored nevertheless.
+        let mut is_revoked = false;
+        let run = async {
+            tokio::select! {
+                biased;
+                // The program gets no time to finish: it may no longer move records.
+                why = self.context().tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
+                    is_revoked = true;
+                    Err(Failure::passing(why))
+                }
+                outcome = run => outcome.unwrap_or_else(|_| {
+                    Err(Failure::passing("the run failed inside of the server; the server's log says more"))
+                }),
+                () = self.is_cut_off() => Err(Failure::passing("it did not end in time and was killed")),
+            }
+        };
+        let whole = async { tokio::join!(run, self.store(configurations, &log)).0 };
+        let outcome = tokio::select! {
+            biased;
+            outcome = whole => outcome,
+            never = self.keep_writing() => match never {},
+        };
+        let (level, how) = match &outcome {
+            Ok(End::Completed) => (Level::INFO, "ended: everything is moved".to_owned()),
+            Ok(End::Stopped) => (Level::INFO, "ended: it was stopped".to_owned()),
+            Err(failure) => (Level::ERROR, format!("failed: {failure}")),
+        };
+        log.line(level, &format!("run {number} has {how}"));
+        if (is_revoked || self.stop_signal.cut.is_cancelled())
+            && let Err(error) = files.folder.end_leftovers().await
+        {
+            tracing::warn!(connector = self.name(), %error, "a process of a connector that was stopped remains");
+        }
+        outcome
+    }
+
+    /// Resolves when a run that was told to stop has had its time.
+    async fn is_cut_off(&self) {
+        let lost = async {
+            self.claim.lost().cancelled().await;
+            sleep(LOST_CLAIM_GRACE).await;
+        };
+        tokio::select! {
+            () = self.stop_signal.cut.cancelled() => {}
+            () = lost => {}
+        }
+    }
+
+    /// Stores every configuration that the program sends: the old one may hold a token that is used up.
+    async fn store(&self, mut configurations: mpsc::Receiver<Bytes>, log: &TaskLog) {
+        while let Some(text) = configurations.recv().await {
+            let Ok(Value::Object(own)) = serde_json::from_slice(&text) else {
+                log.line(Level::WARN, "the program has sent a configuration that is no JSON object");
+                continue;
+            };
+            let stored = self.connector.change(&self.claim, |definition| {
+                merge(&mut definition.config.own, own);
+                log.set_secrets(self.connector.secrets(&definition.secret_texts()));
+                Ok(())
+            });
+            match stored.await {
+                Ok(_) => log.line(Level::INFO, "a new configuration of the program is stored"),
+                Err(error) => {
+                    let text = format!("a new configuration of the program could not be stored: {error}");
+                    log.line(Level::ERROR, &text);
+                }
+            }
+        }
+    }
+
+    /// `pause` is that before the next run, if one follows.
+    fn report_end(&self, outcome: &Result<End, Failure>, pause: Option<Duration>, failures: u32) {
+        let activity = match (outcome, pause) {
+            (Err(_), _) => Activity::Failed,
+            (Ok(_), Some(_)) => Activity::Resting,
+            (Ok(_), None) => Activity::Completed,
+        };
+        let pause_ms = pause.map(|pause| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+        let next_ms = pause_ms.map(|pause| now_ms().saturating_add(pause));
+        if *outcome == Ok(End::Completed) {
+            self.progress.complete_run();
+        }
+        self.progress.begin(activity, |status| {
+            (status.next_ms, status.failures) = (next_ms, failures);
+            if let Err(failure) = outcome {
+                status.why = Some(failure.why.clone());
+            }
+        });
+        if let Err(failure) = outcome {
+            tracing::warn!(connector = self.name(), failures, ?pause, "a connector has failed: {failure}");
+        }
+    }
+
+    /// Writes the status as long as the run lasts.
+    async fn keep_writing(&self) -> std::convert::Infallible {
+        let mut written = None;
+        loop {
+            let status = self.progress.status();
+            if written.as_ref() != Some(&status) {
+                self.write().await;
+                written = Some(status);
+            }
+            sleep(STATUS_INTERVAL).await;
+        }
+    }
+
+    async fn write(&self) -> bool {
+        let status = self.progress.status();
+        match self.context().write_status(&self.claim, self.name(), &status).await {
+            Ok(()) | Err(StoreError::Conflict { .. }) => true,
+            Err(error) => {
+                tracing::debug!(connector = self.name(), %error, "its status is not written");
+                false
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! How fast a schema may grow: each time costs a start of the destination.
+
+use hstream_store::Backoff;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Records that are looked at before the first start.
+pub(super) const FIRST_SAMPLE_RECORDS: usize = 1000;
+/// Most records that are looked at.
+const MAX_SAMPLE_RECORDS: usize = 1_000_000;
+/// Delays before the second and later restarts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+/// A schema that stood for so long grows at once again.
+const RESET_AFTER: Duration = Duration::from_secs(600);
+
+/// A schema that grows again and again: each time more records are looked at, and after a longer pause, in which more of them
+/// come.
+#[derive(Debug, Default)]
+pub(super) struct SchemaThrottle {
+    times: u32,
+    last: Option<Instant>,
+}
+
+impl SchemaThrottle {
+    /// The schema has to grow: after which pause, and by how many records.
+    pub fn grow(&mut self, now: Instant) -> (Duration, usize) {
+        if self.last.is_none_or(|last| now >= last + RESET_AFTER) {
+            self.times = 0;
+        }
+        let pause = match self.times {
+            0 => Duration::ZERO,
+            times => BACKOFF.delay_after(times),
+        };
+        self.times += 1;
+        self.last = Some(now + pause);
+        (
+            pause,
+            FIRST_SAMPLE_RECORDS.saturating_mul(10_usize.saturating_pow(self.times)).min(MAX_SAMPLE_RECORDS),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_schema_that_grows_all_the_time_is_looked_at_more_and_restarts_less() {
+        let mut throttle = SchemaThrottle::default();
+        let mut now = Instant::now();
+        let mut grow = |after: u64| {
+            now += Duration::from_secs(after);
+            let (pause, sample) = throttle.grow(now);
+            now += pause;
+            (pause.as_secs(), sample)
+        };
+        assert_eq!(grow(0), (0, 10_000));
+        assert_eq!(grow(5), (1, 100_000));
+        assert_eq!(grow(5), (2, 1_000_000));
+        assert_eq!([grow(5), grow(5), grow(5), grow(5), grow(5)].map(|(pause, _)| pause), [4, 8, 16, 32, 60]);
+        assert_eq!(grow(599), (60, 1_000_000));
+        assert_eq!(grow(600), (0, 10_000));
+    }
+}

@@ -1,0 +1,69 @@
+//! Whether a destination has stalled: only time counts in which it had something to do.
+
+use parking_lot::{Mutex, MutexGuard};
+use std::future::pending;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// Since when a destination is waited for, if it is.
+#[derive(Debug, Default)]
+pub(super) struct StallTimer(Mutex<Option<Instant>>);
+
+impl StallTimer {
+    /// It has to read what is written, or to end.
+    pub fn begins(&self) {
+        *self.since() = Some(Instant::now());
+    }
+
+    /// There is nothing for it to do.
+    pub fn ends(&self) {
+        *self.since() = None;
+    }
+
+    /// It has sent a message.
+    pub fn lives(&self) {
+        if let Some(since) = &mut *self.since() {
+            *since = Instant::now();
+        }
+    }
+
+    /// Resolves when it was waited for so long without a message; never without a limit.
+    pub async fn stalled(&self, limit: Option<Duration>) {
+        let Some(limit) = limit else { return pending().await };
+        loop {
+            let now = Instant::now();
+            let due = self.since().unwrap_or(now) + limit;
+            if due <= now {
+                return;
+            }
+            sleep_until(due).await;
+        }
+    }
+
+    fn since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.0.lock()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{advance, timeout};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_time_counts_in_which_the_destination_is_waited_for() {
+        let stall_timer = StallTimer::default();
+        let minute = Duration::from_secs(60);
+        let stalls = async |within| timeout(within, stall_timer.stalled(Some(minute))).await.is_ok();
+        assert!(!stalls(10 * minute).await, "there is nothing to do");
+        stall_timer.begins();
+        advance(minute / 2).await;
+        stall_timer.lives();
+        assert!(!stalls(minute * 9 / 10).await);
+        assert!(stalls(minute / 2).await);
+        stall_timer.ends();
+        assert!(!stalls(10 * minute).await);
+        stall_timer.begins();
+        assert!(timeout(1000 * minute, stall_timer.stalled(None)).await.is_err());
+    }
+}

@@ -1,0 +1,140 @@
+//! What a destination says: its echoes move the offsets, the rest is for people.
+
+use super::pending_states::{NeverSent, StateId};
+use super::rejected::MAX_WAITING;
+use super::stall_timer::StallTimer;
+use super::stream_context::StreamContext;
+use crate::airbyte::{Cause, Message, Scope, State, StreamState, Trace, TraceError};
+use crate::process::{Line, Lines};
+use crate::run::Failure;
+use crate::task_log::Level;
+use bytes::Bytes;
+use serde::Deserialize;
+
+/// Why a destination fails, in its own words.
+pub(super) fn failure(TraceError { message, cause, .. }: TraceError) -> Failure {
+    Failure { why: format!("the destination fails: {message}"), final_: cause == Cause::Config }
+}
+
+/// Reads everything that a destination prints, until it closes its output. Returns why it fails, if it has said so.
+///
+/// # Errors
+/// An echo that answers nothing that was sent: what such a destination confirms means nothing.
+pub(super) async fn listen(
+    stream_context: &StreamContext,
+    output: &mut Lines,
+    stall_timer: &StallTimer,
+) -> Result<Option<Failure>, Failure> {
+    let mut said = None;
+    let mut rejected = Vec::new();
+    let broken = |error: std::io::Error| {
+        Failure::passing(format!("the output of the destination cannot be read: {error}"))
+    };
+    while let Some(line) = output.next().await.map_err(broken)? {
+        let line = match line {
+            Line::Whole(line) => line,
+            Line::TooLong { bytes, .. } => {
+                stream_context.run.log.line(Level::WARN, &format!("a line of {bytes} bytes was skipped"));
+                continue;
+            }
+        };
+        stream_context.run.progress.heard();
+        stall_timer.lives();
+        match Message::hear(&line, &stream_context.run.log) {
+            Some(Message::State(state)) => {
+                stream_context.leave_out(std::mem::take(&mut rejected)).await?;
+                echo(stream_context, &state).await?;
+            }
+            Some(Message::Rejected(record)) => {
+                rejected.push(record);
+                if rejected.len() == MAX_WAITING || !stream_context.keeps_notes() {
+                    stream_context.leave_out(std::mem::take(&mut rejected)).await?;
+                }
+            }
+            // The first one is the cause of those behind it.
+            Some(Message::Trace(Trace::Error(error))) => drop(said.get_or_insert(failure(error))),
+            Some(Message::Control(control)) => stream_context.configure(control.config).await,
+            // To pass over it would be to lose a record.
+            Some(Message::Damaged(damaged)) if damaged.kind == "REJECTED" => {
+                return Err(Failure::passing(stream_context.run.log.mask(&damaged.to_string())));
+            }
+            // An echo that cannot be read confirms nothing; the next one may.
+            Some(Message::Damaged(damaged)) => stream_context.run.log.line(Level::WARN, &damaged.to_string()),
+            _ => {}
+        }
+    }
+    Ok(said)
+}
+
+async fn echo(stream_context: &StreamContext, state: &State) -> Result<(), Failure> {
+    let news = mark(&stream_context.stream.name, state)
+        .ok_or(NeverSent)
+        .and_then(|mark| stream_context.confirmed.pending_states().echo(mark));
+    let Ok(news) = news else {
+        let text = stream_context.run.log.mask(&String::from_utf8_lossy(&state.text));
+        let text: String = text.chars().take(300).collect();
+        return Err(Failure::passing(format!(
+            "the destination confirms a state that it was never sent, so nothing it says can be relied on: {text}"
+        )));
+    };
+    if news {
+        stream_context.has_confirmed();
+        if let Some(rejected) = state.rejected_records.filter(|rejected| *rejected > 0.0) {
+            stream_context.rejected(rejected as u64).await;
+        }
+    }
+    Ok(())
+}
+
+/// Which state of ours this is. Destinations change what is around `stream_state`, and write its numbers in their own way.
+fn mark(stream: &str, state: &State) -> Option<StateId> {
+    #[derive(Deserialize)]
+    struct Wire {
+        run: f64,
+        state: f64,
+    }
+    let of_stream = |part: &StreamState| (part.stream.name == stream).then(|| part.state.clone());
+    let blob: Option<Bytes> = match &state.scope {
+        Scope::Stream(part) => of_stream(part)?,
+        Scope::Global { streams, .. } => streams.iter().find_map(of_stream)?,
+        Scope::Legacy(_) => None,
+    };
+    let Wire { run, state } = serde_json::from_slice(&blob?).ok()?;
+    let whole = |number: f64| number.fract() == 0.0 && number >= 0.0;
+    (whole(run) && whole(state) && run <= f64::from(u32::MAX))
+        .then_some(StateId { run: run as u32, state: state as u64 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Option<StateId> {
+        let Some(Message::State(state)) = Message::parse(&Bytes::copy_from_slice(line.as_bytes())) else {
+            panic!("{line} is no state")
+        };
+        mark("s", &state)
+    }
+
+    #[test]
+    fn a_state_is_known_by_its_numbers_however_it_comes_back() {
+        let ours = r#"{"shards":{"7":"7-5-3"},"state":9,"run":2}"#;
+        let expected = Some(StateId { run: 2, state: 9 });
+        for line in [
+            r#"{"type":"STATE","state":{"type":"STREAM","stream":{"stream_descriptor":{"name":"s"},"stream_state":OURS}}}"#,
+            r#"{"type":"STREAM","stream":{"stream_descriptor":{"namespace":null,"name":"s"},"stream_state":OURS},"global_":null}"#,
+            r#"{"type":"STATE","state":{"type":"GLOBAL","global":{"stream_states":[{"stream_descriptor":{"name":"s"},"stream_state":OURS}]}}}"#,
+        ] {
+            assert_eq!(read(&line.replace("OURS", ours)), expected, "{line}");
+        }
+        let state = r#"{"type":"STREAM","stream":{"stream_descriptor":{"name":"s"},"stream_state":OURS}}"#;
+        assert_eq!(read(&state.replace("OURS", r#"{"run":2.0,"state":9.0}"#)), expected);
+        for other in
+            ["null", "{}", r#"{"run":2}"#, r#"{"run":2,"state":9.5}"#, r#"{"run":-2,"state":9}"#, "7"]
+        {
+            assert_eq!(read(&state.replace("OURS", other)), None, "{other}");
+        }
+        assert_eq!(read(&state.replace("OURS", ours).replace(r#""s""#, r#""t""#)), None, "of another stream");
+        assert_eq!(read(&format!(r#"{{"type":"STATE","state":{{"type":"LEGACY","data":{ours}}}}}"#)), None);
+    }
+}

@@ -1,0 +1,213 @@
+//! One stream of a connector on its way to its destination: what its processes share, and what is told of it.
+
+use super::offsets::{self, Confirmed};
+use super::pending_states::PendingStates;
+use super::stream_selection;
+use super::waits::{Wait, Waits};
+use crate::error_stream::{ErrorEntry, ErrorStream};
+use crate::fencing::Fencing;
+use crate::process::TaskFolder;
+use crate::run::{Failure, Run};
+use crate::task_log::Level;
+use bytes::Bytes;
+use hstream_store::{Gap, GapKind, Lsn, ShardId, StoreError};
+use hstream_streams::stream::Stream;
+use hstreamdb_proto::api::RecordId;
+use parking_lot::Mutex;
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio_util::sync::CancellationToken;
+
+/// One stream of a run.
+#[derive(Debug)]
+pub(super) struct StreamContext {
+    pub run: Arc<Run>,
+    pub stream: Arc<Stream>,
+    /// Ends this stream in order.
+    pub stop: CancellationToken,
+    /// For the files of its processes.
+    pub folder: TaskFolder,
+    pub confirmed: Confirmed,
+    shared: Arc<SinkContext>,
+    notes: ErrorStream,
+    rejected: AtomicU64,
+    /// Records that the program got behind the last state.
+    behind_state: AtomicU64,
+}
+
+/// What the streams of one run have in common.
+#[derive(Debug)]
+pub(super) struct SinkContext {
+    /// The connector's own configuration. Any process may replace it.
+    config: Mutex<Bytes>,
+    waits: Waits,
+    fencing: Arc<Fencing>,
+}
+
+impl SinkContext {
+    pub fn new(run: &Run, fencing: Arc<Fencing>) -> Arc<SinkContext> {
+        Arc::new(SinkContext { config: Mutex::new(run.config.clone()), waits: Waits::default(), fencing })
+    }
+}
+
+impl StreamContext {
+    /// The stream `name`, from where earlier runs have brought it.
+    ///
+    /// # Errors
+    /// There is no such stream; what the store reports.
+    pub async fn open(
+        run: Arc<Run>,
+        name: &str,
+        stop: CancellationToken,
+        folder: TaskFolder,
+        shared: Arc<SinkContext>,
+    ) -> Result<StreamContext, Failure> {
+        let stream = stream_selection::find(&run.streams, name).await?;
+        let offsets = offsets::load(&run.saved, &*run.records, &stream).await?;
+        let notes = ErrorStream::open(
+            shared.fencing.clone(),
+            run.streams.clone(),
+            run.settings.error_stream.clone(),
+            run.name.as_str(),
+            run.claim.clone(),
+        );
+        let confirmed = Confirmed::new(PendingStates::new(run.number, offsets));
+        Ok(StreamContext {
+            run,
+            stream,
+            stop,
+            folder,
+            confirmed,
+            shared,
+            notes,
+            rejected: AtomicU64::new(0),
+            behind_state: AtomicU64::new(0),
+        })
+    }
+
+    /// Nothing is sent from now on for this reason, or something is again.
+    pub fn waits(&self, wait: Option<Wait>) {
+        self.shared.waits.set(&self.stream.name, wait, self.unconfirmed());
+        self.report_waits();
+    }
+
+    /// The destination has confirmed some records.
+    pub fn has_confirmed(&self) {
+        self.confirmed.notify();
+        self.shared.waits.confirmed(&self.stream.name, self.unconfirmed());
+        self.report_waits();
+    }
+
+    /// The program got so many records behind the last state.
+    pub fn sent_behind_state(&self, records: u64) {
+        self.behind_state.store(records, Ordering::Relaxed);
+    }
+
+    fn unconfirmed(&self) -> u64 {
+        self.confirmed.pending_states().unconfirmed().records + self.behind_state.load(Ordering::Relaxed)
+    }
+
+    fn report_waits(&self) {
+        let StreamContext { run, shared, .. } = self;
+        run.progress.waits(shared.waits.told(run.settings.streams.len()));
+    }
+
+    /// Whether there is an error stream.
+    pub fn keeps_notes(&self) -> bool {
+        self.notes.are_kept()
+    }
+
+    /// Writes notes and returns once they are durable.
+    ///
+    /// # Errors
+    /// The error stream cannot be written.
+    pub async fn note_all(&self, reason: &str, notes: Vec<ErrorEntry>) -> Result<(), Failure> {
+        self.notes.put_all(reason, notes).await.map_err(Failure::passing)
+    }
+
+    /// The connector's own configuration as it is now.
+    pub fn config(&self) -> Bytes {
+        self.shared.config.lock().clone()
+    }
+
+    /// Replaces the configuration: an older one may not work any more.
+    pub async fn configure(&self, config: Bytes) {
+        *self.shared.config.lock() = config.clone();
+        // A run whose owner listens no more is about to end.
+        let _ = self.run.controls.send(config).await;
+    }
+
+    /// The stream cannot be read.
+    pub fn unreadable(&self, error: StoreError) -> Failure {
+        let name = &self.stream.name;
+        match error {
+            StoreError::ShardNotFound(_) => {
+                Failure::passing(format!("stream {name:?} was deleted; create it again"))
+            }
+            error => Failure::passing(format!("stream {name:?} cannot be read: {error}")),
+        }
+    }
+
+    /// The destination did not take some of the records that it has just confirmed.
+    pub async fn rejected(&self, records: u64) {
+        self.count_rejected(records);
+        let offsets = self.confirmed.pending_states().offsets().clone();
+        let up_to: Map<String, Value> = offsets
+            .iter()
+            .map(|(shard, reached)| (shard.to_string(), json!(reached.record(*shard).to_string())))
+            .collect();
+        self.tell(
+            "rejected",
+            &format!("the destination has rejected {records} records"),
+            json!({"records": records, "up_to": up_to}),
+        )
+        .await;
+    }
+
+    /// Tells how many records the destination has rejected.
+    pub fn count_rejected(&self, records: u64) {
+        let all = self.rejected.fetch_add(records, Ordering::Relaxed) + records;
+        let (begins, name) = ("the destination has rejected ", &self.stream.name);
+        let ends = format!(" of stream {name:?} in this run");
+        let is_older = |note: &str| note.starts_with(begins) && note.ends_with(&ends);
+        let records = if all == 1 { "1 record".to_owned() } else { format!("{all} records") };
+        self.run.progress.note_instead(is_older, format!("{begins}{records}{ends}"));
+    }
+
+    /// Records cannot be delivered because they are gone.
+    pub async fn missing(&self, shard: ShardId, gap: Gap) {
+        let (from, to) = (id(shard, gap.from, 0), id(shard, gap.to, 0));
+        let (reason, what) = match gap.kind {
+            GapKind::DataLoss => ("lost", "are lost: the log cannot read them any more"),
+            GapKind::Trimmed => ("removed", "were removed from the stream before the destination got them"),
+        };
+        let text = format!("the records from {from} to those of the batch {to} {what}");
+        self.run.progress.note(text.as_str());
+        self.tell(reason, &text, json!({"from": from, "to": to})).await;
+    }
+
+    /// A batch cannot be delivered because it cannot be read.
+    pub async fn damaged(&self, shard: ShardId, lsn: Lsn, records: u32, why: &str) {
+        let from = id(shard, lsn, 0);
+        let text = format!("{records} records from {from} on cannot be taken out of their batch: {why}");
+        self.run.progress.note(text.as_str());
+        self.tell("damaged", &text, json!({"from": from, "records": records})).await;
+    }
+
+    async fn tell(&self, reason: &str, text: &str, note: Value) {
+        tracing::warn!(connector = self.run.name, stream = self.stream.name, "{text}");
+        self.run.log.line(Level::WARN, text);
+        let Value::Object(mut note) = note else { return };
+        note.insert("stream".to_owned(), json!(self.stream.name));
+        note.insert("detail".to_owned(), json!(text));
+        if let Err(why) = self.notes.put(reason, note).await {
+            self.run.log.line(Level::WARN, &why);
+            self.run.progress.note(why);
+        }
+    }
+}
+
+fn id(shard_id: ShardId, batch_id: Lsn, batch_index: u32) -> String {
+    RecordId { shard_id, batch_id, batch_index }.to_string()
+}

@@ -1,0 +1,132 @@
+//! How long a source has been silent for no reason. The time in which it was held back does not count, nor the time in which it
+//! waits for a quota.
+
+use hstream_store::now_ms;
+use hstream_task::{PendingStates, Progress};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// For a quota without a time: until the source speaks again.
+const INDEFINITE: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// The silence of one source.
+#[derive(Debug)]
+pub(super) struct IdleTimer {
+    limit: Option<Duration>,
+    /// From here on silence counts.
+    since: Instant,
+    excuse: Exemption,
+    progress: Arc<Progress>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Exemption {
+    None,
+    HeldBack,
+    Quota,
+}
+
+impl IdleTimer {
+    /// Of a source that may be silent for this long.
+    pub fn new(limit: Option<Duration>, progress: Arc<Progress>) -> IdleTimer {
+        IdleTimer { limit, since: Instant::now(), excuse: Exemption::None, progress }
+    }
+
+    /// The source has sent something.
+    pub fn broken(&mut self) {
+        self.since = Instant::now();
+        self.progress.heard();
+        self.excuse(Exemption::None, None);
+    }
+
+    /// Whether the source is held back now.
+    pub fn held_back(&mut self, held: bool) {
+        if held {
+            let what = "the store takes records more slowly than the source sends them".to_owned();
+            self.excuse(Exemption::HeldBack, Some((what, None)));
+        } else if self.excuse == Exemption::HeldBack {
+            self.since = Instant::now();
+            self.excuse(Exemption::None, None);
+        }
+    }
+
+    /// The source waits until this time, in milliseconds since 1970, because it may ask no more before.
+    pub fn quota(&mut self, reset_ms: i64) {
+        let reset = u64::try_from(reset_ms).ok().map(Duration::from_millis);
+        let left = reset.and_then(|reset| reset.checked_sub(Duration::from_millis(now_ms())));
+        self.since = Instant::now() + left.unwrap_or(INDEFINITE).min(INDEFINITE);
+        let until = left.and(u64::try_from(reset_ms).ok());
+        let what = "the source has used up what the other side allows".to_owned();
+        self.excuse(Exemption::Quota, Some((what, until)));
+    }
+
+    /// Resolves when the source has been silent for too long.
+    pub async fn too_long(&self) {
+        match self.limit {
+            Some(limit) if self.excuse != Exemption::HeldBack => sleep_until(self.since + limit).await,
+            _ => std::future::pending().await,
+        }
+    }
+
+    fn excuse(&mut self, excuse: Exemption, waiting: Option<PendingStates>) {
+        if self.excuse != excuse {
+            self.excuse = excuse;
+            self.progress.waits(waiting);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{advance, timeout};
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    async fn ends(idle_timer: &IdleTimer, within: Duration) -> bool {
+        timeout(within, idle_timer.too_long()).await.is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_silence_without_a_reason_counts() {
+        let progress = Arc::new(Progress::default());
+        let waiting = || progress.status().waits_for;
+        let mut idle_timer = IdleTimer::new(Some(MINUTE), progress.clone());
+        assert!(!ends(&idle_timer, MINUTE * 9 / 10).await);
+        idle_timer.broken();
+        assert!(!ends(&idle_timer, MINUTE * 9 / 10).await);
+        idle_timer.held_back(true);
+        assert!(waiting().is_some());
+        assert!(!ends(&idle_timer, 10 * MINUTE).await);
+        idle_timer.held_back(false);
+        assert_eq!(waiting(), None);
+        assert!(!ends(&idle_timer, MINUTE * 9 / 10).await);
+        assert!(ends(&idle_timer, MINUTE / 5).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_source_may_wait_for_its_quota() {
+        let progress = Arc::new(Progress::default());
+        let waiting = || progress.status().waits_for;
+        let mut idle_timer = IdleTimer::new(Some(MINUTE), progress.clone());
+        let reset = i64::try_from(now_ms()).unwrap() + 600_000;
+        idle_timer.quota(reset);
+        assert_eq!(waiting().unwrap().1, Some(reset as u64));
+        assert!(!ends(&idle_timer, 10 * MINUTE).await);
+        assert!(ends(&idle_timer, 2 * MINUTE).await);
+        idle_timer.broken();
+        assert_eq!(waiting(), None);
+        // Without a time it waits until it speaks.
+        idle_timer.quota(0);
+        assert_eq!(waiting().unwrap().1, None);
+        advance(100 * MINUTE).await;
+        assert!(!ends(&idle_timer, MINUTE).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn without_a_limit_a_source_may_be_silent_for_good() {
+        let idle_timer = IdleTimer::new(None, Arc::default());
+        assert!(!ends(&idle_timer, 10_000 * MINUTE).await);
+    }
+}

@@ -1,0 +1,132 @@
+//! States that may not be saved yet, because records before them are not durable.
+
+use std::collections::BTreeMap;
+
+/// States of a run by what they are about, a stream or all streams.
+///
+/// Of each two are kept: the next that can be saved, and the newest. One state alone would not do: a source that sends them
+/// faster than the log takes records would replace it again and again, and none would ever be saved.
+#[derive(Debug)]
+pub(super) struct PendingStates<K, S> {
+    states: BTreeMap<K, (PendingState<S>, Option<PendingState<S>>)>,
+    held: usize,
+}
+
+/// A state and what has to be durable first.
+#[derive(Debug)]
+struct PendingState<S> {
+    record: u64,
+    state: S,
+    bytes: usize,
+}
+
+impl<K: Ord + Clone, S> Default for PendingStates<K, S> {
+    fn default() -> Self {
+        PendingStates { states: BTreeMap::new(), held: 0 }
+    }
+}
+
+impl<K: Ord + Clone, S> PendingStates<K, S> {
+    /// Adds a state of so many bytes, which covers everything up to this record.
+    pub fn push(&mut self, about: K, record: u64, state: S, bytes: usize) {
+        let at = PendingState { record, state, bytes };
+        self.held += bytes;
+        let replaced = match self.states.get_mut(&about) {
+            None => {
+                self.states.insert(about, (at, None));
+                None
+            }
+            // No record came in between.
+            Some((next, None)) if next.record == record => Some(std::mem::replace(next, at)),
+            Some((_, newest)) => newest.replace(at),
+        };
+        self.held -= replaced.map_or(0, |replaced| replaced.bytes);
+    }
+
+    /// Takes the newest state of each that can be saved once everything up to this record is durable.
+    pub fn take(&mut self, durable: u64) -> Vec<(K, S)> {
+        let mut taken = Vec::new();
+        let due: Vec<K> = self
+            .states
+            .iter()
+            .filter(|(_, (next, _))| next.record <= durable)
+            .map(|(key, _)| key.clone())
+            .collect();
+        for about in due {
+            let Some((next, newest)) = self.states.remove(&about) else { continue };
+            self.held -= next.bytes;
+            let state = match newest {
+                Some(newest) if newest.record <= durable => {
+                    self.held -= newest.bytes;
+                    newest.state
+                }
+                Some(newest) => {
+                    self.states.insert(about.clone(), (newest, None));
+                    next.state
+                }
+                None => next.state,
+            };
+            taken.push((about, state));
+        }
+        taken
+    }
+
+    /// Bytes of all states in it.
+    pub fn held(&self) -> usize {
+        self.held
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn states_come_out_although_newer_ones_keep_coming() {
+        let mut waiting = PendingStates::default();
+        let mut saved = Vec::new();
+        for record in 1..=100 {
+            waiting.push("users", record, record, 10);
+            saved.extend(waiting.take(record.saturating_sub(5)));
+        }
+        let saved: Vec<u64> = saved.into_iter().map(|(_, state)| state).collect();
+        assert!(saved.len() >= 15 && saved.is_sorted(), "{saved:?}");
+        assert_eq!(waiting.take(100), [("users", 100)]);
+        assert_eq!(waiting.held(), 0);
+    }
+
+    proptest! {
+        #[test]
+        fn only_what_is_covered_comes_out_and_the_newest_always_does(
+            steps in proptest::collection::vec((0..3u8, 0..4u64, 0..4u64, 1..9usize), 0..200),
+        ) {
+            let mut waiting = PendingStates::default();
+            let (mut read, mut durable) = (0, 0);
+            let mut newest: BTreeMap<u8, u64> = BTreeMap::new();
+            let mut saved: BTreeMap<u8, (u64, u64)> = BTreeMap::new();
+            let mut number = 0;
+            for (stream, records, stored, bytes) in steps {
+                read += records;
+                number += 1;
+                waiting.push(stream, read, (number, read), bytes);
+                newest.insert(stream, number);
+                prop_assert!(waiting.held() <= 3 * 2 * 8);
+                durable = (durable + stored).min(read);
+                for (stream, (number, covers)) in waiting.take(durable) {
+                    prop_assert!(covers <= durable);
+                    let before = saved.insert(stream, (number, covers));
+                    prop_assert!(before.is_none_or(|(before, _)| before < number), "never back");
+                }
+                let left = waiting.states.values().all(|(next, _)| next.record > durable);
+                prop_assert!(left, "a covered state is left");
+            }
+            for (stream, state) in waiting.take(read) {
+                saved.insert(stream, state);
+            }
+            prop_assert_eq!(waiting.held(), 0);
+            let saved: BTreeMap<u8, u64> = saved.into_iter().map(|(stream, (number, _))| (stream, number)).collect();
+            prop_assert_eq!(saved, newest);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Rows with what divides them into groups: the values of `GROUP BY` as bytes, and a time.
+
+use crate::evaluator::Evaluated;
+use crate::results::Refusal;
+use crate::state_codec;
+use hashbrown::DefaultHashBuilder;
+use std::hash::BuildHasher as _;
+
+/// Most bytes of the values of `GROUP BY`.
+const MAX_KEY_BYTES: usize = 64 << 10;
+
+/// Some rows of a step.
+#[derive(Debug, Default)]
+pub(super) struct Rows {
+    hasher: DefaultHashBuilder,
+    /// One key behind another.
+    keys: Vec<u8>,
+    /// End and hash of each key, and the time; nothing for rows that are left out.
+    rows: Vec<Option<(usize, u64, i64)>>,
+}
+
+/// One of them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub(super) hash: u64,
+    pub(super) key: &'a [u8],
+    /// Milliseconds since 1970.
+    pub(super) time: i64,
+}
+
+impl Rows {
+    pub(super) fn hasher(&self) -> &DefaultHashBuilder {
+        &self.hasher
+    }
+
+    /// Takes in rows whose first expressions are those of `GROUP BY`. `time` gives the time of the one at a place. `failed` is told which are
+    /// left out.
+    pub(super) fn read(
+        &mut self,
+        evaluated: &Evaluated<'_>,
+        by: usize,
+        mut time: impl FnMut(usize) -> Result<i64, Refusal>,
+        mut failed: impl FnMut(usize, Refusal),
+    ) {
+        self.keys.clear();
+        self.rows.clear();
+        for place in 0..evaluated.rows.len() {
+            let start = self.keys.len();
+            (0..by).for_each(|column| state_codec::write(&mut self.keys, &evaluated.result(column, place)));
+            let key = self.keys.get(start..).unwrap_or_default();
+            let time = match key.len() {
+                ..=MAX_KEY_BYTES => time(place),
+                bytes => Err(("too long for a group", format!("the values of GROUP BY have {bytes} bytes"))),
+            };
+            self.rows.push(match time {
+                Ok(time) => Some((self.keys.len(), self.hasher.hash_one(key), time)),
+                Err(refusal) => {
+                    failed(place, refusal);
+                    self.keys.truncate(start);
+                    None
+                }
+            });
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Option<Row<'_>>> {
+        let mut start = 0;
+        self.rows.iter().map(move |row| {
+            let (end, hash, time) = (*row)?;
+            let key = self.keys.get(start..end).unwrap_or_default();
+            start = end;
+            Some(Row { hash, key, time })
+        })
+    }
+}

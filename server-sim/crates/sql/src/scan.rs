@@ -1,0 +1,83 @@
+//! Rows on their way into a query: its condition and its expressions are evaluated for some of them at a time.
+
+use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
+use crate::expression::Expression;
+use crate::record::{Column, Columns, Records};
+use crate::results::{NO_ROW, NO_VALUE, Results, refused};
+use hstream_query::engine::SqlError;
+use std::ops::Range;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Scan {
+    /// How many columns the query names.
+    columns: usize,
+    /// Those that expressions need.
+    needed: Columns,
+    named: Columns,
+    evaluator: Evaluator,
+}
+
+impl Scan {
+    /// For a query that names these columns.
+    pub(crate) fn new(columns: &[Column], filter: Option<Expression>, expressions: Vec<Expression>) -> Scan {
+        let mut needed = vec![false; columns.len()];
+        filter.iter().chain(&expressions).for_each(|expression| expression.mark(&mut needed));
+        Scan {
+            columns: columns.len(),
+            needed: Columns::new(columns, &needed),
+            named: Columns::new(columns, &vec![true; columns.len()]),
+            evaluator: Evaluator::new(filter, expressions),
+        }
+    }
+
+    /// The columns that the query names.
+    pub(crate) fn named(&self) -> &Columns {
+        &self.named
+    }
+
+    /// Gives `take` the rows of a step that the condition lets through, some at a time, with what the expressions give for them.
+    ///
+    /// # Errors
+    /// Those of `take`; the values take too much memory.
+    pub(crate) fn read(
+        &self,
+        records: &Records<'_>,
+        results: &mut Results,
+        mut take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let (mut first, mut bytes, chunk_rows) = (0, 0, self.evaluator.chunk_rows(self.columns));
+        for row in 0..records.len() {
+            bytes += records.bytes(row);
+            if row > first && (bytes >= MAX_CHUNK_BYTES || row - first == chunk_rows) {
+                self.read_chunk(records, first..row, results, &mut take)?;
+                (first, bytes) = (row, records.bytes(row));
+            }
+        }
+        self.read_chunk(records, first..records.len(), results, &mut take)
+    }
+
+    fn read_chunk(
+        &self,
+        records: &Records<'_>,
+        rows: Range<usize>,
+        results: &mut Results,
+        take: &mut impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let mut chunk = Chunk::new(self.columns, rows.len());
+        let mut whole = Vec::with_capacity(rows.len());
+        for row in rows {
+            match chunk.push_with(|values| records.fill_columns(row, &self.needed, values)) {
+                Ok(()) => whole.push(row),
+                Err(why) => results.leave_out(NO_ROW, records.place(row), why),
+            }
+        }
+        let evaluated = self.evaluator.evaluate(&chunk, |failure| {
+            let reason = if failure.is_filter { "WHERE failed" } else { NO_VALUE };
+            results.leave_out(reason, records.place(whole[failure.row]), failure.why);
+        });
+        let mut evaluated = evaluated.map_err(|error| refused(&error))?;
+        evaluated.rows.iter_mut().for_each(|row| *row = whole[*row]);
+        take(&evaluated, results)
+    }
+}

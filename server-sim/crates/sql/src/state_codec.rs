@@ -1,0 +1,176 @@
+//! Values as bytes. Equal values have the same ones, so groups are told apart by them. They are stored, too: no release changes what a byte
+//! means.
+
+use crate::interval::Interval;
+use crate::number::finite;
+use crate::struct_codec::{varint, write_varint};
+use crate::value::Value;
+use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
+
+/// The first byte of a value.
+mod first {
+    pub(super) const NULL: u8 = 0;
+    pub(super) const FALSE: u8 = 1;
+    pub(super) const TRUE: u8 = 2;
+    /// Every whole number, whatever its type.
+    pub(super) const INTEGER: u8 = 3;
+    pub(super) const FLOAT: u8 = 4;
+    pub(super) const TEXT: u8 = 5;
+    pub(super) const JSON: u8 = 6;
+    pub(super) const BYTES: u8 = 7;
+    pub(super) const DATE: u8 = 8;
+    pub(super) const TIME: u8 = 9;
+    pub(super) const TIMESTAMP: u8 = 10;
+    pub(super) const INTERVAL: u8 = 11;
+}
+
+/// Writes a value.
+pub(crate) fn write(out: &mut Vec<u8>, value: &Value<'_>) {
+    match value {
+        Value::Null => out.push(first::NULL),
+        Value::Boolean(false) => out.push(first::FALSE),
+        Value::Boolean(true) => out.push(first::TRUE),
+        Value::Integer(number) => numbers(out, first::INTEGER, [*number]),
+        Value::Float(number) => match value.as_integer() {
+            Some(number) => numbers(out, first::INTEGER, [number]),
+            None => {
+                out.push(first::FLOAT);
+                out.extend_from_slice(&number.to_le_bytes());
+            }
+        },
+        Value::Text(text) => bytes(out, first::TEXT, text.as_bytes()),
+        Value::Json(text) => bytes(out, first::JSON, text.as_bytes()),
+        Value::Bytes(value) => bytes(out, first::BYTES, value),
+        Value::Date(date) => numbers(out, first::DATE, [date.num_days_from_ce().into()]),
+        Value::Time(time) => {
+            // A leap second has more than a million microseconds.
+            let (seconds, micros) = (time.num_seconds_from_midnight(), time.nanosecond() / 1000);
+            numbers(out, first::TIME, [seconds.into(), micros.into()]);
+        }
+        Value::Timestamp(time) => numbers(out, first::TIMESTAMP, [time.timestamp_micros()]),
+        Value::Interval(Interval { months, days, micros }) => {
+            numbers(out, first::INTERVAL, [(*months).into(), (*days).into(), *micros]);
+        }
+    }
+}
+
+/// Takes a value off the front of some bytes. `None` if they are malformed.
+pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Option<Value<'a>> {
+    let (first, after) = rest.split_first()?;
+    *rest = after;
+    Some(match *first {
+        first::NULL => Value::Null,
+        first::FALSE => Value::Boolean(false),
+        first::TRUE => Value::Boolean(true),
+        first::INTEGER => Value::Integer(signed(rest)?),
+        first::FLOAT => {
+            let (number, after) = rest.split_first_chunk()?;
+            *rest = after;
+            Value::Float(finite(f64::from_le_bytes(*number))?)
+        }
+        first::TEXT => Value::text(text(rest)?),
+        first::JSON => Value::Json(text(rest)?.into()),
+        first::BYTES => Value::Bytes(sized(rest)?.into()),
+        first::DATE => Value::Date(NaiveDate::from_num_days_from_ce_opt(narrow(rest)?)?),
+        first::TIME => {
+            let (seconds, micros): (u32, u32) = (narrow(rest)?, narrow(rest)?);
+            let nanos = micros.checked_mul(1000)?;
+            Value::Time(NaiveTime::from_num_seconds_from_midnight_opt(seconds, nanos)?)
+        }
+        first::TIMESTAMP => Value::Timestamp(DateTime::from_timestamp_micros(signed(rest)?)?),
+        first::INTERVAL => {
+            Value::Interval(Interval { months: narrow(rest)?, days: narrow(rest)?, micros: signed(rest)? })
+        }
+        _ => return None,
+    })
+}
+
+fn numbers<const N: usize>(out: &mut Vec<u8>, first: u8, numbers: [i64; N]) {
+    out.push(first);
+    numbers.into_iter().for_each(|number| write_signed(out, number));
+}
+
+fn bytes(out: &mut Vec<u8>, first: u8, bytes: &[u8]) {
+    out.push(first);
+    write_sized(out, bytes);
+}
+
+/// Writes a number that may be negative; small ones take few bytes.
+pub(crate) fn write_signed(out: &mut Vec<u8>, number: i64) {
+    write_varint(out, (number << 1 ^ number >> 63) as u64);
+}
+
+pub(crate) fn signed(rest: &mut &[u8]) -> Option<i64> {
+    let number = varint(rest)?;
+    Some((number >> 1) as i64 ^ -((number & 1) as i64))
+}
+
+fn narrow<N: TryFrom<i64>>(rest: &mut &[u8]) -> Option<N> {
+    signed(rest)?.try_into().ok()
+}
+
+/// Writes bytes behind their number.
+pub(crate) fn write_sized(out: &mut Vec<u8>, bytes: &[u8]) {
+    write_varint(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+pub(crate) fn sized<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(varint(rest)?).ok()?;
+    let (bytes, after) = rest.split_at_checked(length)?;
+    *rest = after;
+    Some(bytes)
+}
+
+pub(crate) fn text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    std::str::from_utf8(sized(rest)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn values_come_back_and_whole_numbers_are_the_same() {
+        let written = |value: &Value<'_>| {
+            let mut out = Vec::new();
+            write(&mut out, value);
+            out
+        };
+        for json in [
+            "null",
+            "false",
+            "true",
+            "-9223372036854775808",
+            "9223372036854775807",
+            "-2.5",
+            r#""ü""#,
+            r#"{"a":[1]}"#,
+            r#"{"$date":"-0044-03-15"}"#,
+            r#"{"$time":"23:59:60.500"}"#,
+            r#"{"$timestamp":"1923-01-02T12:13:14.000001Z"}"#,
+            r#"{"$interval":"P-1Y2DT3.5S"}"#,
+            r#"{"$binary":{"base64":"/wA=","subType":"00"}}"#,
+        ] {
+            let value = Value::of_json(json).unwrap();
+            let bytes = written(&value);
+            let mut rest = bytes.as_slice();
+            assert_eq!((read(&mut rest).as_ref(), rest), (Some(&value), &[][..]), "{json}");
+            (0..bytes.len()).for_each(|end| assert_eq!(read(&mut &bytes[..end]), None, "{json}"));
+        }
+        assert_eq!(written(&Value::Float(7.0)), written(&Value::Integer(7)));
+        // Journals of earlier releases have these.
+        assert_eq!(written(&Value::Integer(-300)), [3, 0xd7, 4]);
+        assert_eq!(written(&Value::text("ab")), [5, 2, b'a', b'b']);
+    }
+
+    proptest! {
+        #![proptest_config(hstream_testkit::sample::seeded())]
+
+        #[test]
+        fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
+            let _ = read(&mut bytes.as_slice());
+        }
+    }
+}

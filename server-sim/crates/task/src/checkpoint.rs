@@ -1,0 +1,292 @@
+//! What a task keeps in the metadata store from run to run, such as states and offsets.
+//!
+//! Values are compressed. They are written under the claim's guard, so that a process that has lost the task to another node can
+//! change nothing any more.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use hstream_cluster::ownership::{Claim, Ownership};
+use hstream_store::{Expect, MetaStore, StoreError, Tries, background};
+use hstreamdb_proto::api::CompressionType;
+use hstreamdb_proto::compression::{compress, decompress};
+use std::sync::Arc;
+
+/// Where a task keeps the number of its last run.
+const RUN_NUMBER_KEY: &str = "number";
+/// First byte of a value: how the rest is written. Releases to come may know others.
+const ZSTD: u8 = 1;
+/// Most bytes of a compressed value, whatever the store. Every node that uses the store may hold a copy of it.
+const MAX_STORED_BYTES: usize = 16 * 1024 * 1024;
+/// Most bytes of a value; what is stored and becomes more is damaged.
+const MAX_VALUE_BYTES: usize = 256 * 1024 * 1024;
+/// Values above this size are compressed on a thread of their own.
+const MAX_INLINE_COMPRESS_BYTES: usize = 256 * 1024;
+
+/// Whether a key of the metadata has the number of a task's last run.
+pub fn is_number_of_run(key: &str) -> bool {
+    matches!(key.split('/').collect::<Vec<_>>()[..], [_, "task", _, RUN_NUMBER_KEY])
+}
+
+/// What one task keeps. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct CheckpointStore {
+    meta: Arc<dyn MetaStore>,
+    ownership: Arc<Ownership>,
+    claim: Claim,
+    prefix: String,
+}
+
+impl CheckpointStore {
+    /// What a task keeps under keys that start with `prefix`, for its owner.
+    pub fn new(
+        meta: Arc<dyn MetaStore>,
+        ownership: Arc<Ownership>,
+        claim: Claim,
+        prefix: impl Into<String>,
+    ) -> CheckpointStore {
+        CheckpointStore { meta, ownership, claim, prefix: prefix.into() }
+    }
+
+    /// The number of the run that begins, saved before anything else happens. Every run has a higher one than those before.
+    ///
+    /// # Errors
+    /// As [`CheckpointStore::get`] and [`CheckpointStore::put`].
+    pub async fn next_run(&self) -> Result<u32, StoreError> {
+        let last = self.get(RUN_NUMBER_KEY).await?;
+        let last = last.and_then(|last| std::str::from_utf8(&last).ok()?.parse::<u32>().ok()).unwrap_or(0);
+        let number = last.saturating_add(1);
+        self.put(vec![(RUN_NUMBER_KEY.to_owned(), Bytes::from(number.to_string()))]).await?;
+        Ok(number)
+    }
+
+    /// One value.
+    ///
+    /// # Errors
+    /// What the store reports; [`StoreError::Corrupt`] for a value that cannot be read.
+    pub async fn get(&self, key: &str) -> Result<Option<Bytes>, StoreError> {
+        let key = format!("{}{key}", self.prefix);
+        match self.meta.get(&key).await? {
+            Some(found) => Ok(Some(unpack(&key, found.value).await?)),
+            None => Ok(None),
+        }
+    }
+
+    /// All values whose key starts with `prefix`, in key order. Keys are as they were given to [`CheckpointStore::put`].
+    ///
+    /// # Errors
+    /// As [`CheckpointStore::get`].
+    pub async fn list(&self, prefix: &str) -> Result<Vec<(String, Bytes)>, StoreError> {
+        list(&*self.meta, &self.prefix, prefix).await
+    }
+
+    /// Writes values; durable on return. A stop in between may leave some of them written: what belongs together belongs into
+    /// one value.
+    ///
+    /// # Errors
+    /// [`StoreError::Conflict`] once another node owns the task: then nothing of this task can be written from here any
+    /// more. [`StoreError::Io`] with a sentence for a value that the store does not take for its size. What the store reports:
+    /// then the values may have been written, or may be yet, and the next call shuts that out.
+    pub async fn put(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
+        let mut packed = Vec::with_capacity(values.len());
+        for (key, value) in values {
+            let key = format!("{}{key}", self.prefix);
+            let value = pack(&key, value).await?;
+            packed.push((key, value));
+        }
+        // Writes under one claim take turns. In a task of its own this one ends its turn even if the caller leaves it alone
+        // half-way and waits for another one.
+        let CheckpointStore { meta, ownership, claim, .. } = self.clone();
+        let written = background::spawn(async move { ownership.write(&claim, &*meta, packed).await });
+        written.await.unwrap_or_else(|error| Err(StoreError::Io(format!("a write has died: {error}"))))
+    }
+
+    /// The same, again and again for a minute while the store does not answer or has no room.
+    ///
+    /// # Errors
+    /// As [`CheckpointStore::put`], also for a claim that has ended.
+    pub async fn put_with_retry(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
+        let mut tries = Tries::default();
+        while self.claim.is_valid() {
+            match self.put(values.clone()).await {
+                Err(StoreError::Unreachable(_) | StoreError::DiskFull(_)) if tries.again().await => {}
+                outcome => return outcome,
+            }
+        }
+        Err(StoreError::Conflict { key: self.claim.resource().key() })
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `put_with_retry`")]
+    pub async fn put_patiently(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
+        self.put_with_retry(values).await
+    }
+}
+
+/// What the task with the prefix `task` keeps under keys that start with `prefix`, also for a node that does not own it.
+///
+/// # Errors
+/// As [`CheckpointStore::get`].
+pub async fn list(
+    meta: &dyn MetaStore,
+    task: &str,
+    prefix: &str,
+) -> Result<Vec<(String, Bytes)>, StoreError> {
+    let mut values = Vec::new();
+    for (key, found) in meta.list(&format!("{task}{prefix}")).await? {
+        let value = unpack(&key, found.value).await?;
+        values.extend(key.strip_prefix(task).map(|key| (key.to_owned(), value)));
+    }
+    Ok(values)
+}
+
+/// Removes everything that the task with this prefix keeps. No run may write it any more.
+///
+/// # Errors
+/// What the store reports; the rest goes with the next call.
+pub async fn forget(meta: &dyn MetaStore, task: &str) -> Result<(), StoreError> {
+    for (key, _) in meta.list(task).await? {
+        meta.delete(&key, Expect::Any).await?;
+    }
+    Ok(())
+}
+
+async fn pack(key: &str, value: Bytes) -> Result<Bytes, StoreError> {
+    let size = value.len();
+    let packed = run_blocking(size, move || {
+        let packed = compress(CompressionType::Zstd, None, value).map_err(|error| error.to_string())?;
+        let mut framed = BytesMut::with_capacity(packed.len() + 1);
+        framed.put_u8(ZSTD);
+        framed.put(packed);
+        Ok(framed.freeze())
+    })
+    .await
+    .map_err(|error| StoreError::Io(format!("{key:?} cannot be compressed: {error}")))?;
+    if packed.len() > MAX_STORED_BYTES || size > MAX_VALUE_BYTES {
+        return Err(StoreError::Io(format!(
+            "{key:?} has {size} bytes, {} compressed, and at most {MAX_STORED_BYTES} can be kept",
+            packed.len()
+        )));
+    }
+    Ok(packed)
+}
+
+async fn unpack(key: &str, stored: Bytes) -> Result<Bytes, StoreError> {
+    let unreadable = |why: String| StoreError::Corrupt(format!("{key:?} cannot be read: {why}"));
+    match stored.first() {
+        Some(&ZSTD) => {
+            let packed = stored.slice(1..);
+            // A little may become much.
+            run_blocking(packed.len() * 4, move || {
+                decompress(CompressionType::Zstd, &packed, MAX_VALUE_BYTES).map_err(|error| error.to_string())
+            })
+            .await
+            .map_err(unreadable)
+        }
+        Some(_) => Err(unreadable("a later release wrote it".to_owned())),
+        None => Err(unreadable("it is empty".to_owned())),
+    }
+}
+
+/// Does work on `size` bytes where it holds nothing up.
+async fn run_blocking(
+    size: usize,
+    work: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
+) -> Result<Bytes, String> {
+    if size <= MAX_INLINE_COMPRESS_BYTES {
+        return work();
+    }
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(error.to_string()))
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CheckpointStore`")]
+pub type Saved = CheckpointStore;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::poll;
+    use hstream_cluster::NodeId;
+    use hstream_cluster::ownership::Kind;
+    use hstream_store::disk::{Disk, FaultDisk};
+    use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+    use std::pin::pin;
+    use std::time::Duration;
+    use tokio::time::timeout;
+
+    async fn store() -> Arc<dyn MetaStore> {
+        let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
+        let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
+        EmbeddedStore::open(disk, options).await.unwrap().meta()
+    }
+
+    async fn owner(meta: &Arc<dyn MetaStore>, node: u32) -> (Arc<Ownership>, CheckpointStore) {
+        let ownership = Ownership::sharing(meta.clone(), NodeId(node)).await;
+        let claim = ownership.claim_here(Kind::Connector, "people").await.unwrap();
+        (ownership.clone(), CheckpointStore::new(meta.clone(), ownership, claim, "io/task/t1/"))
+    }
+
+    #[tokio::test]
+    async fn what_is_kept_comes_back_and_is_small_in_the_store() {
+        let meta = store().await;
+        let (_, saved) = owner(&meta, 1).await;
+        let large = Bytes::from("state ".repeat(200_000));
+        let values = vec![("state/users".to_owned(), large.clone()), ("run".to_owned(), Bytes::from("7"))];
+        saved.put(values).await.unwrap();
+        assert_eq!(saved.get("run").await.unwrap().as_deref(), Some(&b"7"[..]));
+        assert_eq!(saved.get("none").await.unwrap(), None);
+        assert_eq!(saved.list("state/").await.unwrap(), [("state/users".to_owned(), large)]);
+        let stored = meta.get("io/task/t1/state/users").await.unwrap().unwrap();
+        assert!(stored.value.len() < 10_000, "{}", stored.value.len());
+        // Another task's are other ones.
+        meta.put("io/task/t2/run", Bytes::from("x"), Expect::Any).await.unwrap();
+        forget(&*meta, "io/task/t1/").await.unwrap();
+        assert_eq!(saved.list("").await.unwrap(), []);
+        assert!(meta.get("io/task/t2/run").await.unwrap().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_write_that_is_left_alone_holds_up_no_other() {
+        let meta = store().await;
+        let (_ownership, saved) = owner(&meta, 1).await;
+        let value = |key: &str| vec![(key.to_owned(), Bytes::from("1"))];
+        let mut first = pin!(saved.put(value("first")));
+        assert!(poll!(&mut first).is_pending());
+        timeout(Duration::from_secs(30), saved.put(value("second"))).await.expect("it has its turn").unwrap();
+        first.await.unwrap();
+        assert_eq!(saved.list("").await.unwrap().len(), 2);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_once_another_node_owns_the_task() {
+        let meta = store().await;
+        let (ownership, saved) = owner(&meta, 1).await;
+        saved.put(vec![("run".to_owned(), Bytes::from("1"))]).await.unwrap();
+        // Another node takes it over.
+        let record = meta.get("owner/connector/people").await.unwrap().unwrap();
+        meta.put("owner/connector/people", record.value, Expect::Version(record.version)).await.unwrap();
+        let refused = saved.put(vec![("run".to_owned(), Bytes::from("2"))]).await;
+        assert!(matches!(refused, Err(StoreError::Conflict { .. })), "{refused:?}");
+        assert_eq!(saved.get("run").await.unwrap().as_deref(), Some(&b"1"[..]));
+        drop(ownership);
+    }
+
+    #[tokio::test]
+    async fn what_cannot_be_kept_is_refused_before_anything_is_written() {
+        let meta = store().await;
+        let (_, saved) = owner(&meta, 1).await;
+        let mut noise = vec![0; MAX_STORED_BYTES + 1024];
+        rand::fill(&mut noise[..]);
+        let values = vec![("run".to_owned(), Bytes::from("1")), ("state".to_owned(), noise.into())];
+        let refused = saved.put(values).await.unwrap_err().to_string();
+        assert!(refused.contains("io/task/t1/state") && refused.contains("16777216"), "{refused}");
+        assert_eq!(saved.get("run").await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn a_value_of_a_later_release_is_an_error_and_not_another_value() {
+        let meta = store().await;
+        let (_, saved) = owner(&meta, 1).await;
+        meta.put("io/task/t1/run", Bytes::from_static(b"\x02rest"), Expect::Any).await.unwrap();
+        assert!(matches!(saved.get("run").await, Err(StoreError::Corrupt(_))));
+    }
+}

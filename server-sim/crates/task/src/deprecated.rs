@@ -1,0 +1,35 @@
+//! Former names of public items.
+
+use std::time::Duration;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DesiredState`")]
+pub type Wanted = crate::DesiredState;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StopSignal`")]
+pub type Halt = crate::StopSignal;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CheckpointStore`")]
+pub type Saved = crate::CheckpointStore;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TaskRegistry`")]
+pub type Served<T> = crate::TaskRegistry<T>;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TaskHandle`")]
+pub use crate::TaskHandle as ServedTask;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `checkpoint`")]
+pub mod saved {
+    pub use crate::checkpoint::*;
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `backoff_delay`")]
+pub fn growing_pause(failures: u32, longest: Duration, chance: f64) -> Duration {
+    crate::backoff_delay(failures, longest, chance)
+}

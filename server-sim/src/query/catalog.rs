@@ -1,0 +1,233 @@
+//! All queries of the store in memory, whichever node owns them.
+
+use super::definition::{DEFINITIONS, Definition, is_push};
+use super::report::Report;
+use crate::cluster::NodeId;
+use crate::cluster::ownership::{Candidate, Fitness};
+use crate::error::Result;
+use crate::store::{Follower, Mirror, StoreError, Versioned, now_ms};
+use crate::stream::{StreamId, StreamReaders};
+use crate::task::{DesiredState, TaskCatalog};
+use async_trait::async_trait;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Prefix of what owners tell about their queries.
+const REPORTS: &str = "query/status/";
+/// Prefix of what nodes say about themselves.
+const NODES: &str = "query/node/";
+/// Prefix of when temporary queries were last of use, in milliseconds since 1970.
+const USES: &str = "query/used/";
+/// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
+const CLOSED: &str = "query/closed/";
+/// Prefixes that it follows.
+pub(super) const PREFIXES: [&str; 5] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED];
+/// How often a node writes that a temporary or push query is in use, in milliseconds.
+const RENEW_USE_MS: u64 = 60_000;
+/// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
+const EXPIRES_AFTER_MS: u64 = 240_000;
+
+pub(super) fn closed_key(id: &str) -> String {
+    format!("{CLOSED}{id}")
+}
+
+pub(super) fn report_key(id: &str) -> String {
+    format!("{REPORTS}{id}")
+}
+
+pub(super) fn use_key(id: &str) -> String {
+    format!("{USES}{id}")
+}
+
+/// What a node of a release with queries says. Nodes of earlier releases say nothing, and would let clients trim journals.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SqlCapability {
+    /// Its session: what an earlier process has said does not count.
+    pub session: u64,
+    /// Whether it knows SQL.
+    pub sql: bool,
+    /// Whether its release has push queries.
+    #[serde(default)]
+    pub push: bool,
+}
+
+impl SqlCapability {
+    pub fn key(node: NodeId) -> String {
+        format!("{NODES}{node}")
+    }
+
+    pub fn encode(self) -> Result<Bytes, StoreError> {
+        let text = serde_json::to_vec(&self);
+        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("what this node can run: {error}")))
+    }
+}
+
+/// Definitions and reports by the name of their query, and what nodes say.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    definitions: BTreeMap<String, Arc<Definition>>,
+    reports: BTreeMap<String, Arc<Report>>,
+    nodes: BTreeMap<NodeId, SqlCapability>,
+    uses: BTreeMap<String, u64>,
+    closed: BTreeSet<String>,
+}
+
+impl Mirror for Catalog {
+    type Error = StoreError;
+
+    /// A definition that this release cannot read must not keep the node from all others.
+    fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
+        if let Some(id) = key.strip_prefix(REPORTS) {
+            match value {
+                Some(found) => self.reports.insert(id.to_owned(), Arc::new(Report::decode(&found.value))),
+                None => self.reports.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(USES) {
+            match value.and_then(|found| std::str::from_utf8(&found.value).ok()?.parse().ok()) {
+                Some(time_ms) => self.uses.insert(id.to_owned(), time_ms),
+                None => self.uses.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(CLOSED) {
+            match value {
+                Some(_) => self.closed.insert(id.to_owned()),
+                None => self.closed.remove(id),
+            };
+        } else if let Some(node) = key.strip_prefix(NODES) {
+            let Ok(node) = node.parse().map(NodeId) else { return Ok(()) };
+            match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
+                Some(capability) => self.nodes.insert(node, capability),
+                None => self.nodes.remove(&node),
+            };
+        } else if let Some(id) = key.strip_prefix(DEFINITIONS) {
+            match value.map(|found| Definition::decode(key, &found.value)) {
+                Some(Ok(definition)) => {
+                    self.definitions.insert(id.to_owned(), Arc::new(definition));
+                }
+                Some(Err(error)) => {
+                    tracing::error!(query = id, %error, "a query cannot be run here");
+                    self.definitions.remove(id);
+                }
+                None => {
+                    self.definitions.remove(id);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl TaskCatalog for Catalog {
+    type Definition = Definition;
+
+    fn by_name(&self) -> &BTreeMap<String, Arc<Definition>> {
+        &self.definitions
+    }
+}
+
+impl Catalog {
+    /// One definition, also if its query is being deleted.
+    pub fn definition(&self, id: &str) -> Option<&Arc<Definition>> {
+        self.definitions.get(id)
+    }
+
+    /// All definitions, in name order.
+    pub fn definitions(&self) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions.values()
+    }
+
+    /// The query that fills the view of this name.
+    pub fn view(&self, name: &str) -> Option<&Arc<Definition>> {
+        self.views(name).next()
+    }
+
+    /// Those that fill a view of this name: several only while they are created at the same time.
+    pub(super) fn views(&self, name: &str) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions().filter(move |one| {
+            one.is_view && one.result.name == name && one.intent.wanted != DesiredState::Deleted
+        })
+    }
+
+    /// What the owner of a query has written last.
+    pub fn report(&self, id: &str) -> Option<&Arc<Report>> {
+        self.reports.get(id)
+    }
+
+    /// Milliseconds since the last recorded use of a temporary or push query.
+    fn unused_ms(&self, definition: &Definition) -> u64 {
+        now_ms()
+            .saturating_sub(self.uses.get(&definition.id).copied().unwrap_or(0).max(definition.created_ms))
+    }
+
+    /// Whether the use of a temporary or push query has to be recorded again.
+    pub(super) fn is_renewal_due(&self, definition: &Definition) -> bool {
+        self.unused_ms(definition) >= RENEW_USE_MS
+    }
+
+    /// Whether a temporary or push query was closed or has expired.
+    pub(super) fn is_over(&self, definition: &Definition) -> bool {
+        self.closed.contains(&definition.id) || self.unused_ms(definition) >= EXPIRES_AFTER_MS
+    }
+
+    /// Keys of uses and markers whose query is gone. A node may write them while the owner deletes the query.
+    pub(super) fn orphaned_keys(&self) -> Vec<String> {
+        let is_orphan = |id: &&String| !self.definitions.contains_key(*id);
+        let uses = self.uses.keys().filter(is_orphan).map(|id| use_key(id));
+        uses.chain(self.closed.iter().filter(is_orphan).map(|id| closed_key(id))).collect()
+    }
+
+    /// What a node has said under its newest session.
+    pub(super) fn capability(&self, Candidate { node, session }: Candidate) -> Option<SqlCapability> {
+        self.nodes.get(&node).copied().filter(|capability| Some(capability.session) >= session)
+    }
+
+    /// What a node can do for a query.
+    pub(super) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
+        match self.capability(node) {
+            None => Fitness::Useless,
+            Some(SqlCapability { push: false, .. }) if is_push(id) => Fitness::Useless,
+            Some(SqlCapability { sql: false, .. }) => Fitness::Answers,
+            Some(SqlCapability { sql: true, .. }) => Fitness::Serves,
+        }
+    }
+
+    /// The query through which what is written into these streams comes back to one of `sources`, if there is one.
+    pub(super) fn cycle(&self, written: Vec<StreamId>, sources: &[StreamId]) -> Option<&str> {
+        let (mut reached, mut next) = (BTreeSet::from_iter(written.iter().copied()), written);
+        while let Some(stream) = next.pop() {
+            let readers =
+                self.definitions().filter(|one| one.sources.iter().any(|from| from.stream == stream));
+            for reader in readers {
+                for written in reader.written() {
+                    if sources.contains(&written) {
+                        return Some(&reader.id);
+                    }
+                    if reached.insert(written) {
+                        next.push(written);
+                    }
+                }
+            }
+        }
+        None
+    }
+}
+
+/// Tells the streams which of them a query reads.
+#[derive(Debug)]
+pub struct QueryReaders(pub Arc<Follower<Catalog>>);
+
+#[async_trait]
+impl StreamReaders for QueryReaders {
+    async fn reader_of(&self, stream: StreamId) -> Result<Option<String>> {
+        self.0.fresh().await?;
+        let catalog = self.0.read();
+        let reads =
+            |definition: &&Arc<Definition>| definition.sources.iter().any(|from| from.stream == stream);
+        let name = |definition: &Arc<Definition>| match definition.is_push() {
+            true => "an open push query".to_owned(),
+            false => format!("query {}", definition.id),
+        };
+        Ok(catalog.definitions().find(reads).map(name))
+    }
+}

@@ -1,0 +1,118 @@
+//! One query on the node that serves it.
+
+use super::context::QueryContext;
+use super::definition::Definition;
+use super::report::Report;
+use super::run_loop::RunLoop;
+use crate::cluster::ownership::Claim;
+use crate::error::{Class, Result, ServerError};
+use crate::task::{Progress, Runner, Status, TaskHandle};
+use hstream_query::{QueryStats, ViewRead};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// A query that this node serves, or has served since it started.
+#[derive(Debug)]
+pub(super) struct QueryHandle {
+    id: String,
+    context: Arc<QueryContext>,
+    /// Held while it is created, started, stopped or deleted.
+    pub turn: tokio::sync::Mutex<()>,
+    runs: Mutex<Option<Running>>,
+}
+
+/// The runs of a query, as others see them.
+#[derive(Debug, Clone)]
+struct Running {
+    runner: Arc<Runner>,
+    stats: QueryStats,
+    view_reads: mpsc::Sender<ViewRead>,
+}
+
+/// Reads of a view that wait for it.
+const MAX_QUEUED_VIEW_READS: usize = 256;
+
+impl TaskHandle for QueryHandle {
+    fn name(&self) -> &str {
+        &self.id
+    }
+
+    fn turn(&self) -> &tokio::sync::Mutex<()> {
+        &self.turn
+    }
+
+    fn runner(&self) -> Option<Arc<Runner>> {
+        Some(self.runs()?.runner)
+    }
+
+    fn forget_runs(&self) {
+        *self.runs.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+impl QueryHandle {
+    pub fn new(id: &str, context: Arc<QueryContext>) -> QueryHandle {
+        QueryHandle {
+            id: id.to_owned(),
+            context,
+            turn: tokio::sync::Mutex::default(),
+            runs: Mutex::default(),
+        }
+    }
+
+    fn runs(&self) -> Option<Running> {
+        self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// What it tells, if this node knows best.
+    pub fn report(&self) -> Option<Report> {
+        let Running { runner, stats, .. } = self.runs()?;
+        runner.is_current().then(|| Report::now(runner.progress().status(), &stats))
+    }
+
+    /// Starts its runs after `pause`. None is under way. The caller has its turn.
+    pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
+        let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
+        let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
+        let runs = |stop_signal| {
+            let (id, context) = (self.id.clone(), self.context.clone());
+            let (claim, progress, stats) = (claim.clone(), progress.clone(), stats.clone());
+            RunLoop { id, context, claim, progress, stats, stop_signal, view_reads: asked }.run_all(pause)
+        };
+        let runner = Runner::start(claim.clone(), progress.clone(), runs);
+        let running = Running { runner: Arc::new(runner), stats, view_reads };
+        *self.runs.lock().unwrap_or_else(PoisonError::into_inner) = Some(running);
+    }
+
+    /// Where reads of the view that it fills go, while it runs here.
+    pub fn view_reads(&self) -> Option<mpsc::Sender<ViewRead>> {
+        self.runs()
+            .filter(|runs| runs.runner.is_active() && runs.runner.is_current())
+            .map(|runs| runs.view_reads)
+    }
+
+    /// Changes its definition as its owner; durable on return. The caller has its turn.
+    ///
+    /// # Errors
+    /// Those of `change`: nothing is written then. [`Class::QueryNotFound`]; what the store reports.
+    pub async fn change(
+        &self,
+        claim: &Claim,
+        change: impl FnOnce(&mut Definition) -> Result<()>,
+    ) -> Result<Arc<Definition>> {
+        let QueryContext { ownership, catalog, .. } = &*self.context;
+        // An earlier change whose answer was lost has come, or never will.
+        ownership.settle(claim).await?;
+        catalog.fetch(&Definition::key(&self.id)).await?;
+        let found = catalog.read().definition(&self.id).cloned();
+        let mut definition = (*found.ok_or_else(|| not_found(&self.id))?).clone();
+        change(&mut definition)?;
+        self.context.write(claim, &definition).await?;
+        Ok(Arc::new(definition))
+    }
+}
+
+pub(super) fn not_found(id: &str) -> ServerError {
+    ServerError::new(Class::QueryNotFound, id)
+}

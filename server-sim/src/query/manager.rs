@@ -1,0 +1,267 @@
+//! The queries of this store, and those that this node runs.
+
+use super::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, use_key};
+use super::context::QueryContext;
+use super::definition::{Definition, Source, is_push};
+use super::handle::{QueryHandle, not_found};
+use super::report::Report;
+use super::run_loop::flush_results;
+use crate::auth::Principal;
+use crate::cluster::NodeId;
+use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use crate::error::{Class, Result, ServerError};
+use crate::store::{Expect, Follower, Lag, Lsn, MetaStore, ShardId, StoreError};
+use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
+use async_trait::async_trait;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time for a run to write what it has when its query moves, stops or changes.
+pub(super) const STOP_GRACE: Duration = Duration::from_secs(5);
+/// How long a deletion waits for results that the journal may still hold.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Shown in place of the details of a dropped row.
+const HIDDEN_REASON: &str = "the details take the right to read the query's sources";
+
+/// See the module.
+#[derive(Debug)]
+pub struct Queries {
+    pub(super) context: Arc<QueryContext>,
+    pub(super) manager: Manager<QueryHandle>,
+}
+
+impl ManagedTask for QueryHandle {
+    const KIND: Kind = Kind::Query;
+
+    type Context = QueryContext;
+    type Definition = Definition;
+    type Catalog = Catalog;
+
+    fn create(id: &str, context: Arc<QueryContext>) -> QueryHandle {
+        QueryHandle::new(id, context)
+    }
+
+    fn status_key(id: &str) -> String {
+        report_key(id)
+    }
+
+    fn not_found(id: &str) -> ServerError {
+        not_found(id)
+    }
+
+    fn start_runs(self: &Arc<Self>, claim: Claim, earlier: Status, delay: Duration) {
+        self.start(claim, earlier, delay);
+    }
+}
+
+/// A query as users see it.
+#[derive(Debug, Clone)]
+pub struct QueryDetails {
+    /// What it is.
+    pub definition: Arc<Definition>,
+    /// What it tells.
+    pub report: Report,
+    /// The node that serves it, if one does.
+    pub node: Option<NodeId>,
+    /// Rows that it has not read.
+    pub behind: Lag,
+}
+
+impl QueryDetails {
+    /// The query as a caller may see it. The reason for a dropped row may quote the row, so it takes the right to read the sources.
+    pub fn for_caller(mut self, caller: &Principal) -> QueryDetails {
+        if self.definition.check_read(caller).is_err() {
+            self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
+        }
+        self
+    }
+}
+
+impl Queries {
+    /// Reads which queries there are, and follows them.
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn follow(meta: Arc<dyn MetaStore>) -> Result<Arc<Follower<Catalog>>> {
+        Ok(Follower::open(meta, &PREFIXES, Catalog::default()).await?)
+    }
+
+    /// The queries of this store. None runs before [`Queries::start`].
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn open(start: QueryContext) -> Result<Arc<Queries>> {
+        let read: Vec<(ShardId, Lsn)> = {
+            let catalog = start.catalog.read();
+            let places = catalog.definitions().flat_map(|definition| {
+                let positions = catalog.report(&definition.id).map(|report| report.positions.clone());
+                let starts = definition.sources.iter().flat_map(|source| source.start.clone());
+                positions.into_iter().flatten().chain(starts).collect::<Vec<_>>()
+            });
+            places.map(|(shard, next)| (shard, next.saturating_sub(1))).collect()
+        };
+        // A store that has lost its end gives no place out again that a query has read.
+        start.journals.outgrow(&read).await?;
+        let context = Arc::new(start);
+        let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
+        let queries = Arc::new(Queries { context, manager });
+        // Before other nodes hear that this one serves.
+        if let Err(error) = queries.publish_capabilities().await {
+            tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
+        }
+        let keeper: Weak<Queries> = Arc::downgrade(&queries);
+        queries.context.ownership.keep(Kind::Query, keeper);
+        Ok(queries)
+    }
+
+    /// Writes whether this node knows SQL, unless that is written. A node that has its store to itself writes nothing.
+    pub(super) async fn publish_capabilities(&self) -> Result<(), StoreError> {
+        let QueryContext { ownership, catalog, engine, .. } = &*self.context;
+        let (session, me) = (ownership.session(), ownership.me());
+        let term = session.term();
+        if session.is_exclusive() || !term.is_valid() {
+            return Ok(());
+        }
+        let capability = SqlCapability { session: term.generation(), sql: engine.is_some(), push: true };
+        let said = catalog.read().capability(Candidate { node: me, session: Some(term.generation()) });
+        if said != Some(capability) {
+            catalog.put(&SqlCapability::key(me), capability.encode()?, Expect::Any).await?;
+        }
+        Ok(())
+    }
+
+    /// What queries stand on.
+    pub fn context(&self) -> &QueryContext {
+        &self.context
+    }
+
+    /// All queries except push queries, in name order.
+    pub async fn list(&self) -> Vec<QueryDetails> {
+        let mut definitions = self.manager.definitions();
+        definitions.retain(|one| one.intent.wanted != DesiredState::Deleted && !one.is_push());
+        let mut shown = Vec::with_capacity(definitions.len());
+        for definition in definitions {
+            shown.push(self.show(definition).await);
+        }
+        shown
+    }
+
+    /// One query; every node knows it.
+    ///
+    /// # Errors
+    /// [`Class::QueryNotFound`]; what the store reports.
+    pub async fn get(&self, id: &str) -> Result<QueryDetails> {
+        Ok(self.show(self.manager.find(id).await?).await)
+    }
+
+    /// The definition of a query that clients may name, so not of a push query.
+    ///
+    /// # Errors
+    /// As [`Queries::get`].
+    pub async fn named(&self, id: &str) -> Result<Arc<Definition>> {
+        if is_push(id) { Err(not_found(id)) } else { self.manager.find(id).await }
+    }
+
+    async fn show(&self, definition: Arc<Definition>) -> QueryDetails {
+        let report = self.report_of(&definition.id);
+        let QueryContext { ownership, journals, .. } = &*self.context;
+        let starts = definition.sources.iter().flat_map(|source| source.start.iter().copied());
+        let mut positions: HashMap<ShardId, Lsn> = starts.collect();
+        for (shard, next) in &report.positions {
+            positions.entry(*shard).and_modify(|known| *known = (*known).max(*next));
+        }
+        let behind = |(shard, next): (ShardId, Lsn)| journals.lag(shard, next.saturating_sub(1)).ok();
+        let behind = positions.into_iter().filter_map(behind).sum();
+        // A node that is alone owns everything, and stores nothing about that.
+        let node = ownership.owner_of(Kind::Query, &definition.id).await.ok();
+        QueryDetails { report, node, behind, definition }
+    }
+
+    /// What is known of a query's last runs.
+    pub(super) fn report_of(&self, id: &str) -> Report {
+        let stored = || self.context.catalog.read().report(id).map(|report| (**report).clone());
+        self.manager.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
+    }
+
+    /// Removes what a deleted query has left, after the results that its journal may still hold have left; its definition goes last, so
+    /// that a stop half-way is made good by its next owner. The caller has its turn.
+    pub(super) async fn remove(
+        &self,
+        query: &QueryHandle,
+        definition: &Definition,
+        claim: &Claim,
+    ) -> Result<()> {
+        let QueryContext { ownership, meta, .. } = &*self.context;
+        ownership.settle(claim).await?;
+        // The rows of a push query are deleted with it.
+        if !definition.is_push() || definition.dead_letters.is_some() {
+            let _ = timeout(FLUSH_TIMEOUT, flush_results(&self.context, claim, definition)).await;
+        }
+        query.forget_runs();
+        let id = &definition.id;
+        let keys = [use_key(id), closed_key(id), report_key(id), Definition::key(id)];
+        let versions = self.manager.read_versions(keys).await?;
+        self.drop_stream(&definition.journal_name()).await?;
+        if definition.is_push() {
+            self.drop_stream(&definition.result.name).await?;
+        }
+        checkpoint::forget(&**meta, &definition.saved()).await?;
+        self.manager.delete_versions(versions).await?;
+        self.release(definition.sources.iter()).await
+    }
+
+    /// Gives up streams that a query has read: the data of deleted ones may have stayed for it alone.
+    pub(super) async fn release(&self, sources: impl Iterator<Item = &Source>) -> Result<()> {
+        let QueryContext { streams, subscriptions, .. } = &*self.context;
+        for source in sources {
+            if streams.by_id(source.stream).is_some_and(|stream| stream.archived) {
+                subscriptions.release(source.stream).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a stream that was made for a query, if it is there.
+    pub(super) async fn drop_stream(&self, name: &str) -> Result<()> {
+        let read_by_none = |_| Box::pin(async { Ok(false) }) as _;
+        match self.context.streams.delete(name, true, read_by_none).await {
+            Err(error) if error.class() == Some(Class::StreamNotFound) => Ok(()),
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Ends all runs in order, within `patience`, and then all the same. None starts any more.
+    pub async fn close(&self, grace: Duration) {
+        self.manager.close(grace).await;
+    }
+}
+
+#[async_trait]
+impl Keeper for Queries {
+    fn fitness(&self, id: &str, node: Candidate) -> Fitness {
+        self.context.catalog.read().fitness(id, node)
+    }
+
+    /// The next node goes on where this one has stopped.
+    fn is_idle(&self, _id: &str) -> bool {
+        true
+    }
+
+    fn may_move(&self, id: &str) -> bool {
+        self.manager.known(id).is_none_or(|query| query.turn.try_lock().is_ok())
+    }
+
+    async fn finish(&self, id: &str) {
+        self.manager.finish(id, STOP_GRACE).await;
+    }
+
+    async fn let_go(&self, id: &str) {
+        self.manager.abandon(id).await;
+    }
+
+    fn look(&self) {
+        self.manager.wake();
+    }
+}

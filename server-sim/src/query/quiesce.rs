@@ -1,0 +1,140 @@
+//! A moment in which no query of the cluster writes anything, so that a backup can take the journals, sources and results of all queries as
+//! they belong together.
+//!
+//! Who makes the backup writes a request into the metadata; every node follows it and lets its queries stand still between two steps. Nobody
+//! answers: the backup sees in the journals whether it was so.
+
+use super::definition::JOURNALS;
+use crate::store::{Expect, MetaChange, MetaStore, MetaWatch, Seen, ShardId, StoreError};
+use crate::stream::Stream;
+use bytes::Bytes;
+use hstream_query::QuiesceGate;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+/// Key of the request. What it holds is a number made by chance.
+pub(super) const REQUEST: &str = "query/standstill";
+/// How long queries stand still at most: the backup may be gone.
+const MAX_QUIESCE_TIME: Duration = Duration::from_secs(5);
+/// How long journals keep everything from then on: they are copied after the moment.
+const JOURNAL_RETENTION: Duration = Duration::from_secs(120);
+
+/// Does what is asked of this node until it is closed.
+pub(super) async fn follow(mut requests: MetaWatch, quiesce: QuiesceGate, closed: CancellationToken) {
+    let mut next = None;
+    loop {
+        let seen = match next.take() {
+            Some(seen) => seen,
+            None => tokio::select! {
+                () = closed.cancelled() => return,
+                seen = requests.next() => match seen {
+                    Some(seen) => seen,
+                    None => return,
+                },
+            },
+        };
+        // The journals tell of a request that was missed.
+        let Seen::Change(MetaChange { value: Some(_), .. }) = seen else { continue };
+        let until = Instant::now() + MAX_QUIESCE_TIME;
+        let Ok(_still) = timeout_at(until, quiesce.begin(JOURNAL_RETENTION)).await else { continue };
+        // The next change takes this request back.
+        tokio::select! {
+            () = closed.cancelled() => return,
+            seen = requests.next() => next = seen,
+            () = sleep_until(until) => {}
+        }
+    }
+}
+
+/// A request to all nodes.
+#[derive(Debug)]
+pub(crate) struct QuiesceRequest(Arc<dyn MetaStore>);
+
+impl QuiesceRequest {
+    /// Asks all nodes to let their queries stand still.
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn new(meta: Arc<dyn MetaStore>) -> Result<QuiesceRequest, StoreError> {
+        let number = Bytes::from(rand::random::<u64>().to_string());
+        meta.put(REQUEST, number, Expect::Any).await?;
+        Ok(QuiesceRequest(meta))
+    }
+
+    /// Lets the queries go on. Without this they do so by themselves, after some seconds.
+    ///
+    /// # Errors
+    /// What the store reports.
+    pub async fn withdraw(self) -> Result<(), StoreError> {
+        self.0.delete(REQUEST, Expect::Any).await
+    }
+
+    /// Whether the journals have kept everything since a request of that time.
+    pub fn journals_are_kept(since: Instant) -> bool {
+        since.elapsed() < JOURNAL_RETENTION
+    }
+}
+
+/// Shards with journals.
+///
+/// # Errors
+/// What the store reports.
+pub(crate) async fn journals(meta: &dyn MetaStore) -> Result<Vec<ShardId>, StoreError> {
+    let found = meta.list(&format!("stream/{JOURNALS}")).await?;
+    let streams = found.iter().map(|(key, found)| {
+        serde_json::from_slice::<Stream>(&found.value)
+            .map_err(|error| StoreError::Corrupt(format!("{key:?} cannot be read: {error}")))
+    });
+    let streams: Vec<Stream> = streams.collect::<Result<_, _>>()?;
+    Ok(streams.iter().flat_map(|stream| stream.shards.iter().map(|shard| shard.id)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::MetaFeeds;
+    use crate::store::jetstream::{JetStreamOptions, JetStreamStore};
+    use hstream_testkit::nats::Nats;
+    use tokio::time::sleep;
+
+    #[tokio::test(start_paused = true)]
+    async fn queries_go_on_when_a_request_is_taken_back_and_by_themselves_if_nobody_does() {
+        let (feeds, quiesce) = (MetaFeeds::default(), QuiesceGate::default());
+        tokio::spawn(follow(feeds.watch(REQUEST), quiesce.clone(), CancellationToken::new()));
+        let publish_capabilities = |value: Option<&'static str>, version| {
+            let value = value.map(|value| Bytes::from_static(value.as_bytes()));
+            feeds.publish_capabilities(&[MetaChange { key: REQUEST.to_owned(), value, version }]);
+        };
+        let moment = Duration::from_millis(1);
+        publish_capabilities(Some("1"), 1);
+        sleep(moment).await;
+        let asked = Instant::now();
+        // Like a step, this waits until no other one holds the queries.
+        drop(quiesce.begin(Duration::ZERO).await);
+        assert_eq!(asked.elapsed() + moment, MAX_QUIESCE_TIME);
+
+        publish_capabilities(Some("2"), 2);
+        sleep(moment).await;
+        publish_capabilities(None, 3);
+        let asked = Instant::now();
+        drop(quiesce.begin(Duration::ZERO).await);
+        assert!(asked.elapsed() <= moment, "{:?}", asked.elapsed());
+    }
+
+    /// A backup is taken while its request is there, so a restored store has it.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_follows_no_request_that_is_older_than_its_start() {
+        let url = Nats::shared().unwrap().store_url(&format!("standstill_{}", std::process::id()));
+        let open = async || JetStreamStore::open(JetStreamOptions::new(url.parse().unwrap())).await.unwrap();
+        let backup = open().await;
+        QuiesceRequest::new(backup.meta()).await.unwrap();
+        let node = open().await;
+        let mut requests = node.meta().watch(REQUEST);
+        assert!(node.meta().get(REQUEST).await.unwrap().is_some());
+        assert_eq!(requests.try_next(), None);
+        QuiesceRequest::new(backup.meta()).await.unwrap();
+        assert!(matches!(requests.next().await, Some(Seen::Change(MetaChange { value: Some(_), .. }))));
+    }
+}
