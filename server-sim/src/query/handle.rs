@@ -8,7 +8,8 @@ use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::task::{Progress, Runner, Status, TaskHandle};
 use hstream_query::{QueryStats, ViewRead};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -47,7 +48,7 @@ impl TaskHandle for QueryHandle {
     }
 
     fn forget_runs(&self) {
-        *self.runs.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.runs.lock() = None;
     }
 }
 
@@ -62,7 +63,7 @@ impl QueryHandle {
     }
 
     fn runs(&self) -> Option<Running> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.runs.lock().clone()
     }
 
     /// What it tells, if this node knows best.
@@ -82,7 +83,7 @@ impl QueryHandle {
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
         let running = Running { runner: Arc::new(runner), stats, view_reads };
-        *self.runs.lock().unwrap_or_else(PoisonError::into_inner) = Some(running);
+        *self.runs.lock() = Some(running);
     }
 
     /// Where reads of the view that it fills go, while it runs here.
