@@ -1,5 +1,5 @@
-//! What older clients got wrong, one test or more for each point of `docs/acceptance.md`. A test is named after its
-//! point (`p07_…`) and fails when the client shows the old behaviour again.
+//! Regression tests for the defects of the upstream clients that `README.md` in this folder lists. A test is named after
+//! its row (`p07_…`).
 
 mod cluster;
 mod consumer;
