@@ -18,7 +18,11 @@ files() {
     [ "$found" = 1 ]
 }
 
-cargo() { [ "$*" = "publish --workspace" ] && [ -f Cargo.toml ]; }
+# The page builds the release in an earlier step of its text.
+[ -d dist/crates ] || make dist
+
+cargo() { [ "$1" = publish ] && [ -f Cargo.toml ]; }
+sleep() { :; }
 curl() { files "$@"; }
 docker() { [ "$1" = push ] || gzip -t; }
 helm() { files "$@"; }
