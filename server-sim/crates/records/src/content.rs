@@ -23,7 +23,7 @@ impl<'a> Content<'a> {
     /// published Erlang client writes text under the JSON flag.
     pub fn read(record: &'a [u8], scratch: &'a mut Vec<u8>) -> Content<'a> {
         // An append of this server can hold anything: what is no record is binary data.
-        let (json_flag, payload) = take_apart(record).unwrap_or((false, record));
+        let (json_flag, payload) = parse_record(record).unwrap_or((false, record));
         if json_flag && write_struct(payload, scratch) {
             return Content::of(scratch);
         }
@@ -40,7 +40,7 @@ impl<'a> Content<'a> {
 }
 
 /// Whether the record has the JSON flag, and its payload. Nothing is copied.
-fn take_apart(record: &[u8]) -> Option<(bool, &[u8])> {
+fn parse_record(record: &[u8]) -> Option<(bool, &[u8])> {
     let (mut json_flag, mut payload) = (true, &record[..0]);
     let mut rest = record;
     while !rest.is_empty() {

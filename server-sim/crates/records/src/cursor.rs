@@ -59,8 +59,14 @@ impl Cursor {
     }
 
     /// What the last step passed over, as a message that tells so.
-    pub fn told_gap(&self) -> Option<[RecordId; 2]> {
+    pub fn gap_ids(&self) -> Option<[RecordId; 2]> {
         self.gap.map(|gap| gap_ids(self.shard, gap))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `gap_ids`")]
+    pub fn told_gap(&self) -> Option<[RecordId; 2]> {
+        self.gap_ids()
     }
 
     /// Goes back to a batch that was read and not used.

@@ -1,7 +1,7 @@
 //! Stored batches taken apart.
 
 use super::encoder::Batch;
-use super::{MAX_CONTENT, MAX_RECORDS};
+use super::{MAX_CONTENT_BYTES, MAX_RECORDS};
 use bytes::Bytes;
 use hstream_store::StoredBatch;
 use hstreamdb_proto::api::{BatchedRecord, CompressionType};
@@ -12,9 +12,9 @@ use prost_types::Timestamp;
 use std::ops::Range;
 
 /// Compressed payloads above this size are read where they hold nothing up.
-const QUICK: usize = 64 * 1024;
+const MAX_INLINE_DECODE_BYTES: usize = 64 * 1024;
 /// Level of compression, for gzip and zstd: what goes out once is not worth more time.
-const LEVEL: i32 = 1;
+const COMPRESSION_LEVEL: i32 = 1;
 
 /// Milliseconds since 1970 as the wire writes them.
 pub fn timestamp(ms: u64) -> Timestamp {
@@ -42,7 +42,7 @@ pub fn envelope(batch: &StoredBatch) -> Result<BatchedRecord, String> {
 /// # Errors
 /// Why it has none that can be read, as a clause.
 pub fn content(batch: &BatchedRecord) -> Result<Bytes, String> {
-    decompress(kind(batch)?, &batch.payload, MAX_CONTENT).map_err(|error| error.to_string())
+    decompress(kind(batch)?, &batch.payload, MAX_CONTENT_BYTES).map_err(|error| error.to_string())
 }
 
 fn kind(batch: &BatchedRecord) -> Result<CompressionType, String> {
@@ -87,7 +87,9 @@ impl Unpacked {
     /// As [`Unpacked::open`].
     pub async fn open_aside(batch: StoredBatch) -> Result<Self, String> {
         let envelope = envelope(&batch)?;
-        if envelope.compression_type == CompressionType::None as i32 || envelope.payload.len() <= QUICK {
+        if envelope.compression_type == CompressionType::None as i32
+            || envelope.payload.len() <= MAX_INLINE_DECODE_BYTES
+        {
             return Unpacked::of(envelope, batch.records);
         }
         match tokio::task::spawn_blocking(move || Unpacked::of(envelope, batch.records)).await {
@@ -130,7 +132,8 @@ impl Unpacked {
             records.ok_or("an index lies beyond it")?.iter().for_each(|record| picked.push(&record.as_ref()));
         }
         let (content, batch_size) = picked.content();
-        let payload = compress(self.kind, Some(LEVEL), content).map_err(|error| error.to_string())?;
+        let payload =
+            compress(self.kind, Some(COMPRESSION_LEVEL), content).map_err(|error| error.to_string())?;
         Ok(BatchedRecord { payload, batch_size, ..self.envelope.clone() })
     }
 }
@@ -152,7 +155,7 @@ mod tests {
     #[tokio::test]
     async fn records_come_in_order_whatever_the_compression() {
         // Noise, so that the compressed form is large, too.
-        let mut noise = vec![0; 2 * QUICK];
+        let mut noise = vec![0; 2 * MAX_INLINE_DECODE_BYTES];
         rand::fill(&mut noise[..]);
         let payloads = [Bytes::from_static(b"a"), noise.into(), Bytes::from_static(b"c")];
         for kind in [CompressionType::None, CompressionType::Gzip, CompressionType::Zstd] {

@@ -4,7 +4,7 @@
 //! only, so room for them is left in front of the first record. The data of a record is copied once: from where it comes
 //! into the batch.
 
-use crate::{ID_BYTES, MESSAGE_BYTES};
+use crate::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use bytes::Bytes;
 use hstream_store::NewBatch;
 use hstreamdb_proto::api::{BatchedRecord, CompressionType, HStreamRecord};
@@ -28,12 +28,12 @@ const ENTRY_VALUE: u32 = 2;
 const RAW: u64 = 1;
 
 /// Most bytes of a batch of several records. A reader gets the ids of all its records with it, in one message.
-pub const BATCH_BYTES: usize = 1 << 20;
+pub const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Most records of a batch: as many ids as fit into a message beside it.
-const BATCH_RECORDS: u32 = ((MESSAGE_BYTES - BATCH_BYTES) / ID_BYTES) as u32;
+const MAX_BATCH_RECORDS: u32 = ((MAX_MESSAGE_BYTES - MAX_BATCH_BYTES) / MAX_ID_BYTES) as u32;
 
 /// Room for number and length of the records: twice a key of one byte and a number of at most five.
-const ROOM: usize = 12;
+const MAX_PREFIX_BYTES: usize = 12;
 
 /// What a batch takes as a record.
 pub trait Encode {
@@ -146,8 +146,8 @@ impl Default for Batch {
 impl Batch {
     /// An empty batch with room for records of so many bytes.
     pub fn with_capacity(content: usize) -> Self {
-        let mut bytes = Vec::with_capacity(ROOM + content);
-        bytes.resize(ROOM, 0);
+        let mut bytes = Vec::with_capacity(MAX_PREFIX_BYTES + content);
+        bytes.resize(MAX_PREFIX_BYTES, 0);
         Batch { bytes, records: 0 }
     }
 
@@ -163,12 +163,13 @@ impl Batch {
 
     /// Whether a record that adds so many bytes belongs into this batch, of at most `most` bytes. An empty batch takes every record.
     pub fn has_room(&self, more: usize, most: usize) -> bool {
-        self.records == 0 || (self.len_with(more) <= most.min(BATCH_BYTES) && self.records < BATCH_RECORDS)
+        self.records == 0
+            || (self.len_with(more) <= most.min(MAX_BATCH_BYTES) && self.records < MAX_BATCH_RECORDS)
     }
 
     /// Bytes of the records in it.
     pub fn content_len(&self) -> usize {
-        self.bytes.len() - ROOM
+        self.bytes.len() - MAX_PREFIX_BYTES
     }
 
     /// How many there are.
@@ -185,16 +186,16 @@ impl Batch {
 
     /// The records alone, one behind the other, and how many there are.
     pub fn content(self) -> (Bytes, u32) {
-        (Bytes::from(self.bytes).slice(ROOM..), self.records)
+        (Bytes::from(self.bytes).slice(MAX_PREFIX_BYTES..), self.records)
     }
 
     /// The batch as it is stored.
     pub fn finish(mut self) -> NewBatch {
-        let mut lengths = Vec::with_capacity(ROOM);
+        let mut lengths = Vec::with_capacity(MAX_PREFIX_BYTES);
         encode_key(BATCH_SIZE, WireType::Varint, &mut lengths);
         encode_varint(u64::from(self.records), &mut lengths);
         put_length(&mut lengths, BATCH_PAYLOAD, self.content_len());
-        let start = ROOM - lengths.len();
+        let start = MAX_PREFIX_BYTES - lengths.len();
         self.bytes.iter_mut().skip(start).zip(lengths).for_each(|(room, byte)| *room = byte);
         // Stores keep the bytes for a while, and with them all the room they were given.
         if self.bytes.capacity() > 2 * self.bytes.len() {
@@ -250,6 +251,10 @@ fn put_attribute(out: &mut Vec<u8>, name: &str, value: &str) {
     put_optional(out, ENTRY_NAME, name.as_bytes());
     put_optional(out, ENTRY_VALUE, value.as_bytes());
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_BATCH_BYTES`")]
+pub const BATCH_BYTES: usize = MAX_BATCH_BYTES;
 
 #[cfg(test)]
 mod tests {

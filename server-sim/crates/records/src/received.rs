@@ -1,6 +1,6 @@
 //! A stored batch as clients receive it.
 
-use super::ID_BYTES;
+use super::MAX_ID_BYTES;
 use super::decoder::{Unpacked, envelope};
 use hstream_store::{Gap, GapKind, Lsn, ShardId, StoredBatch};
 use hstreamdb_proto::api::{BatchedRecord, ReceivedRecord, RecordId};
@@ -9,8 +9,8 @@ use hstreamdb_proto::metadata::{GAP_LOST, GAP_TRIMMED};
 use std::ops::Range;
 use tokio::sync::Semaphore;
 
-/// Batches that are taken apart at a time, as each may take [`MAX_CONTENT`](super::MAX_CONTENT).
-static TAKEN_APART: Semaphore = Semaphore::const_new(4);
+/// Batches that are taken apart at a time, as each may take [`MAX_CONTENT_BYTES`](super::MAX_CONTENT_BYTES).
+static UNPACK_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The batch with its record ids, in short, and its append time; `None` (and a log line) when the stored bytes are no
 /// batch, which an append of this server cannot produce.
@@ -50,7 +50,7 @@ pub async fn without_head(mut received: ReceivedRecord, first: u32) -> Option<Re
     let count = record.batch_size;
     let rest = move || Unpacked::of(record, count)?.pick(std::slice::from_ref(&(first.min(count)..count)));
     // It is never closed.
-    let turn = TAKEN_APART.acquire().await.ok();
+    let turn = UNPACK_PERMITS.acquire().await.ok();
     let rest = tokio::task::spawn_blocking(rest).await;
     drop(turn);
     if let Ok(Ok(rest)) = rest {
@@ -72,7 +72,7 @@ pub fn gap_ids(shard_id: ShardId, gap: Gap) -> [RecordId; 2] {
 
 /// Upper bound of what a stored batch takes inside a response.
 pub fn received_bytes(batch: &StoredBatch) -> usize {
-    batch.bytes.len() + batch.records as usize * ID_BYTES + 64
+    batch.bytes.len() + batch.records as usize * MAX_ID_BYTES + 64
 }
 
 #[cfg(test)]

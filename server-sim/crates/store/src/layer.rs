@@ -1,7 +1,7 @@
 //! A log that stands on another one and does some of its calls in its own way.
 
 use super::{
-    Appended, Lag, LogFigures, LogStore, Lsn, MissingCopies, NewBatch, ReadChunk, ReadLimits, Result,
+    Appended, Lag, LogStats, LogStore, Lsn, MissingReplicas, NewBatch, ReadChunk, ReadLimits, Result,
     ShardId, ShardSpec, TailWatch,
 };
 use async_trait::async_trait;
@@ -65,7 +65,7 @@ impl<L: Layer> LogStore for Layered<L> {
         self.0.log().away(shards).await
     }
 
-    fn missing_copies(&self) -> Vec<MissingCopies> {
+    fn missing_copies(&self) -> Vec<MissingReplicas> {
         self.0.log().missing_copies()
     }
 
@@ -113,7 +113,7 @@ impl<L: Layer> LogStore for Layered<L> {
         self.0.log().lag(shard, after)
     }
 
-    fn figures(&self) -> LogFigures {
+    fn figures(&self) -> LogStats {
         self.0.log().figures()
     }
 

@@ -9,39 +9,41 @@ pub mod append_time;
 pub mod background;
 mod backoff;
 pub mod contract;
-mod copies;
+mod deprecated;
 pub mod disk;
+pub mod disk_full_log;
 pub mod embedded;
-mod figures;
-mod follow;
+pub mod failpoints;
+mod fault_link;
 mod gate;
 mod identity;
 mod lag;
 mod layer;
-mod link;
+mod log_throttle;
+mod meta_mirror;
 mod meta_watch;
-mod notice;
 mod now;
 pub mod producer_table;
-pub mod room_notice;
-pub mod staged;
+mod replicas;
+mod retry;
+mod stats;
 mod tail_watch;
-mod tries;
 pub mod varint;
 
 pub use backoff::Backoff;
-pub use copies::MissingCopies;
-pub use figures::{LogFigures, sync_times};
-pub use follow::{Follower, Mirror, View};
+pub use deprecated::*;
+pub use fault_link::{FaultLink, LINK_TIMEOUT};
 pub use identity::StoreId;
 pub use lag::Lag;
 pub use layer::{Layer, Layered};
-pub use link::{LINK_TIMEOUT, StoreLink};
-pub use meta_watch::{MetaChange, MetaFeeds, MetaWatch, Seen};
-pub use notice::{Notice, Times};
+pub use log_throttle::{LogThrottle, Occurrences};
+pub use meta_mirror::{MetaMirror, MirrorGuard, MirrorState};
+pub use meta_watch::{MetaChange, MetaFeeds, MetaWatch, WatchEvent};
 pub use now::now_ms;
+pub use replicas::MissingReplicas;
+pub use retry::Retry;
+pub use stats::{LogStats, sync_times};
 pub use tail_watch::{TailClosed, TailWatch};
-pub use tries::Tries;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -55,7 +57,7 @@ pub const FIRST_LSN: u64 = 1_000_000_000_000_000_001;
 
 /// How long a trim or a deletion waits for the space that it gives back. It is durable before, so the rest of the space comes behind the
 /// answer.
-pub const SPACE_WITHIN: Duration = Duration::from_secs(1);
+pub const RECLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Shard identity. Unique for ever, never reused, non-zero, below 2^63.
 pub type ShardId = u64;
@@ -272,7 +274,7 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Which shards lack copies of their records, as was found lately. An engine that keeps one copy on its own disk misses none.
-    fn missing_copies(&self) -> Vec<MissingCopies> {
+    fn missing_copies(&self) -> Vec<MissingReplicas> {
         Vec::new()
     }
 
@@ -326,7 +328,7 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag>;
 
     /// What the log tells about itself. It may ask the disk how much room there is, and so block for a moment.
-    fn figures(&self) -> LogFigures;
+    fn figures(&self) -> LogStats;
 
     /// Waits until [`LogStore::tail`] and [`LogStore::trim_point`] of these shards tell everything that was acknowledged
     /// before this call, by whatever node over the same store. For what is promised by those two; not for hot paths.

@@ -1,7 +1,7 @@
 //! Following what others write into the metadata.
 //!
 //! An engine keeps one [`MetaFeeds`]; whoever follows a prefix has a [`MetaWatch`]. To keep a copy of a prefix in memory
-//! use a [`Follower`](super::Follower), which knows what to do when changes were missed.
+//! use a [`MetaMirror`](super::MetaMirror), which knows what to do when changes were missed.
 
 use super::gate::GateWatch;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
 
 /// Changes a watch may be behind before it has to list again.
-pub(super) const WATCH_LEN: usize = 1024;
+pub(super) const MAX_WATCH_BACKLOG: usize = 1024;
 
 /// One key that was written or removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct MetaChange {
 
 /// What a [`MetaWatch`] shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Seen {
+pub enum WatchEvent {
     /// A change, in the order in which they were made.
     Change(MetaChange),
     /// Some changes were missed: list the prefix again.
@@ -63,14 +63,14 @@ impl MetaFeeds {
         if let Some(feed) = feeds.iter().find(|feed| feed.prefix == prefix) {
             return MetaWatch::new(feed.changes.subscribe(), Arc::clone(&feed.sent));
         }
-        let (changes, receiver) = broadcast::channel(WATCH_LEN);
+        let (changes, receiver) = broadcast::channel(MAX_WATCH_BACKLOG);
         let sent = Arc::new(AtomicU64::new(0));
         feeds.push(Feed { prefix: prefix.to_owned(), changes, sent: Arc::clone(&sent) });
         MetaWatch::new(receiver, sent)
     }
 
     /// Shows changes to those who watch. An engine calls this before it answers the write that made them.
-    pub fn tell(&self, changes: &[MetaChange]) {
+    pub fn publish(&self, changes: &[MetaChange]) {
         let mut feeds = self.feeds.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(feeds) = &mut *feeds else { return };
         feeds.retain(|feed| feed.changes.receiver_count() > 0);
@@ -87,6 +87,12 @@ impl MetaFeeds {
             }
             feed.sent.fetch_add(1, Ordering::Release);
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `publish`")]
+    pub fn tell(&self, changes: &[MetaChange]) {
+        self.publish(changes)
     }
 
     /// Ends every watch.
@@ -114,19 +120,19 @@ impl MetaWatch {
         MetaWatch { changes, sent, taken: u64::MAX, gate: None }
     }
 
-    /// The same watch behind a switch: it shows nothing while that is off, and [`Seen::Missed`] afterwards.
+    /// The same watch behind a switch: it shows nothing while that is off, and [`WatchEvent::Missed`] afterwards.
     pub(super) fn behind(self, gate: GateWatch) -> Self {
         MetaWatch { gate: Some(gate), ..self }
     }
 
     /// Waits for the next one; `None` once the store is closed. Cancellation loses nothing.
-    pub async fn next(&mut self) -> Option<Seen> {
+    pub async fn next(&mut self) -> Option<WatchEvent> {
         let Some(gate) = &mut self.gate else { return next_of(&mut self.changes).await };
         loop {
             gate.opened().await;
             if gate.was_cut() {
                 self.changes = self.changes.resubscribe();
-                return Some(Seen::Missed);
+                return Some(WatchEvent::Missed);
             }
             tokio::select! {
                 biased;
@@ -137,20 +143,20 @@ impl MetaWatch {
     }
 
     /// The next one if it is there already.
-    pub fn try_next(&mut self) -> Option<Seen> {
+    pub fn try_next(&mut self) -> Option<WatchEvent> {
         if let Some(gate) = &mut self.gate {
             if !gate.is_open() {
                 return None;
             }
             if gate.was_cut() {
                 self.changes = self.changes.resubscribe();
-                return Some(Seen::Missed);
+                return Some(WatchEvent::Missed);
             }
         }
         let sent = self.sent.load(Ordering::Acquire);
         match self.changes.try_recv() {
-            Ok(change) => Some(Seen::Change(change)),
-            Err(TryRecvError::Lagged(_)) => Some(Seen::Missed),
+            Ok(change) => Some(WatchEvent::Change(change)),
+            Err(TryRecvError::Lagged(_)) => Some(WatchEvent::Missed),
             Err(TryRecvError::Empty | TryRecvError::Closed) => {
                 self.taken = sent;
                 None
@@ -159,12 +165,18 @@ impl MetaWatch {
     }
 
     /// Whether [`MetaWatch::try_next`] may have something; costs a load or two.
-    pub fn has_news(&self) -> bool {
+    pub fn has_pending(&self) -> bool {
         match &self.gate {
             Some(gate) if !gate.is_open() => false,
             Some(gate) if gate.has_turned() => true,
             _ => self.sent.load(Ordering::Acquire) != self.taken,
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `has_pending`")]
+    pub fn has_news(&self) -> bool {
+        self.has_pending()
     }
 
     /// Whether everything that was written comes through.
@@ -173,10 +185,10 @@ impl MetaWatch {
     }
 }
 
-async fn next_of(changes: &mut broadcast::Receiver<MetaChange>) -> Option<Seen> {
+async fn next_of(changes: &mut broadcast::Receiver<MetaChange>) -> Option<WatchEvent> {
     match changes.recv().await {
-        Ok(change) => Some(Seen::Change(change)),
-        Err(RecvError::Lagged(_)) => Some(Seen::Missed),
+        Ok(change) => Some(WatchEvent::Change(change)),
+        Err(RecvError::Lagged(_)) => Some(WatchEvent::Missed),
         Err(RecvError::Closed) => None,
     }
 }

@@ -44,7 +44,7 @@ pub struct KnownBatch {
 
 /// What to do with a batch whose stamp is in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum StampOutcome {
     /// Store it, then [`ProducerTable::record`] it.
     Store,
     /// It was stored before; answer with this.
@@ -113,7 +113,7 @@ impl ProducerTable {
         stamp: &ProducerStamp,
         limits: &ProducerLimits,
         now_ms: u64,
-    ) -> Result<Verdict, StampError> {
+    ) -> Result<StampOutcome, StampError> {
         let (epoch, sequence) = (stamp.epoch, stamp.sequence);
         let Some(producer) = self.producers.get(&stamp.id) else {
             return self.check_unknown(stamp, limits, now_ms);
@@ -126,10 +126,10 @@ impl ProducerTable {
             return Err(StampError::Gap { expected, got: sequence });
         }
         if sequence == expected {
-            return Ok(Verdict::Store);
+            return Ok(StampOutcome::Store);
         }
         match producer.window.binary_search_by_key(&sequence, |known| known.sequence) {
-            Ok(at) => producer.window.get(at).copied().map(Verdict::Repeat).ok_or(StampError::Expired),
+            Ok(at) => producer.window.get(at).copied().map(StampOutcome::Repeat).ok_or(StampError::Expired),
             Err(_) => {
                 let oldest = producer.window.front().map_or(producer.next, |known| known.sequence);
                 Err(StampError::TooOld { oldest, got: sequence })
@@ -142,7 +142,7 @@ impl ProducerTable {
         stamp: &ProducerStamp,
         limits: &ProducerLimits,
         now_ms: u64,
-    ) -> Result<Verdict, StampError> {
+    ) -> Result<StampOutcome, StampError> {
         if stamp.sequence > 0
             || self.forgotten.epochs.get(&stamp.id).is_some_and(|&epoch| stamp.epoch <= epoch)
         {
@@ -152,7 +152,7 @@ impl ProducerTable {
         if self.producers.len() >= limits.producers && !self.producers.values().any(idle) {
             return Err(StampError::TableFull);
         }
-        Ok(Verdict::Store)
+        Ok(StampOutcome::Store)
     }
 
     /// Forgets producers above the limit that have been silent long enough, those first that have been longest. To be called
@@ -323,6 +323,10 @@ fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     Some(*head)
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StampOutcome`")]
+pub type Verdict = StampOutcome;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -335,9 +339,9 @@ mod tests {
     }
 
     /// Checks and, if told to store, records with lsn = 1000 + sequence.
-    fn offer(table: &mut ProducerTable, stamp: ProducerStamp, now: u64) -> Result<Verdict, StampError> {
+    fn offer(table: &mut ProducerTable, stamp: ProducerStamp, now: u64) -> Result<StampOutcome, StampError> {
         let verdict = table.check(&stamp, &LIMITS, now)?;
-        if verdict == Verdict::Store {
+        if verdict == StampOutcome::Store {
             table.record(&stamp, 1000 + stamp.sequence, 3, now);
             table.shrink(&LIMITS, now);
         }
@@ -347,9 +351,9 @@ mod tests {
     #[test]
     fn a_repeat_answers_with_the_first_ids() {
         let mut table = ProducerTable::default();
-        assert_eq!(offer(&mut table, stamp(1, 0, 0), 5), Ok(Verdict::Store));
+        assert_eq!(offer(&mut table, stamp(1, 0, 0), 5), Ok(StampOutcome::Store));
         let known = KnownBatch { sequence: 0, lsn: 1000, records: 3, time_ms: 5 };
-        assert_eq!(offer(&mut table, stamp(1, 0, 0), 9), Ok(Verdict::Repeat(known)));
+        assert_eq!(offer(&mut table, stamp(1, 0, 0), 9), Ok(StampOutcome::Repeat(known)));
     }
 
     #[test]
@@ -357,7 +361,7 @@ mod tests {
         let mut table = ProducerTable::default();
         offer(&mut table, stamp(1, 0, 0), 0).unwrap();
         assert_eq!(offer(&mut table, stamp(1, 0, 2), 0), Err(StampError::Gap { expected: 1, got: 2 }));
-        assert_eq!(offer(&mut table, stamp(1, 0, 1), 0), Ok(Verdict::Store));
+        assert_eq!(offer(&mut table, stamp(1, 0, 1), 0), Ok(StampOutcome::Store));
     }
 
     #[test]
@@ -366,8 +370,8 @@ mod tests {
         offer(&mut table, stamp(1, 1, 0), 0).unwrap();
         assert_eq!(offer(&mut table, stamp(1, 2, 1), 0), Err(StampError::Gap { expected: 0, got: 1 }));
         // The refused batch fenced nobody.
-        assert_eq!(offer(&mut table, stamp(1, 1, 1), 0), Ok(Verdict::Store));
-        assert_eq!(offer(&mut table, stamp(1, 2, 0), 0), Ok(Verdict::Store));
+        assert_eq!(offer(&mut table, stamp(1, 1, 1), 0), Ok(StampOutcome::Store));
+        assert_eq!(offer(&mut table, stamp(1, 2, 0), 0), Ok(StampOutcome::Store));
         assert_eq!(offer(&mut table, stamp(1, 1, 2), 0), Err(StampError::Fenced { current: 2, got: 1 }));
         assert_eq!(offer(&mut table, stamp(1, 1, 0), 0), Err(StampError::Fenced { current: 2, got: 1 }));
     }
@@ -378,7 +382,7 @@ mod tests {
         for sequence in 0..=PRODUCER_WINDOW + 1 {
             offer(&mut table, stamp(1, 0, sequence), 0).unwrap();
         }
-        assert!(matches!(offer(&mut table, stamp(1, 0, 1), 0), Ok(Verdict::Repeat(k)) if k.lsn == 1001));
+        assert!(matches!(offer(&mut table, stamp(1, 0, 1), 0), Ok(StampOutcome::Repeat(k)) if k.lsn == 1001));
         assert_eq!(offer(&mut table, stamp(1, 0, 0), 0), Err(StampError::TooOld { oldest: 1, got: 0 }));
     }
 
@@ -394,7 +398,7 @@ mod tests {
         offer(&mut table, stamp(1, 0, 0), 0).unwrap();
         offer(&mut table, stamp(2, 0, 0), 50).unwrap();
         assert_eq!(offer(&mut table, stamp(3, 0, 0), 99), Err(StampError::TableFull));
-        assert!(matches!(offer(&mut table, stamp(1, 0, 0), 99), Ok(Verdict::Repeat(_))));
+        assert!(matches!(offer(&mut table, stamp(1, 0, 0), 99), Ok(StampOutcome::Repeat(_))));
     }
 
     #[test]
@@ -404,8 +408,8 @@ mod tests {
         offer(&mut table, stamp(1, 0, 0), NOW + 1_000_000_000).unwrap();
         offer(&mut table, stamp(2, 0, 0), NOW).unwrap();
         offer(&mut table, stamp(3, 0, 0), NOW + 100).unwrap();
-        assert!(matches!(offer(&mut table, stamp(1, 0, 0), NOW + 100), Ok(Verdict::Repeat(_))));
-        assert_eq!(offer(&mut table, stamp(4, 0, 0), NOW + 101), Ok(Verdict::Store));
+        assert!(matches!(offer(&mut table, stamp(1, 0, 0), NOW + 100), Ok(StampOutcome::Repeat(_))));
+        assert_eq!(offer(&mut table, stamp(4, 0, 0), NOW + 101), Ok(StampOutcome::Store));
         assert_eq!(offer(&mut table, stamp(1, 0, 0), NOW + 101), Err(StampError::Expired));
         assert_eq!(offer(&mut table, stamp(5, 0, 0), NOW + 101), Err(StampError::TableFull));
     }
@@ -415,7 +419,11 @@ mod tests {
         let (mut table, limits) = (ProducerTable::default(), ProducerLimits::default());
         for id in 0..20_000 {
             let now = id as u64 * 10;
-            assert_eq!(table.check(&stamp(id, 0, 0), &limits, now), Ok(Verdict::Store), "after {id} of them");
+            assert_eq!(
+                table.check(&stamp(id, 0, 0), &limits, now),
+                Ok(StampOutcome::Store),
+                "after {id} of them"
+            );
             table.record(&stamp(id, 0, 0), 1000, 1, now);
             table.shrink(&limits, now);
         }
@@ -428,10 +436,10 @@ mod tests {
         let mut table = ProducerTable::default();
         offer(&mut table, stamp(1, 7, 0), 0).unwrap();
         offer(&mut table, stamp(2, 0, 0), 50).unwrap();
-        assert_eq!(offer(&mut table, stamp(3, 0, 0), 100), Ok(Verdict::Store));
+        assert_eq!(offer(&mut table, stamp(3, 0, 0), 100), Ok(StampOutcome::Store));
         assert_eq!(offer(&mut table, stamp(1, 7, 1), 200), Err(StampError::Expired));
         assert_eq!(offer(&mut table, stamp(1, 7, 0), 200), Err(StampError::Expired));
-        assert_eq!(offer(&mut table, stamp(1, 8, 0), 200), Ok(Verdict::Store));
+        assert_eq!(offer(&mut table, stamp(1, 8, 0), 200), Ok(StampOutcome::Store));
         assert_eq!(table.len(), 2);
     }
 
@@ -476,14 +484,14 @@ mod tests {
                 let key = (id, stamp.epoch, stamp.sequence);
                 let verdict = table.check(&stamp, &LIMITS, now);
                 match verdict {
-                    Ok(Verdict::Store) => {
+                    Ok(StampOutcome::Store) => {
                         let known = KnownBatch { sequence: stamp.sequence, lsn: 1000 + step, records: 1, time_ms: now };
                         prop_assert_eq!(stored.insert(key, known), None, "{:?} is stored twice", stamp);
                         table.record(&stamp, known.lsn, known.records, now);
                         table.shrink(&LIMITS, now);
                         latest.insert(id, (stamp.epoch, stamp.sequence + 1, now));
                     }
-                    Ok(Verdict::Repeat(known)) => prop_assert_eq!(stored.get(&key), Some(&known)),
+                    Ok(StampOutcome::Repeat(known)) => prop_assert_eq!(stored.get(&key), Some(&known)),
                     Err(error) => {
                         let is_live = next > 0 && now - last_ms < LIMITS.retention_ms;
                         let is_next = stamp.sequence == next && stamp.epoch == epoch;

@@ -5,7 +5,7 @@
 //! nothing, costs a socket for that long and is gone. Each one is opened in a task of its own, so none waits for
 //! another.
 
-use crate::limits::{Limits, Notice, Places};
+use crate::limits::{Limits, LogThrottle, PermitPool};
 use hstream_cluster::listener::ListenerKey;
 pub use hstream_cluster::net::Peer;
 use hstream_cluster::net::{Listener, Socket};
@@ -27,7 +27,7 @@ use tonic::transport::server::Connected;
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// One socket to listen on and what connections have to do there.
-pub struct Door {
+pub struct ListenSocket {
     /// The socket.
     pub socket: Listener,
     /// Key of the listener; `None` is the main one.
@@ -36,9 +36,9 @@ pub struct Door {
     pub tls: Option<TlsAcceptor>,
 }
 
-impl std::fmt::Debug for Door {
+impl std::fmt::Debug for ListenSocket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Door")
+        f.debug_struct("ListenSocket")
             .field("key", &self.key)
             .field("tls", &self.tls.is_some())
             .finish_non_exhaustive()
@@ -47,35 +47,41 @@ impl std::fmt::Debug for Door {
 
 /// What all doors of a node share: how many connections there may be, and where opened ones go.
 #[derive(Debug)]
-pub struct Threshold {
-    room: Arc<Places>,
+pub struct Acceptor {
+    room: Arc<PermitPool>,
     opening: Duration,
-    full: Notice,
-    refused: Notice,
+    full: LogThrottle,
+    refused: LogThrottle,
     opened: mpsc::Sender<io::Result<Connection>>,
 }
 
-impl Threshold {
+impl Acceptor {
     /// Hands opened connections to `opened`.
     pub fn new(limits: &Limits, opened: mpsc::Sender<io::Result<Connection>>) -> Arc<Self> {
-        Arc::new(Threshold {
-            room: Arc::new(Places::new("connections", limits.max_connections)),
+        Arc::new(Acceptor {
+            room: Arc::new(PermitPool::new("connections", limits.max_connections)),
             opening: limits.opening,
-            full: Notice::default(),
-            refused: Notice::default(),
+            full: LogThrottle::default(),
+            refused: LogThrottle::default(),
             opened,
         })
     }
 
     /// Places for connections.
-    pub fn places(&self) -> Arc<Places> {
+    pub fn permits(&self) -> Arc<PermitPool> {
         self.room.clone()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `permits`")]
+    pub fn places(&self) -> Arc<PermitPool> {
+        self.permits()
     }
 }
 
-impl Door {
+impl ListenSocket {
     /// Accepts connections until nobody takes them any more.
-    pub async fn serve(self, threshold: Arc<Threshold>) {
+    pub async fn serve(self, threshold: Arc<Acceptor>) {
         let closed = threshold.clone();
         tokio::select! {
             () = self.accept(threshold) => {}
@@ -83,13 +89,13 @@ impl Door {
         }
     }
 
-    async fn accept(&self, threshold: Arc<Threshold>) {
+    async fn accept(&self, threshold: Arc<Acceptor>) {
         loop {
             let (socket, address) = self.socket.accept().await;
             let Some(room) = threshold.room.take() else {
                 // Dropping the socket tells the client at once; leaving it in the backlog would tell nobody.
                 if let Some(times) = threshold.full.due() {
-                    let most = threshold.room.most();
+                    let most = threshold.room.capacity();
                     tracing::warn!(
                         "all {most} connections are taken, and a new one was closed at once: raise --max-connections \
                          or look who holds them{times}"
@@ -108,7 +114,7 @@ async fn open(
     peer: Peer,
     tls: Option<TlsAcceptor>,
     room: OwnedSemaphorePermit,
-    threshold: Arc<Threshold>,
+    threshold: Arc<Acceptor>,
 ) {
     let address = peer.address;
     let handshake = async {
@@ -289,3 +295,11 @@ impl AsyncWrite for Connection {
         on_transport!(&mut self.get_mut().transport, stream => stream.poll_shutdown(context))
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ListenSocket`")]
+pub type Door = ListenSocket;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Acceptor`")]
+pub type Threshold = Acceptor;

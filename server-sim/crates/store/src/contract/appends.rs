@@ -6,7 +6,7 @@ use futures::future::join_all;
 use std::collections::HashSet;
 
 /// Nearly what a message of a NATS server holds unless it is told otherwise.
-const LARGE: usize = (1 << 20) - 4096;
+const LARGE_BATCH_BYTES: usize = (1 << 20) - 4096;
 
 pub async fn batches_come_back_as_they_were_stored_and_in_order(subject: Subject) {
     subject.at(1000);
@@ -91,12 +91,14 @@ pub async fn many_appends_at_once_are_all_stored_once(subject: Subject) {
 
 pub async fn large_batches_are_stored(subject: Subject) {
     let log = with_shard(&subject).await;
-    let large = |byte: u8| batch(vec![byte; LARGE]);
+    let large = |byte: u8| batch(vec![byte; LARGE_BATCH_BYTES]);
     let appended = join_all((0..6).map(|byte| log.append(1, large(byte)))).await;
     assert!(appended.iter().all(Result::is_ok), "{appended:?}");
     let (_, batches) = read_all(&*log, 1).await;
     assert_eq!(batches.len(), 6);
     for (byte, stored) in batches.iter().enumerate() {
-        assert!(stored.bytes.len() == LARGE && stored.bytes.iter().all(|found| *found == byte as u8));
+        assert!(
+            stored.bytes.len() == LARGE_BATCH_BYTES && stored.bytes.iter().all(|found| *found == byte as u8)
+        );
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub async fn reads_keep_to_their_limits(subject: Subject) {
     let log = with_shard(&subject).await;
@@ -70,7 +70,7 @@ pub async fn the_tail_is_told_as_it_moves(subject: Subject) {
     assert_eq!(watch.latest(), FIRST_LSN - 1);
     for text in ["a", "b", "c"] {
         let appended = log.append(1, batch(text)).await.unwrap();
-        timeout(SOON, watch.moved()).await.unwrap().unwrap();
+        timeout(WAIT_TIMEOUT, watch.moved()).await.unwrap().unwrap();
         assert_eq!(watch.latest(), appended.lsn);
         assert_eq!(log.tail(1), Ok(appended.lsn));
     }

@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
-const OTHERS: u32 = 0o007;
-const GROUP: u32 = 0o070;
+const OTHERS_BITS: u32 = 0o007;
+const GROUP_BITS: u32 = 0o070;
 /// What is created in such a directory belongs to the directory's group. Kubernetes sets it on volumes (`fsGroup`).
-const SET_GROUP: u32 = 0o2000;
+const SETGID_BIT: u32 = 0o2000;
 
 /// Creates a directory that only its owner can enter, if it is missing. Missing ones above it are created as the umask says.
 pub(super) fn create(path: &Path) -> io::Result<()> {
@@ -26,19 +26,19 @@ pub(super) fn create(path: &Path) -> io::Result<()> {
 
 /// The mode of a new file: its owner may use it, and the group as far as it may use the directory.
 pub(super) fn of_new_file(directory: &File) -> u32 {
-    0o600 | directory.metadata().map_or(0, |found| found.mode() & GROUP & 0o666)
+    0o600 | directory.metadata().map_or(0, |found| found.mode() & GROUP_BITS & 0o666)
 }
 
 /// Takes the rights of other users away from a directory of data, and says so in the log.
 ///
 /// The group loses its rights, too, unless they were given on purpose: a directory that all may read has mostly got its mode from
 /// a umask. A mode without rights for others is left as it is.
-pub(super) fn shut_out_others(path: &Path, directory: &File) {
+pub(super) fn deny_others(path: &Path, directory: &File) {
     let Ok(mode) = directory.metadata().map(|found| found.mode() & 0o7777) else { return };
-    if mode & OTHERS == 0 {
+    if mode & OTHERS_BITS == 0 {
         return;
     }
-    let lost = if is_group_chosen(directory, mode) { OTHERS } else { OTHERS | GROUP };
+    let lost = if is_group_chosen(directory, mode) { OTHERS_BITS } else { OTHERS_BITS | GROUP_BITS };
     let (shown, closed) = (path.display(), mode & !lost);
     let Err(error) = directory.set_permissions(Permissions::from_mode(closed)) else {
         tracing::warn!(
@@ -48,8 +48,8 @@ pub(super) fn shut_out_others(path: &Path, directory: &File) {
         return;
     };
     // The root of a Kubernetes volume belongs to root, and what the server has created in it does not.
-    match shut_files(path) {
-        Ok(()) if mode & SET_GROUP != 0 => {}
+    match restrict_files(path) {
+        Ok(()) if mode & SETGID_BIT != 0 => {}
         _ => tracing::warn!(
             "OTHER USERS OF THIS MACHINE CAN ENTER {shown}, whose mode is {mode:o}, and this cannot be changed: {error}. Run as its \
              owner: chmod o-rwx {shown}"
@@ -58,7 +58,7 @@ pub(super) fn shut_out_others(path: &Path, directory: &File) {
 }
 
 fn is_group_chosen(directory: &File, mode: u32) -> bool {
-    mode & SET_GROUP != 0 || has_access_list(directory)
+    mode & SETGID_BIT != 0 || has_access_list(directory)
 }
 
 /// Whether single users or groups have rights of their own. They have them only as long as the group has.
@@ -72,13 +72,13 @@ fn has_access_list(_: &File) -> bool {
     false
 }
 
-fn shut_files(directory: &Path) -> io::Result<()> {
+fn restrict_files(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let found = entry.metadata()?;
         let mode = found.mode() & 0o7777;
-        if found.is_file() && mode & OTHERS != 0 {
-            fs::set_permissions(entry.path(), Permissions::from_mode(mode & !OTHERS))?;
+        if found.is_file() && mode & OTHERS_BITS != 0 {
+            fs::set_permissions(entry.path(), Permissions::from_mode(mode & !OTHERS_BITS))?;
         }
     }
     Ok(())

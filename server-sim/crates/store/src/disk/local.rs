@@ -22,7 +22,7 @@ const FORMAT_NUMBER: u32 = 2;
 const OLDEST_FORMAT: u32 = 1;
 const LOCK_FILE: &str = "lock";
 /// Systems take so many parts of a write at once.
-const MAX_PARTS: usize = 1024;
+const MAX_IO_SLICES: usize = 1024;
 
 /// A directory used by this process alone.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ impl LocalDisk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(refused("read its format file", error)),
         };
-        access::shut_out_others(&path, &disk.directory);
+        access::deny_others(&path, &disk.directory);
         match found {
             Some(number) => disk.outdated.store(number < FORMAT_NUMBER, Ordering::Relaxed),
             None => disk.write_format().map_err(|error| refused("write to it", error))?,
@@ -117,7 +117,7 @@ impl LocalDisk {
 
     /// Gives the directory back. Closing the file alone does not if this process is starting a program right now: until that
     /// runs it holds a copy of every open file, and the lock with it.
-    fn let_go(&self) {
+    fn release_lock(&self) {
         if let Some(lock) = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take()
             && let Err(error) = lock.unlock()
         {
@@ -233,13 +233,13 @@ impl Disk for LocalDisk {
     }
 
     fn close(&self) {
-        self.let_go();
+        self.release_lock();
     }
 }
 
 impl Drop for LocalDisk {
     fn drop(&mut self) {
-        self.let_go();
+        self.release_lock();
     }
 }
 
@@ -274,7 +274,7 @@ impl DiskFile for LocalFile {
         // Empty ones are left behind as soon as they are first.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            let at_once = parts.get(..MAX_PARTS).unwrap_or(parts);
+            let at_once = parts.get(..MAX_IO_SLICES).unwrap_or(parts);
             match rustix::io::pwritev(&self.file, at_once, offset) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => {

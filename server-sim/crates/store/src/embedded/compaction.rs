@@ -16,7 +16,7 @@ use super::frame::{HEADER_LEN, Header};
 use super::log::end_of;
 use super::segment_id::SegmentId;
 use super::segment_index::{self, ShardEntries};
-use super::segments::{Segment, SegmentUse, UNFINISHED, frame_len};
+use super::segments::{Segment, SegmentUse, TEMP_SUFFIX, frame_len};
 use super::snapshot::{ShardSnapshot, decode_snapshot, encode_snapshot};
 use super::writer::segment_start;
 use super::{Shared, blocking};
@@ -28,15 +28,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Frames are copied in pieces of about this size; between two of them the store can be closed.
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 /// Written bytes are synced this often, so that the sync of an append never waits for many of them.
 const SYNC_BYTES: u64 = 8 << 20;
 /// Segments are worth copying if this times fewer bytes are left of them.
-const WORTH_IT: u64 = 2;
+const MIN_SHRINK_FACTOR: u64 = 2;
 /// So many neighbours that fit into one segment are made one even if that frees nothing: files cost, too.
-const TOO_MANY: usize = 8;
+const MERGE_THRESHOLD: usize = 8;
 /// At most so many segments at once.
-const MOST: usize = 256;
+const MAX_INPUT_SEGMENTS: usize = 256;
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option
     let mut best: Option<(u64, u64, std::ops::RangeInclusive<usize>)> = None;
     for from in 0..segments.len() {
         let (mut total, mut bytes) = (0, start);
-        for (to, segment) in segments.iter().enumerate().skip(from).take(MOST) {
+        for (to, segment) in segments.iter().enumerate().skip(from).take(MAX_INPUT_SEGMENTS) {
             total += segment.len;
             bytes += segment.live;
             let fits = bytes <= full || to == from;
@@ -67,7 +67,7 @@ pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option
                 break;
             }
             let merged = to - from + 1;
-            if total < WORTH_IT * bytes && (merged < TOO_MANY || total <= bytes) {
+            if total < MIN_SHRINK_FACTOR * bytes && (merged < MERGE_THRESHOLD || total <= bytes) {
                 continue;
             }
             let freed = total.saturating_sub(bytes);
@@ -87,7 +87,7 @@ pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option
 
 /// Why a compaction ended early. The log is as it was, or the outcome is in place.
 #[derive(Debug)]
-pub enum Cut {
+pub enum AbortReason {
     /// The store is closing.
     Closed,
     /// There is no room for the copy now, or no file can be opened; nothing is in an unknown state.
@@ -99,8 +99,8 @@ pub enum Cut {
 }
 
 /// Carries out a plan; returns the bytes that were written.
-pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -> Result<u64, Cut> {
-    let copy = step(shared, move |shared| Copy::begin(shared, plan)).await?;
+pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -> Result<u64, AbortReason> {
+    let copy = step(shared, move |shared| Compaction::begin(shared, plan)).await?;
     let Some(mut copy) = copy else { return Ok(0) };
     let written = loop {
         let at = copy.len;
@@ -121,19 +121,19 @@ pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -
 /// Runs what blocks while the store cannot be closed.
 async fn step<T: Send + 'static>(
     shared: &Arc<Shared>,
-    work: impl FnOnce(&Shared) -> Result<T, Cut> + Send + 'static,
-) -> Result<T, Cut> {
+    work: impl FnOnce(&Shared) -> Result<T, AbortReason> + Send + 'static,
+) -> Result<T, AbortReason> {
     let shared = Arc::clone(shared);
     let result = blocking(move || {
-        let Some(_open) = shared.open() else { return Err(Cut::Closed) };
+        let Some(_open) = shared.open() else { return Err(AbortReason::Closed) };
         work(&shared)
     });
-    result.await.unwrap_or_else(|error: StoreError| Err(Cut::Broken(error.to_string())))
+    result.await.unwrap_or_else(|error: StoreError| Err(AbortReason::Broken(error.to_string())))
 }
 
 /// A compaction under way. Dropped before its end it removes what it wrote.
 #[derive(Debug)]
-struct Copy {
+struct Compaction {
     id: SegmentId,
     file: Arc<dyn DiskFile>,
     /// Bytes written.
@@ -145,17 +145,17 @@ struct Copy {
     /// Each batch's place in the copy, in the same order.
     offsets: Vec<u32>,
     sources: HashMap<u32, Segment>,
-    unfinished: Unfinished,
+    unfinished: TempFile,
 }
 
 /// A file under another name, removed unless it gets its own.
 #[derive(Debug)]
-struct Unfinished {
+struct TempFile {
     disk: Arc<dyn crate::disk::Disk>,
     name: String,
 }
 
-impl Drop for Unfinished {
+impl Drop for TempFile {
     fn drop(&mut self) {
         if !self.name.is_empty() {
             // Left behind, it is removed at the next start.
@@ -164,9 +164,9 @@ impl Drop for Unfinished {
     }
 }
 
-impl Copy {
+impl Compaction {
     /// Collects what is to be copied and writes the start of the new segment.
-    fn begin(shared: &Shared, plan: Plan) -> Result<Option<Copy>, Cut> {
+    fn begin(shared: &Shared, plan: Plan) -> Result<Option<Compaction>, AbortReason> {
         let (Some(first), Some(last)) = (plan.sources.first(), plan.sources.last()) else { return Ok(None) };
         let numbers = first.id.number..=last.id.number;
         let batches = shared.entries_in(numbers);
@@ -196,18 +196,18 @@ impl Copy {
             salt: rand::random(),
         };
         let start = segment_start(&id, &encode_snapshot(state.iter())).map_err(cannot("copy a segment"))?;
-        let name = id.name() + UNFINISHED;
+        let name = id.name() + TEMP_SUFFIX;
         let file = shared.disk.create(&name).map_err(cannot_now("create a segment"))?;
-        let unfinished = Unfinished { disk: Arc::clone(&shared.disk), name };
+        let unfinished = TempFile { disk: Arc::clone(&shared.disk), name };
         file.write_at(0, &start).map_err(cannot("write a segment"))?;
         let offsets = Vec::with_capacity(batches.len());
         let len = start.len() as u64;
-        Ok(Some(Copy { id, file, len, synced: 0, batches, copied: 0, offsets, sources, unfinished }))
+        Ok(Some(Compaction { id, file, len, synced: 0, batches, copied: 0, offsets, sources, unfinished }))
     }
 
     /// Copies a piece; true once everything is copied.
-    fn piece(mut self, shared: &Shared) -> Result<(Copy, bool), Cut> {
-        let until = self.len + PIECE_BYTES;
+    fn piece(mut self, shared: &Shared) -> Result<(Compaction, bool), AbortReason> {
+        let until = self.len + CHUNK_BYTES;
         while self.copied < self.batches.len() && self.len < until {
             self.copy_run(shared)?;
         }
@@ -218,22 +218,24 @@ impl Copy {
         Ok((self, done))
     }
 
-    fn sync(&mut self) -> Result<(), Cut> {
+    fn sync(&mut self) -> Result<(), AbortReason> {
         // After a failed sync nobody knows what is on the disk; this file is given up, and so is compaction.
-        self.file.sync_data().map_err(|error| Cut::Broken(format!("cannot sync a segment: {error}")))?;
+        self.file
+            .sync_data()
+            .map_err(|error| AbortReason::Broken(format!("cannot sync a segment: {error}")))?;
         self.synced = self.len;
         Ok(())
     }
 
     /// Copies frames that lie side by side.
-    fn copy_run(&mut self, shared: &Shared) -> Result<(), Cut> {
+    fn copy_run(&mut self, shared: &Shared) -> Result<(), AbortReason> {
         let rest = self.batches.get(self.copied..).unwrap_or_default();
         let Some((_, first)) = rest.first() else { return Ok(()) };
         let follows = |pair: &&[(ShardId, Entry)]| match pair {
             [(_, before), (_, after)] => {
                 before.segment == after.segment
                     && end_of(before) == u64::from(after.offset)
-                    && end_of(after) - u64::from(first.offset) <= PIECE_BYTES
+                    && end_of(after) - u64::from(first.offset) <= CHUNK_BYTES
             }
             _ => false,
         };
@@ -241,15 +243,15 @@ impl Copy {
         let Some(source) = self.sources.get(&first.segment) else {
             // Its file is gone although something in it is wanted: a read will say so.
             shared.segments.mark_damaged(first.segment);
-            return Err(Cut::Damaged);
+            return Err(AbortReason::Damaged);
         };
         let len: u64 = run.iter().map(|(_, entry)| frame_len(entry)).sum();
-        let mut bytes = vec![0; usize::try_from(len).map_err(|_| Cut::Damaged)?];
+        let mut bytes = vec![0; usize::try_from(len).map_err(|_| AbortReason::Damaged)?];
         match source.file.read_at(u64::from(first.offset), &mut bytes) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 shared.segments.mark_damaged(first.segment);
-                return Err(Cut::Damaged);
+                return Err(AbortReason::Damaged);
             }
             Err(error) => return Err(cannot("read a segment")(error)),
         }
@@ -257,21 +259,23 @@ impl Copy {
         for (shard, entry) in run {
             let end = at + frame_len(entry) as usize;
             let frame = bytes.get_mut(at..end).unwrap_or_default();
-            let intact = Header::of_batch(frame, source.place(entry.offset), *shard, entry.lsn);
+            let intact = Header::of_batch(frame, source.position(entry.offset), *shard, entry.lsn);
             let Some(header) = intact else {
                 shared.segments.mark_damaged(entry.segment);
                 if let Some(shard) = shared.find(*shard) {
                     shared.lose(&shard, entry, "it does not match its checksum");
                 }
-                return Err(Cut::Damaged);
+                return Err(AbortReason::Damaged);
             };
-            let offset = u32::try_from(self.len + at as u64)
-                .map_err(|_| Cut::NotNow("what is left of the segments does not fit into one".into()))?;
-            let place = super::frame::Place { segment: self.id.number, salt: self.id.salt, offset };
+            let offset = u32::try_from(self.len + at as u64).map_err(|_| {
+                AbortReason::NotNow("what is left of the segments does not fit into one".into())
+            })?;
+            let position =
+                super::frame::FramePosition { segment: self.id.number, salt: self.id.salt, offset };
             // All before it is durable when the copy gets its name.
             let header = Header { group_start: offset, ..header };
             if let Some(space) = frame.get_mut(..HEADER_LEN) {
-                space.copy_from_slice(&header.encode(place));
+                space.copy_from_slice(&header.encode(position));
             }
             self.offsets.push(offset);
             at = end;
@@ -284,14 +288,14 @@ impl Copy {
     }
 
     /// Puts the copy in the place of its sources.
-    fn finish(mut self, shared: &Shared) -> Result<(), Cut> {
+    fn finish(mut self, shared: &Shared) -> Result<(), AbortReason> {
         self.sync()?;
         let name = self.id.name();
         let disk = &*shared.disk;
         let put = disk.rename(&self.unfinished.name, &name).and_then(|()| disk.sync_dir());
         // From here on it may be there after a crash. It may stay: it says what the files it was made from say.
         self.unfinished.name.clear();
-        put.map_err(|error| Cut::Broken(format!("cannot put a segment in place: {error}")))?;
+        put.map_err(|error| AbortReason::Broken(format!("cannot put a segment in place: {error}")))?;
 
         let slot = shared.segments.add(self.id, Some(Arc::clone(&self.file)), self.len);
         let mut moves: HashMap<ShardId, Vec<(Entry, Entry)>> = HashMap::new();
@@ -330,7 +334,7 @@ impl Copy {
 }
 
 /// The state that a segment begins with; `None` if both copies of it are damaged.
-fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapshot>>, Cut> {
+fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapshot>>, AbortReason> {
     let found = shared.segments.get(&*shared.disk, next.slot).map_err(cannot_now("open a segment"))?;
     let Some(segment) = found else { return Ok(None) };
     let mut offset = 0;
@@ -339,7 +343,7 @@ fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapsh
         if segment.file.read_at(u64::from(offset), &mut bytes).is_err() {
             break;
         }
-        let Some(header) = Header::decode(&bytes, segment.place(offset)) else { break };
+        let Some(header) = Header::decode(&bytes, segment.position(offset)) else { break };
         let mut body = vec![0; header.body_len as usize];
         let read = segment.file.read_at(u64::from(offset) + HEADER_LEN as u64, &mut body);
         if read.is_ok()
@@ -360,13 +364,17 @@ fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapsh
     Ok(None)
 }
 
-fn cannot_now(what: &'static str) -> impl Fn(io::Error) -> Cut {
-    move |error| Cut::NotNow(format!("cannot {what}: {error}"))
+fn cannot_now(what: &'static str) -> impl Fn(io::Error) -> AbortReason {
+    move |error| AbortReason::NotNow(format!("cannot {what}: {error}"))
 }
 
-fn cannot(what: &'static str) -> impl Fn(io::Error) -> Cut {
+fn cannot(what: &'static str) -> impl Fn(io::Error) -> AbortReason {
     move |error| {
-        if is_full(&error) { cannot_now(what)(error) } else { Cut::Broken(format!("cannot {what}: {error}")) }
+        if is_full(&error) {
+            cannot_now(what)(error)
+        } else {
+            AbortReason::Broken(format!("cannot {what}: {error}"))
+        }
     }
 }
 

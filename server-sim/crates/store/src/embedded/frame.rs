@@ -66,7 +66,7 @@ impl Kind {
 
 /// Where in the log a frame is, and what its checksum is salted with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct FramePosition {
     /// Segment number.
     pub segment: u32,
     /// Salt of the segment.
@@ -115,14 +115,14 @@ impl Header {
     }
 
     /// The bytes of the header as they stand at `place`.
-    pub fn encode(&self, place: Place) -> [u8; HEADER_LEN] {
+    pub fn encode(&self, position: FramePosition) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
         let mut put = |range: Range<usize>, value: &[u8]| bytes[range].copy_from_slice(value);
         put(0..4, &MAGIC);
         put(8..12, &self.body_crc.to_le_bytes());
         put(12..16, &self.body_len.to_le_bytes());
-        put(16..20, &place.segment.to_le_bytes());
-        put(20..24, &place.offset.to_le_bytes());
+        put(16..20, &position.segment.to_le_bytes());
+        put(20..24, &position.offset.to_le_bytes());
         put(24..28, &self.group_start.to_le_bytes());
         put(28..32, &self.records.to_le_bytes());
         put(32..33, &[self.kind.code()]);
@@ -135,18 +135,18 @@ impl Header {
             put(64..80, &producer.id.to_le_bytes());
             put(80..88, &producer.sequence.to_le_bytes());
         }
-        let crc = header_crc(&bytes, place.salt);
+        let crc = header_crc(&bytes, position.salt);
         bytes[4..8].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
     /// Reads a header that is supposed to stand at `place`; `None` if it is not one or not from there.
-    pub fn decode(bytes: &[u8], place: Place) -> Option<Header> {
+    pub fn decode(bytes: &[u8], position: FramePosition) -> Option<Header> {
         let bytes: &[u8; HEADER_LEN] = bytes.first_chunk()?;
-        if bytes[0..4] != MAGIC || u32_at(bytes, 4) != header_crc(bytes, place.salt) {
+        if bytes[0..4] != MAGIC || u32_at(bytes, 4) != header_crc(bytes, position.salt) {
             return None;
         }
-        if u32_at(bytes, 16) != place.segment || u32_at(bytes, 20) != place.offset {
+        if u32_at(bytes, 16) != position.segment || u32_at(bytes, 20) != position.offset {
             return None;
         }
         let producer = (bytes[33] & FLAG_PRODUCER != 0).then(|| ProducerStamp {
@@ -168,8 +168,8 @@ impl Header {
     }
 
     /// The header of a whole frame at `place`, if that is the intact batch it is supposed to be.
-    pub fn of_batch(frame: &[u8], place: Place, shard: ShardId, lsn: Lsn) -> Option<Header> {
-        let header = Header::decode(frame, place)?;
+    pub fn of_batch(frame: &[u8], position: FramePosition, shard: ShardId, lsn: Lsn) -> Option<Header> {
+        let header = Header::decode(frame, position)?;
         let wanted = header.kind == Kind::Batch && header.shard == shard && header.lsn == lsn;
         (wanted && header.body_is_intact(frame.get(HEADER_LEN..)?)).then_some(header)
     }
@@ -197,14 +197,14 @@ fn u64_at(bytes: &[u8; HEADER_LEN], at: usize) -> u64 {
 }
 
 /// The next offset at or after `from` where a valid header stands.
-pub fn find_header(segment: &[u8], from: usize, place: Place) -> Option<(u32, Header)> {
+pub fn find_header(segment: &[u8], from: usize, position: FramePosition) -> Option<(u32, Header)> {
     let mut at = from;
     while let Some(rest) = segment.get(at..) {
         let skip = rest.windows(MAGIC.len()).position(|window| window == MAGIC)?;
         at += skip;
         let offset = u32::try_from(at).ok()?;
         if let Some(header) =
-            segment.get(at..).and_then(|rest| Header::decode(rest, Place { offset, ..place }))
+            segment.get(at..).and_then(|rest| Header::decode(rest, FramePosition { offset, ..position }))
         {
             return Some((offset, header));
         }
@@ -217,7 +217,7 @@ pub fn find_header(segment: &[u8], from: usize, place: Place) -> Option<(u32, He
 mod tests {
     use super::*;
 
-    const PLACE: Place = Place { segment: 3, salt: 99, offset: 4096 };
+    const PLACE: FramePosition = FramePosition { segment: 3, salt: 99, offset: 4096 };
 
     fn header() -> Header {
         Header {
@@ -247,10 +247,12 @@ mod tests {
     #[test]
     fn a_header_is_valid_only_where_it_was_written() {
         let bytes = header().encode(PLACE);
-        for place in
-            [Place { segment: 4, ..PLACE }, Place { salt: 98, ..PLACE }, Place { offset: 4097, ..PLACE }]
-        {
-            assert_eq!(Header::decode(&bytes, place), None);
+        for position in [
+            FramePosition { segment: 4, ..PLACE },
+            FramePosition { salt: 98, ..PLACE },
+            FramePosition { offset: 4097, ..PLACE },
+        ] {
+            assert_eq!(Header::decode(&bytes, position), None);
         }
     }
 
@@ -258,7 +260,7 @@ mod tests {
     fn the_next_header_is_found_behind_rubbish() {
         let mut segment = b"hsfr rubbish hsf".to_vec();
         let offset = segment.len() as u32;
-        segment.extend(header().encode(Place { offset, ..PLACE }));
+        segment.extend(header().encode(FramePosition { offset, ..PLACE }));
         assert_eq!(find_header(&segment, 0, PLACE), Some((offset, header())));
         assert_eq!(find_header(&segment, offset as usize + 1, PLACE), None);
     }

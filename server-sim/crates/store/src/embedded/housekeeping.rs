@@ -1,7 +1,7 @@
 //! What is done in the background: removing dead segments, writing missing indexes, compacting, comparing
 //! checksums. One thing at a time, in pieces; nothing of it is needed for what was acknowledged to be safe.
 
-use super::compaction::{self, Cut};
+use super::compaction::{self, AbortReason};
 use super::log::SegmentLog;
 use super::scrub::Scrub;
 use super::segment_index::{self, ShardEntries};
@@ -15,11 +15,11 @@ use std::time::Duration;
 /// Starts housekeeping for as long as the log is there.
 pub fn start(log: &Arc<SegmentLog>, interval: Duration) {
     let shared = Arc::clone(&log.shared);
-    background::spawn(keep_house(Arc::downgrade(log), shared, interval));
+    background::spawn(run_housekeeping(Arc::downgrade(log), shared, interval));
 }
 
-async fn keep_house(log: Weak<SegmentLog>, shared: Arc<Shared>, interval: Duration) {
-    let mut house = House { shared, compacts: true, scrub: None };
+async fn run_housekeeping(log: Weak<SegmentLog>, shared: Arc<Shared>, interval: Duration) {
+    let mut house = Housekeeper { shared, compacts: true, scrub: None };
     loop {
         let round = house.round().await;
         let Some(pause) = round else { return };
@@ -33,14 +33,14 @@ async fn keep_house(log: Weak<SegmentLog>, shared: Arc<Shared>, interval: Durati
     }
 }
 
-struct House {
+struct Housekeeper {
     shared: Arc<Shared>,
     /// False once a compaction left the disk in an unknown state.
     compacts: bool,
     scrub: Option<Scrub>,
 }
 
-impl House {
+impl Housekeeper {
     /// Does what there is to do, of scrubbing a piece only; returns when to do more: `None` never, `Some(None)`
     /// when something happens.
     async fn round(&mut self) -> Option<Option<Duration>> {
@@ -75,14 +75,14 @@ impl House {
         let rate = (!short).then_some(options.compaction_bytes_per_sec);
         match compaction::run(&self.shared, plan, rate).await {
             Ok(bytes) => Some(bytes > 0),
-            Err(Cut::Closed) => None,
+            Err(AbortReason::Closed) => None,
             // The plan looks different with what was learned.
-            Err(Cut::Damaged) => Some(true),
-            Err(Cut::NotNow(why)) => {
+            Err(AbortReason::Damaged) => Some(true),
+            Err(AbortReason::NotNow(why)) => {
                 tracing::warn!("segments could not be compacted: {why}; it will be tried again");
                 Some(false)
             }
-            Err(Cut::Broken(why)) => {
+            Err(AbortReason::Broken(why)) => {
                 tracing::error!("segments are not compacted any more until the next start: {why}");
                 self.compacts = false;
                 Some(false)

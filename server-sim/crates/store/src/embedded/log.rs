@@ -7,8 +7,8 @@ use super::segments::{Segment, frame_len};
 use super::shard::{Accepted, Shard};
 use super::{Shared, blocking};
 use crate::{
-    Appended, Lag, LogFigures, LogStore, Lsn, NewBatch, ReadChunk, ReadLimits, Result, SPACE_WITHIN, ShardId,
-    ShardSpec, StoreError, StoredBatch, TailWatch,
+    Appended, Lag, LogStats, LogStore, Lsn, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits, Result,
+    ShardId, ShardSpec, StoreError, StoredBatch, TailWatch,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -21,11 +21,11 @@ use tokio::time::timeout;
 /// Longest batch in bytes: offsets in a segment have 32 bits.
 const MAX_BATCH_BYTES: usize = 512 << 20;
 /// Trims of one write. Each is a short visit to its shard, between which nothing is written.
-const TRIMS_AT_ONCE: usize = 4096;
+const MAX_TRIMS_PER_WRITE: usize = 4096;
 /// Frames that lie side by side are read at once up to this many bytes.
-const READ_AT_ONCE: u64 = 1 << 20;
+const MAX_COALESCED_READ_BYTES: u64 = 1 << 20;
 /// So little is read without a thread for it if the system has it in memory: the way to another thread takes longer.
-const LITTLE: u64 = 64 << 10;
+const MAX_INLINE_READ_BYTES: u64 = 64 << 10;
 
 /// The log as its users see it. The writer ends when the last handle is dropped.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl SegmentLog {
         for shard in self.shared.sorted_shards() {
             trims.extend(shard.expired(now_ms).map(|up_to| (shard.spec.shard, up_to)));
         }
-        for trims in trims.chunks(TRIMS_AT_ONCE) {
+        for trims in trims.chunks(MAX_TRIMS_PER_WRITE) {
             self.control(Control::Trim(trims.to_vec()), None, trims.len() * 16).await?;
         }
         if trims.is_empty() { Ok(()) } else { self.remove_dead().await }
@@ -111,7 +111,7 @@ impl SegmentLog {
             shared.housekeeping.notify_one();
         });
         // It goes on, also if it is not waited for.
-        timeout(SPACE_WITHIN, removal).await.unwrap_or(Ok(()))
+        timeout(RECLAIM_TIMEOUT, removal).await.unwrap_or(Ok(()))
     }
 }
 
@@ -261,12 +261,12 @@ impl LogStore for SegmentLog {
         self.shard(shard)?.behind(after, (self.shared.options.clock)())
     }
 
-    fn figures(&self) -> LogFigures {
+    fn figures(&self) -> LogStats {
         let shared = &*self.shared;
         let segments = shared.segments.in_order();
         let options = &shared.options;
         let queued = options.queue_bytes.saturating_sub(shared.room.available_permits());
-        LogFigures {
+        LogStats {
             // Of the one that is written only its batches are counted.
             bytes: segments.iter().map(|segment| segment.len.max(segment.live)).sum(),
             live_bytes: segments.iter().map(|segment| segment.live).sum(),
@@ -305,7 +305,7 @@ fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredB
     let mut batches = Vec::with_capacity(entries.len());
     let mut rest = entries;
     while let Some(first) = rest.first() {
-        let run = side_by_side(rest);
+        let run = contiguous_len(rest);
         let found = shared.segments.get(&*shared.disk, first.segment);
         let found = found.map_err(|error| StoreError::Io(format!("opening a segment failed: {error}")))?;
         let Some(segment) = found else {
@@ -344,13 +344,13 @@ fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredB
 /// Reads a few batches that the system has in memory. `None` if that would take a wait, or any of them is not as it should be:
 /// [`load`] finds out.
 fn load_cached(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Option<Vec<StoredBatch>> {
-    if entries.iter().map(frame_len).sum::<u64>() > LITTLE {
+    if entries.iter().map(frame_len).sum::<u64>() > MAX_INLINE_READ_BYTES {
         return None;
     }
     let mut batches = Vec::with_capacity(entries.len());
     let mut rest = entries;
     while let Some(first) = rest.first() {
-        let (together, after) = rest.split_at(side_by_side(rest));
+        let (together, after) = rest.split_at(contiguous_len(rest));
         let segment = shared.segments.get_open(first.segment)?;
         let mut bytes = vec![0; together.iter().map(frame_len).sum::<u64>() as usize];
         if !segment.file.read_cached_at(u64::from(first.offset), &mut bytes) {
@@ -372,9 +372,9 @@ fn unframe<'a>(
 ) -> Result<(), &'a Entry> {
     for entry in entries {
         let frame = bytes.split_to((frame_len(entry) as usize).min(bytes.len()));
-        let place = segment.place(entry.offset);
+        let position = segment.position(entry.offset);
         // All of it from the frame: an index beside the segment only says where to look.
-        let header = Header::of_batch(&frame, place, shard.spec.shard, entry.lsn).ok_or(entry)?;
+        let header = Header::of_batch(&frame, position, shard.spec.shard, entry.lsn).ok_or(entry)?;
         let Header { lsn, time_ms, records, .. } = header;
         batches.push(StoredBatch { lsn, time_ms, records, bytes: frame.slice(HEADER_LEN..) });
     }
@@ -387,13 +387,13 @@ pub(super) fn end_of(entry: &Entry) -> u64 {
 }
 
 /// How many of `entries`, at least one, follow each other without a gap and are not too much at once.
-fn side_by_side(entries: &[Entry]) -> usize {
+fn contiguous_len(entries: &[Entry]) -> usize {
     let start = entries.first().map_or(0, |entry| u64::from(entry.offset));
     let follows = |pair: &&[Entry]| match pair {
         [before, after] => {
             before.segment == after.segment
                 && end_of(before) == u64::from(after.offset)
-                && end_of(after) - start <= READ_AT_ONCE
+                && end_of(after) - start <= MAX_COALESCED_READ_BYTES
         }
         _ => false,
     };

@@ -253,7 +253,7 @@ fn commit_all(file: &MetaFile, mut queue: mpsc::Receiver<Change>, feeds: &MetaFe
         match (result, &poison) {
             (Ok((answers, changes)), _) => {
                 // Before anybody is answered: who has an answer may rely on what watchers know.
-                feeds.tell(&changes);
+                feeds.publish(&changes);
                 for (change, answer) in group.into_iter().zip(answers) {
                     let _ = change.done.send(answer);
                 }

@@ -18,13 +18,13 @@
 mod compaction;
 mod entry;
 mod frame;
-mod gathered;
 mod housekeeping;
 mod log;
 mod meta;
+mod prefix_sums;
 mod queue;
-mod record_sums;
 mod recovery;
+mod retention_clock;
 mod scrub;
 mod segment_id;
 mod segment_index;
@@ -33,13 +33,13 @@ mod shard;
 mod snapshot;
 #[cfg(test)]
 mod tests;
-mod times;
-mod wary_clock;
+mod time_index;
+mod write_buffer;
 mod writer;
 
 use super::disk::Disk;
-use super::figures::sync_times;
 use super::producer_table::ProducerLimits;
+use super::stats::sync_times;
 use super::{LogStore, MetaStore, Result, ShardId, StoreError};
 use crate::{background, now_ms};
 use entry::Entry;
@@ -47,6 +47,7 @@ use log::SegmentLog;
 use meta::RedbMeta;
 use prometheus_client::metrics::histogram::Histogram;
 use queue::Queue;
+use retention_clock::RetentionClock;
 use segments::Segments;
 use shard::Shard;
 use std::collections::HashMap;
@@ -57,7 +58,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
-use wary_clock::WaryClock;
 
 /// Tells the time in milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -202,7 +202,7 @@ async fn open_log(
         queue: Queue::default(),
         exclusive: Arc::default(),
         closing: AtomicBool::new(false),
-        touching: Mutex::default(),
+        file_access: Mutex::default(),
         housekeeping: Notify::new(),
         start_len: AtomicU64::new(0),
         syncs: sync_times(),
@@ -213,21 +213,21 @@ async fn open_log(
         .spawn(move || writer.run())
         .map_err(|error| StoreError::Io(format!("cannot start the writer of the log: {error}")))?;
     let log = Arc::new(SegmentLog { shared });
-    keep_retention(&log, interval);
+    spawn_retention(&log, interval);
     housekeeping::start(&log, interval);
     Ok((log, thread))
 }
 
 /// Trims by age until the log is gone or closed.
-fn keep_retention(log: &Arc<SegmentLog>, interval: Duration) {
-    let told = Arc::clone(&log.shared.options.clock);
+fn spawn_retention(log: &Arc<SegmentLog>, interval: Duration) {
+    let wall_clock = Arc::clone(&log.shared.options.clock);
     let log = Arc::downgrade(log);
-    let mut clock = WaryClock::new(told());
+    let mut clock = RetentionClock::new(wall_clock());
     background::spawn(async move {
         loop {
             tokio::time::sleep(interval).await;
             let Some(log) = log.upgrade() else { return };
-            match log.enforce_retention(clock.time_ms(told())).await {
+            match log.enforce_retention(clock.time_ms(wall_clock())).await {
                 Ok(()) => {}
                 Err(StoreError::Closed | StoreError::Poisoned(_)) => return,
                 Err(error) => {
@@ -253,7 +253,7 @@ struct Shared {
     /// True once no file but the active segment may be touched.
     closing: AtomicBool,
     /// Held while files are touched.
-    touching: Mutex<()>,
+    file_access: Mutex<()>,
     /// Told when there may be something to do for `housekeeping`.
     housekeeping: Notify,
     /// Bytes of state that the last segment began with: putting the state of all shards together takes time.
@@ -318,14 +318,14 @@ impl Shared {
 
     /// Leave to touch files until it is dropped; `None` once the store is closed.
     fn open(&self) -> Option<MutexGuard<'_, ()>> {
-        let touching = self.touching.lock().unwrap_or_else(PoisonError::into_inner);
-        (!self.closing.load(Ordering::Relaxed)).then_some(touching)
+        let file_access = self.file_access.lock().unwrap_or_else(PoisonError::into_inner);
+        (!self.closing.load(Ordering::Relaxed)).then_some(file_access)
     }
 
     /// Waits for whoever touches files and lets nobody else.
     fn end_housekeeping(&self) {
         self.closing.store(true, Ordering::Relaxed);
-        drop(self.touching.lock());
+        drop(self.file_access.lock());
         self.housekeeping.notify_one();
     }
 

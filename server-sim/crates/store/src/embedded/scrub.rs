@@ -12,7 +12,7 @@ use crate::ShardId;
 use std::io;
 
 /// Bytes compared at a time, unless one batch alone is larger.
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// One segment being compared.
 #[derive(Debug)]
@@ -42,11 +42,11 @@ impl Scrub {
         let mut bytes = 0;
         let mut buffer = Vec::new();
         while let Some((id, entry)) = self.batches.get(self.done)
-            && bytes < PIECE_BYTES
+            && bytes < CHUNK_BYTES
         {
             buffer.resize(frame_len(entry) as usize, 0);
             let intact = match segment.file.read_at(u64::from(entry.offset), &mut buffer) {
-                Ok(()) => Header::of_batch(&buffer, segment.place(entry.offset), *id, entry.lsn).is_some(),
+                Ok(()) => Header::of_batch(&buffer, segment.position(entry.offset), *id, entry.lsn).is_some(),
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => false,
                 Err(error) => return Err(error),
             };

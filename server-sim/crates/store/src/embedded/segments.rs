@@ -1,7 +1,7 @@
 //! The files of the log.
 
 use super::entry::Entry;
-use super::frame::{HEADER_LEN, Place};
+use super::frame::{FramePosition, HEADER_LEN};
 use super::segment_id::SegmentId;
 use super::segment_index;
 use crate::disk::{Disk, DiskFile};
@@ -11,7 +11,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Ending of a file that is not whole yet; what a crash leaves of it is removed at the next start.
-pub const UNFINISHED: &str = ".tmp";
+pub const TEMP_SUFFIX: &str = ".tmp";
 
 /// A segment file.
 #[derive(Debug, Clone)]
@@ -24,8 +24,8 @@ pub struct Segment {
 
 impl Segment {
     /// The place of a frame in this segment.
-    pub fn place(&self, offset: u32) -> Place {
-        Place { segment: self.id.number, salt: self.id.salt, offset }
+    pub fn position(&self, offset: u32) -> FramePosition {
+        FramePosition { segment: self.id.number, salt: self.id.salt, offset }
     }
 }
 
@@ -45,17 +45,17 @@ pub struct SegmentUse {
 }
 
 /// Files kept open for reading; the rest is opened again when it is read.
-const OPEN_FILES: usize = 128;
+const MAX_OPEN_FILES: usize = 128;
 
 /// All segments and how much of each can still be read.
 #[derive(Debug, Default)]
 pub struct Segments {
-    held: Mutex<Held>,
+    held: Mutex<SegmentTable>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
-    segments: BTreeMap<u32, HeldSegment>,
+struct SegmentTable {
+    segments: BTreeMap<u32, TrackedSegment>,
     next_slot: u32,
     open: usize,
     /// Counts uses, to tell which was used last.
@@ -63,7 +63,7 @@ struct Held {
 }
 
 #[derive(Debug)]
-struct HeldSegment {
+struct TrackedSegment {
     id: SegmentId,
     file: Option<Arc<dyn DiskFile>>,
     len: u64,
@@ -79,7 +79,7 @@ struct HeldSegment {
     last_use: u64,
 }
 
-impl HeldSegment {
+impl TrackedSegment {
     fn count(&mut self, entry: &Entry) {
         self.batches += 1;
         self.live += frame_len(entry);
@@ -96,7 +96,7 @@ pub fn frame_len(entry: &Entry) -> u64 {
     HEADER_LEN as u64 + u64::from(entry.body_len)
 }
 
-impl Held {
+impl SegmentTable {
     /// Closes the file that was not used for the longest time.
     fn close_one(&mut self) {
         let open = self.segments.values_mut().filter(|segment| segment.file.is_some());
@@ -114,18 +114,18 @@ impl Held {
                 self.open += 1;
             }
         }
-        while self.open > OPEN_FILES {
+        while self.open > MAX_OPEN_FILES {
             self.close_one();
         }
     }
 }
 
 impl Segments {
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, SegmentTable> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn with(&self, slot: u32, change: impl FnOnce(&mut HeldSegment)) {
+    fn with(&self, slot: u32, change: impl FnOnce(&mut TrackedSegment)) {
         if let Some(segment) = self.held().segments.get_mut(&slot) {
             change(segment);
         }
@@ -136,7 +136,7 @@ impl Segments {
         let mut held = self.held();
         let slot = held.next_slot;
         held.next_slot += 1;
-        let segment = HeldSegment {
+        let segment = TrackedSegment {
             id,
             file: None,
             len,
@@ -258,13 +258,13 @@ impl Segments {
         self.ordered(|segment| segment.sealed && !segment.verified && !segment.damaged)
     }
 
-    fn ordered(&self, wanted: impl Fn(&HeldSegment) -> bool) -> Vec<SegmentUse> {
+    fn ordered(&self, wanted: impl Fn(&TrackedSegment) -> bool) -> Vec<SegmentUse> {
         let held = self.held();
         let mut found: Vec<SegmentUse> = held
             .segments
             .iter()
             .filter(|(_, segment)| wanted(segment))
-            .map(|(&slot, &HeldSegment { id, len, live, sealed, damaged, .. })| SegmentUse {
+            .map(|(&slot, &TrackedSegment { id, len, live, sealed, damaged, .. })| SegmentUse {
                 slot,
                 id,
                 len,
@@ -300,7 +300,7 @@ impl Segments {
             segment.lost.retain(|(shard, lsn)| wanted(*shard, *lsn));
         }
         let is_dead =
-            |segment: &HeldSegment| segment.sealed && segment.batches == 0 && segment.lost.is_empty();
+            |segment: &TrackedSegment| segment.sealed && segment.batches == 0 && segment.lost.is_empty();
         let dead: Vec<(u32, SegmentId)> = held
             .segments
             .iter()
@@ -333,7 +333,7 @@ mod tests {
         let disk = FaultDisk::new();
         let segments = Segments::default();
         let entry = |slot| Entry { lsn: 1, time_ms: 0, segment: slot, offset: 0, body_len: 0, records: 1 };
-        for number in 0..OPEN_FILES as u32 + 10 {
+        for number in 0..MAX_OPEN_FILES as u32 + 10 {
             let id = SegmentId::appended(number);
             let file = disk.create(&id.name()).unwrap();
             file.write_at(0, &number.to_le_bytes()).unwrap();
@@ -341,17 +341,17 @@ mod tests {
             segments.hold([&entry(slot)]);
             segments.seal(slot, 4);
         }
-        assert_eq!(segments.held().open, OPEN_FILES);
-        for slot in 0..OPEN_FILES as u32 + 10 {
+        assert_eq!(segments.held().open, MAX_OPEN_FILES);
+        for slot in 0..MAX_OPEN_FILES as u32 + 10 {
             let segment = segments.get(&disk, slot).unwrap().unwrap();
             let mut content = [0; 4];
             segment.file.read_at(0, &mut content).unwrap();
             assert_eq!(u32::from_le_bytes(content), segment.id.number);
         }
-        assert_eq!(segments.held().open, OPEN_FILES);
+        assert_eq!(segments.held().open, MAX_OPEN_FILES);
         segments.release([&entry(3)]);
         segments.remove_dead(&disk, |_, _| true, || true).unwrap();
         assert!(segments.get(&disk, 3).unwrap().is_none() && segments.get(&disk, 4).unwrap().is_some());
-        assert_eq!(disk.list().unwrap().len(), OPEN_FILES + 9);
+        assert_eq!(disk.list().unwrap().len(), MAX_OPEN_FILES + 9);
     }
 }

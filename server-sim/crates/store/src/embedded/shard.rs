@@ -1,11 +1,11 @@
 //! One shard in memory: where its batches are, who wrote them, what is on its way to the disk.
 
 use super::entry::Entry;
-use super::record_sums::RecordSums;
+use super::prefix_sums::PrefixSums;
 use super::snapshot::ShardSnapshot;
-use super::times::Times;
+use super::time_index::TimeIndex;
 use crate::append_time::{append_time, is_ahead};
-use crate::producer_table::{ProducerLimits, ProducerTable, Verdict};
+use crate::producer_table::{ProducerLimits, ProducerTable, StampOutcome};
 use crate::{
     Appended, FIRST_LSN, Gap, GapKind, Lag, Lsn, ProducerStamp, ReadLimits, Result, ShardSpec, StampError,
     StoreError,
@@ -66,8 +66,8 @@ pub struct ShardState {
     /// By LSN, which is log order, too; what is missing between `trimmed` and `tail` is lost.
     index: VecDeque<Entry>,
     /// Of the index.
-    records: RecordSums,
-    times: Times,
+    records: PrefixSums,
+    times: TimeIndex,
     /// Up to this LSN everything was there at that moment, whatever times the batches have.
     there_since: (Lsn, Instant),
     watch: Option<watch::Sender<Lsn>>,
@@ -113,8 +113,8 @@ impl Shard {
                 trimmed,
                 producers,
                 fences: BTreeMap::new(),
-                records: RecordSums::of(&index),
-                times: Times::of(&index),
+                records: PrefixSums::of(&index),
+                times: TimeIndex::of(&index),
                 there_since: (tail, Instant::now()),
                 index,
                 watch: Some(watch::Sender::new(tail)),
@@ -159,10 +159,10 @@ impl Shard {
         if let Some(stamp) = stamp {
             state.check_fence(stamp.id, stamp.epoch)?;
             let verdict = state.accepted_producers().check(stamp, limits, time_ms);
-            if state.pending.is_empty() && verdict != Ok(Verdict::Store) {
+            if state.pending.is_empty() && verdict != Ok(StampOutcome::Store) {
                 state.settle();
             }
-            if let Verdict::Repeat(known) = verdict? {
+            if let StampOutcome::Repeat(known) = verdict? {
                 let appended =
                     Appended { lsn: known.lsn, records: known.records, time_ms: known.time_ms, repeat: true };
                 return Ok(match state.wait_for(known.lsn) {

@@ -2,15 +2,15 @@
 
 use super::Shared;
 use super::entry::Entry;
-use super::frame::{HEADER_LEN, Header, Kind, Place};
-use super::gathered::Gathered;
+use super::frame::{FramePosition, HEADER_LEN, Header, Kind};
 use super::queue::{BatchItem, Control, ControlItem, Item};
 use super::segment_id::SegmentId;
 use super::segments::{Segment, Segments};
 use super::shard::Shard;
 use super::snapshot::{encode_ids, encode_snapshot, encode_specs, encode_trims};
+use super::write_buffer::WriteBuffer;
 use crate::disk::{Disk, is_full};
-use crate::room_notice::RoomNotice;
+use crate::disk_full_log::DiskFullLog;
 use crate::{Result, StoreError};
 use std::io;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use std::time::Instant;
 
 /// A segment is at least this many times as long as the state of all shards that it begins with, so that a large
 /// state is not most of what is written.
-const TIMES_ITS_START: u64 = 8;
+const MIN_SEGMENT_TO_SNAPSHOT_RATIO: u64 = 8;
 /// A state up to this length does not lengthen segments.
-const SMALL_START: u64 = 1 << 20;
+const SMALL_SNAPSHOT_BYTES: u64 = 1 << 20;
 /// Offsets have 32 bits.
-const LONGEST_OFFSET: u64 = u32::MAX as u64;
+const MAX_OFFSET: u64 = u32::MAX as u64;
 /// No segment is planned to grow beyond this.
-const LONGEST_SEGMENT: u64 = 3 << 30;
+const MAX_SEGMENT_BYTES: u64 = 3 << 30;
 
 /// Writes the log until the queue ends.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ pub struct Writer {
     /// The segment is full at this length.
     full: u64,
     /// What is written next.
-    next: Gathered,
-    notice: RoomNotice,
+    next: WriteBuffer,
+    disk_full: DiskFullLog,
 }
 
 /// Why a group was not written.
@@ -50,7 +50,7 @@ enum Failure {
 }
 
 /// A frame of the group being written.
-struct Placed {
+struct PendingFrame {
     item: Item,
     offset: u32,
 }
@@ -59,13 +59,13 @@ impl Writer {
     /// A writer that continues `active` at `len`.
     pub fn new(shared: Arc<Shared>, active: Segment, len: u64) -> Writer {
         let full = full_length(&shared, segment_start_len(&shared.encode_snapshot()));
-        Writer { shared, active, len, full, next: Gathered::default(), notice: RoomNotice::default() }
+        Writer { shared, active, len, full, next: WriteBuffer::default(), disk_full: DiskFullLog::default() }
     }
 
     /// Works until the queue is closed or something fails for good.
     pub fn run(mut self) {
         // However this ends, nobody is left waiting.
-        let _ending = Ending(Arc::clone(&self.shared));
+        let _ending = StopOnDrop(Arc::clone(&self.shared));
         while let Some(items) = self.shared.queue.take(self.shared.options.group_bytes) {
             if let Err(error) = self.write_group(items) {
                 tracing::error!(segment = self.active.id.number, offset = self.len, %error, "the log accepts no more writes until the server is restarted");
@@ -90,7 +90,7 @@ impl Writer {
         }
         let bytes = items.iter().map(Item::bytes).sum::<usize>() as u64;
         // What does not fit into the segment would be refused for ever if another one was not tried each time.
-        if self.len >= self.full || self.len + bytes > LONGEST_OFFSET {
+        if self.len >= self.full || self.len + bytes > MAX_OFFSET {
             match self.roll() {
                 Ok(()) => {}
                 // The old segment can still take the group if there is room for it.
@@ -110,7 +110,8 @@ impl Writer {
         }
         match self.write_items(&items) {
             Ok(offsets) => {
-                let placed = items.into_iter().zip(offsets).map(|(item, offset)| Placed { item, offset });
+                let placed =
+                    items.into_iter().zip(offsets).map(|(item, offset)| PendingFrame { item, offset });
                 self.apply(placed.collect())
             }
             Err(Failure::Refused(error)) => {
@@ -138,7 +139,7 @@ impl Writer {
     /// Fails the batches among `items`; returns the rest.
     fn refuse_batches(&self, items: Vec<Item>, error: &StoreError) -> Vec<Item> {
         if items.iter().any(|item| matches!(item, Item::Batch(_))) {
-            self.notice.refused(error);
+            self.disk_full.refused(error);
         }
         let mut rest = Vec::new();
         for item in items {
@@ -157,15 +158,15 @@ impl Writer {
         let mut offsets = Vec::with_capacity(items.len());
         for item in items {
             let offset = self.offset(self.len + self.next.len())?;
-            let place = self.active.place(offset);
+            let position = self.active.position(offset);
             match item {
                 Item::Batch(batch) => {
-                    self.next.copy(&batch_header(batch, group_start).encode(place));
+                    self.next.copy(&batch_header(batch, group_start).encode(position));
                     self.next.add(&batch.bytes);
                 }
                 Item::Control(item) => {
                     let (header, body) = control_frame(&item.control, group_start);
-                    self.next.copy(&header.encode(place));
+                    self.next.copy(&header.encode(position));
                     self.next.copy(&body);
                 }
             }
@@ -208,12 +209,12 @@ impl Writer {
     }
 
     /// Takes in what is durable now.
-    fn apply(&mut self, group: Vec<Placed>) -> Result<()> {
+    fn apply(&mut self, group: Vec<PendingFrame>) -> Result<()> {
         let (mut done, mut freed) = (Vec::new(), false);
-        for Placed { item, offset } in group {
+        for PendingFrame { item, offset } in group {
             match item {
                 Item::Batch(batch) => {
-                    self.notice.stored();
+                    self.disk_full.stored();
                     self.apply_batch(&batch, offset);
                 }
                 Item::Control(item) => {
@@ -293,7 +294,7 @@ impl Writer {
                 "a new segment needs {needed} bytes"
             ))));
         }
-        if needed > LONGEST_SEGMENT {
+        if needed > MAX_SEGMENT_BYTES {
             return Err(Failure::Refused(StoreError::DiskFull(format!(
                 "the state of all shards takes {needed} bytes, which is more than a segment may hold; delete shards, \
                  or let fewer producers write to each"
@@ -332,7 +333,7 @@ impl Writer {
         let offset = self.offset(self.len).map_err(refused)?;
         self.clear();
         let header = Header::control(Kind::Snapshot, offset, &snapshot);
-        self.next.copy(&header.encode(self.active.place(offset)));
+        self.next.copy(&header.encode(self.active.position(offset)));
         self.next.copy(&snapshot);
         self.commit().map_err(refused)
     }
@@ -342,10 +343,10 @@ impl Writer {
 fn full_length(shared: &Shared, start_len: u64) -> u64 {
     shared.start_len.store(start_len, Ordering::Relaxed);
     let wanted = u64::from(shared.options.segment_bytes);
-    if start_len <= SMALL_START {
+    if start_len <= SMALL_SNAPSHOT_BYTES {
         return wanted;
     }
-    wanted.max(start_len.saturating_mul(TIMES_ITS_START)).min(LONGEST_SEGMENT)
+    wanted.max(start_len.saturating_mul(MIN_SEGMENT_TO_SNAPSHOT_RATIO)).min(MAX_SEGMENT_BYTES)
 }
 
 /// Length of a segment that holds nothing but its first frames.
@@ -359,7 +360,7 @@ pub fn segment_start(id: &SegmentId, snapshot: &[u8]) -> io::Result<Vec<u8>> {
     for _ in 0..2 {
         let offset = u32::try_from(start.len()).map_err(io::Error::other)?;
         let header = Header::control(Kind::Snapshot, 0, snapshot);
-        start.extend_from_slice(&header.encode(Place { segment: id.number, salt: id.salt, offset }));
+        start.extend_from_slice(&header.encode(FramePosition { segment: id.number, salt: id.salt, offset }));
         start.extend_from_slice(snapshot);
     }
     Ok(start)
@@ -465,9 +466,9 @@ fn refuse_control(item: ControlItem, error: &StoreError) {
 }
 
 /// Ends the queue when the writer ends, also when it panics.
-struct Ending(Arc<Shared>);
+struct StopOnDrop(Arc<Shared>);
 
-impl Drop for Ending {
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.stop(StoreError::Poisoned("the writer of the log died".into()));
     }

@@ -17,7 +17,15 @@ mod token_file;
 mod tokens;
 
 pub use principal::Principal;
-pub use rights::{Names, Right, Rights, WrongRight};
+pub use rights::{ParseRightError, Right, Rights, StreamPattern};
 pub use token::Token;
 pub use tokens::Tokens;
 pub use tokens::credentials;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ParseRightError`")]
+pub type WrongRight = ParseRightError;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StreamPattern`")]
+pub type Names = StreamPattern;

@@ -1,6 +1,6 @@
 //! Who calls, as the server knows it from then on.
 
-use super::rights::{Names, Right, Rights, refusal};
+use super::rights::{Right, Rights, StreamPattern, refusal};
 use crate::error::{Class, ServerError};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -42,9 +42,15 @@ impl Principal {
     }
 
     /// A caller of a server without tokens.
+    pub fn anonymous() -> Principal {
+        static ANONYMOUS: LazyLock<Principal> = LazyLock::new(|| Principal::new("", Rights::ALL));
+        ANONYMOUS.clone()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `anonymous`")]
     pub fn anybody() -> Principal {
-        static ANYBODY: LazyLock<Principal> = LazyLock::new(|| Principal::new("", Rights::ALL));
-        ANYBODY.clone()
+        Self::anonymous()
     }
 
     /// A call that no entrance has looked at.
@@ -74,7 +80,7 @@ impl Principal {
     ///
     /// # Errors
     /// As [`Principal::check`].
-    pub fn check_all(&self, right: Right, streams: &Names) -> Result<(), ServerError> {
+    pub fn check_all(&self, right: Right, streams: &StreamPattern) -> Result<(), ServerError> {
         if self.rights.allow(right, streams) {
             return Ok(());
         }
@@ -106,7 +112,7 @@ mod tests {
     #[test]
     fn other_nodes_are_told_all_of_it() {
         let rights = Rights::read(["read:orders-*,clicks", "manage"]).unwrap();
-        for principal in [Principal::new("ingest", rights), Principal::anybody()] {
+        for principal in [Principal::new("ingest", rights), Principal::anonymous()] {
             assert_eq!(Principal::from_text(&principal.to_text()), Some(principal));
         }
         for unknown in ["", "ingest", "ingest\n", "ingest\nfly:orders"] {
@@ -120,7 +126,8 @@ mod tests {
         assert_eq!(principal.check(Right::Write, "clicks"), Ok(()));
         let refused = principal.check(Right::Read, "clicks").unwrap_err();
         assert_eq!(refused.to_string(), "PermissionDenied: ingest may not read clicks");
-        let refused = principal.check_all(Right::Manage, &Names::Beginning(String::new())).unwrap_err();
+        let refused =
+            principal.check_all(Right::Manage, &StreamPattern::Beginning(String::new())).unwrap_err();
         assert_eq!(refused.to_string(), "PermissionDenied: ingest may not manage all streams");
     }
 }

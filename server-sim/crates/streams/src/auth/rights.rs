@@ -49,53 +49,59 @@ impl Right {
 
 /// Names of streams.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Names {
+pub enum StreamPattern {
     /// Those that begin so; all of them if it is empty.
     Beginning(String),
     /// This one.
     One(String),
 }
 
-impl Names {
+impl StreamPattern {
     /// Whether all of `others` are among these.
-    fn hold(&self, others: &Names) -> bool {
+    fn hold(&self, others: &StreamPattern) -> bool {
         match (self, others) {
-            (Names::Beginning(prefix), Names::Beginning(name) | Names::One(name)) => name.starts_with(prefix),
-            (Names::One(own), Names::One(name)) => own == name,
-            (Names::One(_), Names::Beginning(_)) => false,
+            (StreamPattern::Beginning(prefix), StreamPattern::Beginning(name) | StreamPattern::One(name)) => {
+                name.starts_with(prefix)
+            }
+            (StreamPattern::One(own), StreamPattern::One(name)) => own == name,
+            (StreamPattern::One(_), StreamPattern::Beginning(_)) => false,
         }
     }
 
     pub(super) fn are_all(&self) -> bool {
-        matches!(self, Names::Beginning(prefix) if prefix.is_empty())
+        matches!(self, StreamPattern::Beginning(prefix) if prefix.is_empty())
     }
 }
 
-impl FromStr for Names {
-    type Err = WrongRight;
+impl FromStr for StreamPattern {
+    type Err = ParseRightError;
 
-    fn from_str(text: &str) -> Result<Self, WrongRight> {
+    fn from_str(text: &str) -> Result<Self, ParseRightError> {
         if let Some(prefix) = text.strip_suffix('*') {
             let is_valid = prefix.is_empty() || name::check(prefix).is_ok();
-            return if is_valid { Ok(Names::Beginning(prefix.to_owned())) } else { Err(WrongRight::Name) };
+            return if is_valid {
+                Ok(StreamPattern::Beginning(prefix.to_owned()))
+            } else {
+                Err(ParseRightError::Name)
+            };
         }
-        name::check(text).map_err(|_| WrongRight::Name)?;
-        Ok(Names::One(text.to_owned()))
+        name::check(text).map_err(|_| ParseRightError::Name)?;
+        Ok(StreamPattern::One(text.to_owned()))
     }
 }
 
-impl fmt::Display for Names {
+impl fmt::Display for StreamPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Names::Beginning(prefix) => write!(f, "{prefix}*"),
-            Names::One(name) => f.write_str(name),
+            StreamPattern::Beginning(prefix) => write!(f, "{prefix}*"),
+            StreamPattern::One(name) => f.write_str(name),
         }
     }
 }
 
 /// Why a word is not a right. It never shows the word, which may be a part of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum WrongRight {
+pub enum ParseRightError {
     /// It begins with no right.
     #[error("rights are all, describe, read, write and manage, as in read:orders-*")]
     Word,
@@ -110,7 +116,7 @@ pub enum WrongRight {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rights(
     /// None is everything, also what belongs to no stream.
-    Option<Arc<[(Right, Names)]>>,
+    Option<Arc<[(Right, StreamPattern)]>>,
 );
 
 impl Rights {
@@ -128,7 +134,7 @@ impl Rights {
     }
 
     /// Whether they allow this for all of these names.
-    pub fn allow(&self, right: Right, names: &Names) -> bool {
+    pub fn allow(&self, right: Right, names: &StreamPattern) -> bool {
         self.any(|granted, of| granted.includes(right) && of.hold(names))
     }
 
@@ -137,8 +143,8 @@ impl Rights {
         self.any(|granted, of| {
             granted.includes(right)
                 && match of {
-                    Names::Beginning(prefix) => name.starts_with(prefix.as_str()),
-                    Names::One(own) => own == name,
+                    StreamPattern::Beginning(prefix) => name.starts_with(prefix.as_str()),
+                    StreamPattern::One(own) => own == name,
                 }
         })
     }
@@ -153,7 +159,7 @@ impl Rights {
         self.any(|granted, _| granted.includes(right))
     }
 
-    fn any(&self, holds: impl Fn(Right, &Names) -> bool) -> bool {
+    fn any(&self, holds: impl Fn(Right, &StreamPattern) -> bool) -> bool {
         self.0.as_ref().is_none_or(|granted| granted.iter().any(|(right, names)| holds(*right, names)))
     }
 
@@ -182,7 +188,7 @@ impl Rights {
     ///
     /// # Errors
     /// There is none, or one of them is wrong.
-    pub(super) fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Rights, WrongRight> {
+    pub(super) fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Rights, ParseRightError> {
         let mut granted = Vec::new();
         let mut are_all = false;
         for word in words {
@@ -191,14 +197,15 @@ impl Rights {
                 are_all = true;
                 continue;
             }
-            let right = Right::ALL.into_iter().find(|known| known.word() == right).ok_or(WrongRight::Word)?;
+            let right =
+                Right::ALL.into_iter().find(|known| known.word() == right).ok_or(ParseRightError::Word)?;
             for names in names.split(',') {
                 granted.push((right, names.parse()?));
             }
         }
         match (are_all, granted.is_empty()) {
             (true, _) => Ok(Rights::ALL),
-            (false, true) => Err(WrongRight::Word),
+            (false, true) => Err(ParseRightError::Word),
             (false, false) => Ok(Rights(Some(granted.into()))),
         }
     }
@@ -225,7 +232,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn rights(text: &str) -> Result<Rights, WrongRight> {
+    fn rights(text: &str) -> Result<Rights, ParseRightError> {
         Rights::read(text.split_whitespace())
     }
 
@@ -244,9 +251,9 @@ mod tests {
             (Right::Describe, "anything", true),
         ] {
             assert_eq!(held.allow_one(right, name), allowed, "{right:?} {name}");
-            assert_eq!(held.allow(right, &Names::One(name.to_owned())), allowed, "{right:?} {name}");
+            assert_eq!(held.allow(right, &StreamPattern::One(name.to_owned())), allowed, "{right:?} {name}");
         }
-        let beginning = |prefix: &str| Names::Beginning(prefix.to_owned());
+        let beginning = |prefix: &str| StreamPattern::Beginning(prefix.to_owned());
         assert!(
             held.allow(Right::Read, &beginning("orders-eu")) && !held.allow(Right::Read, &beginning("o"))
         );
@@ -261,15 +268,15 @@ mod tests {
     #[test]
     fn what_is_not_a_right_is_refused() {
         for (text, why) in [
-            ("", WrongRight::Word),
-            ("raed:orders", WrongRight::Word),
-            ("Read", WrongRight::Word),
-            ("all:orders", WrongRight::Word),
-            ("read:", WrongRight::Name),
-            ("read:a,,b", WrongRight::Name),
-            ("read:1a", WrongRight::Name),
-            ("read:*a", WrongRight::Name),
-            ("read:a:b", WrongRight::Name),
+            ("", ParseRightError::Word),
+            ("raed:orders", ParseRightError::Word),
+            ("Read", ParseRightError::Word),
+            ("all:orders", ParseRightError::Word),
+            ("read:", ParseRightError::Name),
+            ("read:a,,b", ParseRightError::Name),
+            ("read:1a", ParseRightError::Name),
+            ("read:*a", ParseRightError::Name),
+            ("read:a:b", ParseRightError::Name),
         ] {
             assert_eq!(rights(text), Err(why), "{text:?}");
         }
@@ -287,7 +294,7 @@ mod tests {
             prop_assert_eq!(&rights(&held.to_string()).unwrap(), &held);
             for right in Right::ALL {
                 // A stream is one of those that begin as it does.
-                prop_assert!(!held.allow(right, &Names::Beginning(name.clone())) || held.allow_one(right, &name));
+                prop_assert!(!held.allow(right, &StreamPattern::Beginning(name.clone())) || held.allow_one(right, &name));
                 prop_assert!(!held.allow_one(right, &name) || held.allow_somewhere(right));
             }
         }

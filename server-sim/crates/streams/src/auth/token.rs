@@ -1,7 +1,7 @@
 //! One token, as it is given in options and files.
 
 use super::principal::{Hash, Principal};
-use super::rights::{Rights, WrongRight};
+use super::rights::{ParseRightError, Rights};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::str::FromStr;
@@ -45,9 +45,9 @@ impl fmt::Debug for Token {
 }
 
 /// How a hash is written in place of its token, before 64 hexadecimal digits.
-const HASHED: &str = "sha256:";
+const HASH_PREFIX: &str = "sha256:";
 /// Before the name of whom a token is for.
-const NAME: &str = "name=";
+const NAME_PREFIX: &str = "name=";
 
 pub(super) fn hash(token: &str) -> Hash {
     Sha256::digest(token.as_bytes()).into()
@@ -63,11 +63,11 @@ pub(super) struct Entry {
 }
 
 /// Longest rights of one token in bytes: other nodes are told them with every call that is passed on.
-const MAX_RIGHTS: usize = 2048;
+const MAX_RIGHTS_BYTES: usize = 2048;
 
 /// Why a line is no token with rights. It never shows the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum WrongEntry {
+pub(super) enum ParseEntryError {
     #[error(
         "behind sha256: stand the 64 hexadecimal digits of a hash, as `printf %s TOKEN | sha256sum` tells them"
     )]
@@ -75,9 +75,9 @@ pub(super) enum WrongEntry {
     #[error("a name has 1 to 64 letters, digits, dots, hyphens and underscores")]
     Name,
     #[error("a token with a name also says what it allows: {0}")]
-    Nothing(WrongRight),
+    Nothing(ParseRightError),
     #[error(
-        "the rights of a token have at most {MAX_RIGHTS} bytes; use beginnings of names, as in read:orders-*"
+        "the rights of a token have at most {MAX_RIGHTS_BYTES} bytes; use beginnings of names, as in read:orders-*"
     )]
     Long,
     #[error(
@@ -90,15 +90,15 @@ pub(super) enum WrongEntry {
     )]
     Comment,
     #[error("{0}")]
-    Right(#[from] WrongRight),
+    Right(#[from] ParseRightError),
 }
 
 impl Entry {
     /// Reads a token, or its hash, with what it allows behind it. Without that it allows everything.
     ///
     /// # Errors
-    /// [`WrongEntry`].
-    pub(super) fn read(line: &str) -> Result<Entry, WrongEntry> {
+    /// [`ParseEntryError`].
+    pub(super) fn read(line: &str) -> Result<Entry, ParseEntryError> {
         let line = line.trim();
         // Some copy the whole header.
         let line = match line.split_once(' ').unwrap_or((line, "")) {
@@ -107,17 +107,18 @@ impl Entry {
         };
         let mut words: Vec<&str> = line.split_whitespace().collect();
         // A wrapped line or an empty variable leaves rights without their token. They must not become a token with all rights.
-        let Some((_, rest)) =
-            words.split_first().filter(|(first, _)| !first.starts_with(NAME) && !Rights::is_right(first))
+        let Some((_, rest)) = words
+            .split_first()
+            .filter(|(first, _)| !first.starts_with(NAME_PREFIX) && !Rights::is_right(first))
         else {
-            return Err(WrongEntry::MissingToken);
+            return Err(ParseEntryError::MissingToken);
         };
         if rest.iter().any(|word| word.starts_with('#')) {
-            return Err(WrongEntry::Comment);
+            return Err(ParseEntryError::Comment);
         }
         if !rest
             .iter()
-            .any(|word| word.starts_with(NAME) || word.contains(':') || Rights::resembles_right(word))
+            .any(|word| word.starts_with(NAME_PREFIX) || word.contains(':') || Rights::resembles_right(word))
         {
             // A token may contain spaces.
             let hash = read_hash(line)?;
@@ -125,14 +126,15 @@ impl Entry {
             return Ok(Entry { hash, principal, has_spaces: !rest.is_empty() });
         }
         let hash = read_hash(words.remove(0))?;
-        let name = words.iter().position(|word| word.starts_with(NAME)).map(|place| words.remove(place));
-        if words.iter().map(|word| word.len() + 1).sum::<usize>() > MAX_RIGHTS {
-            return Err(WrongEntry::Long);
+        let name =
+            words.iter().position(|word| word.starts_with(NAME_PREFIX)).map(|place| words.remove(place));
+        if words.iter().map(|word| word.len() + 1).sum::<usize>() > MAX_RIGHTS_BYTES {
+            return Err(ParseEntryError::Long);
         }
         let rights = Rights::read(words.iter().copied());
-        let (name, rights) = match name.and_then(|name| name.strip_prefix(NAME)) {
-            Some(name) if !is_name(name) => return Err(WrongEntry::Name),
-            Some(_) if words.is_empty() => return Err(WrongEntry::Nothing(WrongRight::Word)),
+        let (name, rights) = match name.and_then(|name| name.strip_prefix(NAME_PREFIX)) {
+            Some(name) if !is_name(name) => return Err(ParseEntryError::Name),
+            Some(_) if words.is_empty() => return Err(ParseEntryError::Nothing(ParseRightError::Word)),
             Some(name) => (name.to_owned(), rights?),
             None => (fingerprint(&hash), rights?),
         };
@@ -151,8 +153,8 @@ fn fingerprint(hash: &Hash) -> String {
     format!("token-{digits}")
 }
 
-fn read_hash(text: &str) -> Result<Hash, WrongEntry> {
-    let Some(digits) = text.strip_prefix(HASHED) else { return Ok(hash(text)) };
+fn read_hash(text: &str) -> Result<Hash, ParseEntryError> {
+    let Some(digits) = text.strip_prefix(HASH_PREFIX) else { return Ok(hash(text)) };
     let is_hash = digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     let half = |range| u128::from_str_radix(digits.get(range).unwrap_or_default(), 16);
     match (is_hash, half(0..32), half(32..64)) {
@@ -162,7 +164,7 @@ fn read_hash(text: &str) -> Result<Hash, WrongEntry> {
             hash[16..].copy_from_slice(&second.to_be_bytes());
             Ok(hash)
         }
-        _ => Err(WrongEntry::Hash),
+        _ => Err(ParseEntryError::Hash),
     }
 }
 
@@ -218,7 +220,7 @@ mod tests {
             "Bearer",
             "Basic ",
         ] {
-            assert_eq!(Entry::read(line), Err(WrongEntry::MissingToken), "{line:?}");
+            assert_eq!(Entry::read(line), Err(ParseEntryError::MissingToken), "{line:?}");
         }
         for token in ["ops:secret", "reader", "readonly", "allowed:x", "bmFtZQ=="] {
             assert_eq!(Entry::read(token).unwrap().hash, hash(token));
@@ -228,10 +230,10 @@ mod tests {
     #[test]
     fn a_misspelt_right_or_a_comment_does_not_become_part_of_the_token() {
         for line in ["abc readonly", "abc read-only", "abc READ", "abc read,write", "abc ALL"] {
-            assert_eq!(Entry::read(line), Err(WrongEntry::Right(WrongRight::Word)), "{line:?}");
+            assert_eq!(Entry::read(line), Err(ParseEntryError::Right(ParseRightError::Word)), "{line:?}");
         }
         for line in ["abc # note", "abc #read:orders", "abc read:orders # note"] {
-            assert_eq!(Entry::read(line), Err(WrongEntry::Comment), "{line:?}");
+            assert_eq!(Entry::read(line), Err(ParseEntryError::Comment), "{line:?}");
         }
     }
 

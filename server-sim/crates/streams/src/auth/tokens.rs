@@ -6,7 +6,7 @@ use super::token::{Entry, hash};
 use super::token_file::TokenFile;
 use crate::connection::Peer;
 use crate::error::{Class, ServerError};
-use crate::limits::Notice;
+use crate::limits::LogThrottle;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use std::collections::HashMap;
@@ -40,7 +40,7 @@ pub struct Tokens {
 #[derive(Default)]
 struct Refused {
     count: AtomicU64,
-    notice: Notice,
+    throttle: LogThrottle,
 }
 
 /// Tokens that are read again.
@@ -100,7 +100,7 @@ impl Tokens {
         Tokens { accepted: watch::Sender::new(Arc::new(accepted)), ..Tokens::default() }
     }
 
-    /// Accepts those in a file, one a line, besides these. [`Tokens::renew`] reads it again.
+    /// Accepts those in a file, one a line, besides these. [`Tokens::reload`] reads it again.
     ///
     /// # Errors
     /// One sentence with the file and what is wrong with it.
@@ -124,7 +124,7 @@ impl Tokens {
     ///
     /// # Errors
     /// As [`Tokens::with_file`]. Everything stays as it was then.
-    pub fn renew(&self) -> Result<bool, String> {
+    pub fn reload(&self) -> Result<bool, String> {
         let Some(file) = &self.file else { return Ok(false) };
         let new = file.read()?;
         if *self.accepted() == *new {
@@ -132,6 +132,12 @@ impl Tokens {
         }
         self.accepted.send_replace(new);
         Ok(true)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `reload`")]
+    pub fn renew(&self) -> Result<bool, String> {
+        self.reload()
     }
 
     /// Lines of the token file that are valid but probably not what their author meant.
@@ -185,7 +191,7 @@ impl Tokens {
     pub fn accept(&self, token: Option<&str>) -> Option<Principal> {
         let accepted = self.accepted();
         if accepted.principals.is_empty() {
-            return Some(Principal::anybody());
+            return Some(Principal::anonymous());
         }
         accepted.principals.get(&hash(token?)).cloned()
     }
@@ -211,7 +217,7 @@ impl Tokens {
     /// Counts a call without a valid token, and tells of it now and then.
     pub fn note_refused(&self, from: impl fmt::Display) {
         self.refused.count.fetch_add(1, Ordering::Relaxed);
-        if let Some(times) = self.refused.notice.due() {
+        if let Some(times) = self.refused.throttle.due() {
             tracing::warn!("a call from {from} had no valid token and was refused{times}");
         }
     }
@@ -243,8 +249,8 @@ mod tests {
 
     #[test]
     fn without_tokens_everybody_may_call() {
-        assert_eq!(Tokens::default().accept(None), Some(Principal::anybody()));
-        assert_eq!(Tokens::default().accept(Some("anything")), Some(Principal::anybody()));
+        assert_eq!(Tokens::default().accept(None), Some(Principal::anonymous()));
+        assert_eq!(Tokens::default().accept(Some("anything")), Some(Principal::anonymous()));
     }
 
     #[test]
@@ -281,17 +287,17 @@ mod tests {
             names.iter().filter(|name| accepts(name)).count() == names.len()
         };
         assert!(accepted(&["given", "one"]) && !accepted(&["two"]) && held.accept(None).is_none());
-        assert_eq!(tokens.renew(), Ok(false));
+        assert_eq!(tokens.reload(), Ok(false));
         write(b"two");
-        assert_eq!(tokens.renew(), Ok(true));
+        assert_eq!(tokens.reload(), Ok(true));
         assert!(accepted(&["given", "two"]) && !accepted(&["one"]));
         for emptied in ["", "# nothing\n"] {
             write(emptied.as_bytes());
-            assert!(tokens.renew().unwrap_err().contains("holds no token"));
+            assert!(tokens.reload().unwrap_err().contains("holds no token"));
             assert!(accepted(&["given", "two"]) && held.accept(None).is_none());
         }
         std::fs::remove_file(&path).unwrap();
-        assert!(tokens.renew().unwrap_err().contains("No such file"));
+        assert!(tokens.reload().unwrap_err().contains("No such file"));
         assert!(accepted(&["two"]) && held.accept(None).is_none());
     }
 
@@ -307,10 +313,10 @@ mod tests {
         let accepted = || ["first", "second", "third"].map(|name| tokens.accept(Some(name)).is_some());
         assert_eq!(accepted(), [true, true, false]);
         std::fs::remove_file(dir.path().join("one")).unwrap();
-        assert_eq!(tokens.renew(), Ok(true));
+        assert_eq!(tokens.reload(), Ok(true));
         assert_eq!(accepted(), [false, true, false]);
         std::fs::remove_file(dir.path().join("two")).unwrap();
-        assert!(tokens.renew().unwrap_err().contains("holds no token"));
+        assert!(tokens.reload().unwrap_err().contains("holds no token"));
         assert_eq!(accepted(), [false, true, false]);
     }
 
@@ -330,13 +336,13 @@ mod tests {
         assert!(may("new", Right::Write, "b") && may("new", Right::Read, "c"), "a token may have two lines");
         assert_eq!(tokens.rights_of("app").unwrap().to_string().split(' ').count(), 3);
         write("new name=app read:a");
-        assert_eq!(tokens.renew(), Ok(true));
+        assert_eq!(tokens.reload(), Ok(true));
         assert!(
             may("new", Right::Read, "a") && !may("new", Right::Write, "b") && !may("old", Right::Read, "a")
         );
         assert_eq!(tokens.rights_of("gone"), None);
         write("new name=app read:a\nother raed:a");
-        let why = tokens.renew().unwrap_err();
+        let why = tokens.reload().unwrap_err();
         assert!(why.contains("line 2") && !why.contains("raed"), "{why}");
     }
 
@@ -347,7 +353,7 @@ mod tests {
         std::fs::write(&path, "longtoken1 read:orders\n").unwrap();
         let tokens = Tokens::with_file([], path.clone()).unwrap();
         std::fs::write(&path, "longtoken1\n    read:orders\n").unwrap();
-        assert!(tokens.renew().unwrap_err().contains("line 2: the token is missing"));
+        assert!(tokens.reload().unwrap_err().contains("line 2: the token is missing"));
         assert_eq!(tokens.accept(Some("longtoken1")).unwrap().rights().to_string(), "read:orders");
         assert_eq!(tokens.accept(Some("read:orders")), None);
 
@@ -370,7 +376,7 @@ mod tests {
             ("two name=other all", None),
         ] {
             std::fs::write(&path, file).unwrap();
-            tokens.renew().unwrap();
+            tokens.reload().unwrap();
             let rights = tokens.current(&caller).map(|caller| caller.rights().to_string());
             assert_eq!(rights.as_deref(), expected, "{file:?}");
         }

@@ -1,6 +1,6 @@
 //! Bytes that all calls of a node share.
 
-use super::{Notice, Usage};
+use super::{LogThrottle, Usage};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How often somebody who waits looks for peers that have stalled.
-const LOOK_AROUND: Duration = Duration::from_millis(500);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A number of bytes, handed out in the order in which they are asked for.
 ///
@@ -20,12 +20,12 @@ pub struct Budget {
     room: Arc<Semaphore>,
     total: usize,
     stall: Duration,
-    lying: Mutex<Lying>,
-    closed: Notice,
+    unread: Mutex<UnreadResponses>,
+    closed: LogThrottle,
 }
 
 #[derive(Debug, Default)]
-struct Lying {
+struct UnreadResponses {
     next: u64,
     /// In the order of age.
     entries: BTreeMap<u64, (Instant, CancellationToken)>,
@@ -53,13 +53,13 @@ impl Budget {
             room: Arc::new(Semaphore::new(total)),
             total,
             stall,
-            lying: Mutex::default(),
-            closed: Notice::default(),
+            unread: Mutex::default(),
+            closed: LogThrottle::default(),
         })
     }
 
-    fn lying(&self) -> MutexGuard<'_, Lying> {
-        self.lying.lock().unwrap_or_else(PoisonError::into_inner)
+    fn unread(&self) -> MutexGuard<'_, UnreadResponses> {
+        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn permits(&self, bytes: usize) -> u32 {
@@ -81,7 +81,7 @@ impl Budget {
             tokio::select! {
                 // The semaphore is never closed.
                 permit = &mut acquired => return Charge { permit: permit.ok(), budget: self.clone() },
-                () = tokio::time::sleep(LOOK_AROUND) => self.close_stalled(),
+                () = tokio::time::sleep(STALL_CHECK_INTERVAL) => self.close_stalled(),
             }
         }
     }
@@ -109,10 +109,10 @@ impl Budget {
     /// Closes the connections of those who have not taken what lies there for them.
     fn close_stalled(&self) {
         let now = Instant::now();
-        let lying = self.lying();
-        let old = lying.entries.values().take_while(|(since, _)| now >= *since + self.stall);
+        let unread = self.unread();
+        let old = unread.entries.values().take_while(|(since, _)| now >= *since + self.stall);
         let stalled: Vec<CancellationToken> = old.map(|(_, connection)| connection.clone()).collect();
-        drop(lying);
+        drop(unread);
         let mut closed = 0_u32;
         for connection in stalled.into_iter().filter(|connection| !connection.is_cancelled()) {
             connection.cancel();
@@ -148,18 +148,18 @@ impl Charge {
     }
 
     pub(super) fn in_transport(self, connection: CancellationToken) -> InTransport {
-        let mut lying = self.budget.lying();
-        let number = lying.next;
-        lying.next += 1;
-        lying.entries.insert(number, (Instant::now(), connection));
-        drop(lying);
+        let mut unread = self.budget.unread();
+        let number = unread.next;
+        unread.next += 1;
+        unread.entries.insert(number, (Instant::now(), connection));
+        drop(unread);
         InTransport { number, charge: self }
     }
 }
 
 impl Drop for InTransport {
     fn drop(&mut self) {
-        self.charge.budget.lying().entries.remove(&self.number);
+        self.charge.budget.unread().entries.remove(&self.number);
     }
 }
 

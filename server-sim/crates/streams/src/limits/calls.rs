@@ -2,8 +2,8 @@
 
 use super::budget::Budget;
 use super::request::{Message, RequestBody};
-use super::response::{ResponseBody, answer_charge};
-use super::{Limits, Places, Usage};
+use super::response::{ResponseBody, take_response_charge};
+use super::{Limits, PermitPool, Usage};
 use crate::connection::Peer;
 use crate::error::{Class, ServerError};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use tonic::server::NamedService;
 use tower::{BoxError, Layer, Service};
 
 /// Calls that last as long as their client wants, by the last part of their path.
-const LONG: [&str; 8] = [
+const LONG_CALLS: [&str; 8] = [
     "PushQuery",
     "StreamingFetch",
     "ReadStreamByKey",
@@ -27,12 +27,12 @@ const LONG: [&str; 8] = [
     "Watch",
 ];
 /// Those of them whose requests keep coming.
-const STREAMING: [&str; 3] = ["StreamingFetch", "ReadStreamByKey", "PushQuery"];
+const STREAMING_CALLS: [&str; 3] = ["StreamingFetch", "ReadStreamByKey", "PushQuery"];
 /// A call that holds its request until its answer has ended.
-const HOLDING: &str = "AppendBatches";
+const REQUEST_HOLDING_CALL: &str = "AppendBatches";
 
 /// Calls whose answers grow with what there is on the node.
-const LISTS: [&str; 18] = [
+const LIST_CALLS: [&str; 18] = [
     "ListStreams",
     "ListStreamsWithPrefix",
     "ListShards",
@@ -58,9 +58,9 @@ const LIST_BYTES: usize = 4 << 20;
 /// Applies the limits of a node to its calls.
 #[derive(Debug, Clone)]
 pub struct CallLimits {
-    short: Arc<Places>,
-    long: Arc<Places>,
-    key_reads: Arc<Places>,
+    short: Arc<PermitPool>,
+    long: Arc<PermitPool>,
+    key_reads: Arc<PermitPool>,
     requests: Arc<Budget>,
     lists: Arc<Budget>,
     most: usize,
@@ -71,9 +71,9 @@ impl CallLimits {
     /// Takes messages of up to `most` bytes.
     pub fn new(limits: &Limits, most: usize) -> Self {
         CallLimits {
-            short: Arc::new(Places::new("short_calls", limits.max_short_calls)),
-            long: Arc::new(Places::new("long_calls", limits.max_long_calls)),
-            key_reads: Arc::new(Places::new("key_reads", limits.max_key_reads)),
+            short: Arc::new(PermitPool::new("short_calls", limits.max_short_calls)),
+            long: Arc::new(PermitPool::new("long_calls", limits.max_long_calls)),
+            key_reads: Arc::new(PermitPool::new("key_reads", limits.max_key_reads)),
             requests: Budget::new(limits.request_memory, limits.stall),
             lists: Budget::new(limits.response_memory, limits.stall),
             most,
@@ -129,17 +129,17 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let limits = &self.limits;
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-        let long = LONG.contains(&method);
-        let list = LISTS.contains(&method);
-        let (streaming, append) = (STREAMING.contains(&method), method == "Append");
-        let holding = method == HOLDING;
+        let long = LONG_CALLS.contains(&method);
+        let list = LIST_CALLS.contains(&method);
+        let (streaming, append) = (STREAMING_CALLS.contains(&method), method == "Append");
+        let holding = method == REQUEST_HOLDING_CALL;
         let (calls, kind) = match (long, method) {
             (true, "ReadStreamByKey") => (&limits.key_reads, "reads by key"),
             (true, _) => (&limits.long, "reads and consumers"),
             (false, _) => (&limits.short, "short calls"),
         };
         let Some(call) = calls.take() else {
-            let most = calls.most();
+            let most = calls.capacity();
             let text = format!("all {most} places for {kind} on this node are taken; try again later");
             let refused = crate::status::status(ServerError::new(Class::ResourceExhausted, text));
             return Box::pin(async move { Ok(refused.into_http()) });
@@ -174,7 +174,7 @@ where
                 drop(charges);
             }
             let connection = connection.unwrap_or_default();
-            let answer = answer_charge(&mut response).or(list);
+            let answer = take_response_charge(&mut response).or(list);
             Ok(response.map(|inner| {
                 let inner = Body::new(inner);
                 Body::new(ResponseBody { inner, connection, answer, _request: request, _call: call })

@@ -8,10 +8,10 @@ mod usage;
 
 pub use budget::{Budget, Charge};
 pub use calls::{CallLimits, Limited};
-pub use response::{FREE_ANSWER, charge_answer, hand_over};
-pub use usage::{Places, Usage};
+pub use response::{MAX_UNCHARGED_RESPONSE_BYTES, charge_response, hand_over};
+pub use usage::{PermitPool, Usage};
 
-pub use hstream_store::Notice;
+pub use hstream_store::LogThrottle;
 
 use std::time::Duration;
 
@@ -56,3 +56,19 @@ impl Default for Limits {
         }
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PermitPool`")]
+pub type Places = PermitPool;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LogThrottle`")]
+pub type Notice = LogThrottle;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_UNCHARGED_RESPONSE_BYTES`")]
+pub const FREE_ANSWER: usize = MAX_UNCHARGED_RESPONSE_BYTES;
+
+#[allow(deprecated)]
+#[doc(hidden)]
+pub use response::charge_answer;

@@ -15,7 +15,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 /// Messages up to this size are free; every call may hold one.
-const FREE: usize = 16 * 1024;
+const MAX_UNCHARGED_REQUEST_BYTES: usize = 16 * 1024;
 /// Compression flag and length before every message.
 const PREFIX: usize = 5;
 
@@ -75,7 +75,7 @@ impl Message {
                 if length > most {
                     return Err(length);
                 }
-                if length > FREE {
+                if length > MAX_UNCHARGED_REQUEST_BYTES {
                     charged += length;
                 }
                 (self.seen, self.left) = (0, length);
@@ -184,12 +184,18 @@ mod tests {
 
     #[test]
     fn messages_are_followed_however_they_are_cut() {
-        let bytes = [framed(3), framed(0), framed(FREE + 1), framed(FREE)].concat();
+        let bytes = [
+            framed(3),
+            framed(0),
+            framed(MAX_UNCHARGED_REQUEST_BYTES + 1),
+            framed(MAX_UNCHARGED_REQUEST_BYTES),
+        ]
+        .concat();
         for piece in [1, 2, 5, 7, 1000, bytes.len()] {
             let mut message = Message::default();
             let charged: usize =
                 bytes.chunks(piece).map(|chunk| message.advance(chunk, 1 << 20).unwrap()).sum();
-            assert_eq!(charged, FREE + 1, "pieces of {piece}");
+            assert_eq!(charged, MAX_UNCHARGED_REQUEST_BYTES + 1, "pieces of {piece}");
             assert!(message.between());
         }
         let mut message = Message::default();

@@ -14,7 +14,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 /// Answers up to this many bytes that are no streams are free; every call may have one.
-pub const FREE_ANSWER: usize = 16 * 1024;
+pub const MAX_UNCHARGED_RESPONSE_BYTES: usize = 16 * 1024;
 
 thread_local! {
     /// Charges of the messages that the body being polled on this thread has produced.
@@ -29,16 +29,22 @@ pub fn hand_over(charge: Charge) {
 
 /// The charge of an answer that is no stream, on its way from the handler to the body. Of clones only one gets it.
 #[derive(Debug, Clone)]
-struct AnswerCharge(Arc<Mutex<Option<Charge>>>);
+struct ResponseCharge(Arc<Mutex<Option<Charge>>>);
 
 /// Leaves a charge with an answer until the peer has taken it.
-pub fn charge_answer<T>(response: &mut tonic::Response<T>, charge: Charge) {
-    response.extensions_mut().insert(AnswerCharge(Arc::new(Mutex::new(Some(charge)))));
+pub fn charge_response<T>(response: &mut tonic::Response<T>, charge: Charge) {
+    response.extensions_mut().insert(ResponseCharge(Arc::new(Mutex::new(Some(charge)))));
 }
 
-/// Takes the charge that [`charge_answer`] left.
-pub(super) fn answer_charge<T>(response: &mut http::Response<T>) -> Option<Charge> {
-    let AnswerCharge(charge) = response.extensions_mut().remove()?;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `charge_response`")]
+pub fn charge_answer<T>(response: &mut tonic::Response<T>, charge: Charge) {
+    charge_response(response, charge)
+}
+
+/// Takes the charge that [`charge_response`] left.
+pub(super) fn take_response_charge<T>(response: &mut http::Response<T>) -> Option<Charge> {
+    let ResponseCharge(charge) = response.extensions_mut().remove()?;
     charge.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 

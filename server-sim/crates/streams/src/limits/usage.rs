@@ -19,17 +19,17 @@ pub struct Usage {
 
 /// A number of places that is never waited for.
 #[derive(Debug)]
-pub struct Places {
+pub struct PermitPool {
     limit: &'static str,
     room: Arc<Semaphore>,
     most: u32,
     refused: AtomicU64,
 }
 
-impl Places {
+impl PermitPool {
     /// So many places.
-    pub fn new(limit: &'static str, most: u32) -> Places {
-        Places { limit, room: Arc::new(Semaphore::new(most as usize)), most, refused: AtomicU64::new(0) }
+    pub fn new(limit: &'static str, most: u32) -> PermitPool {
+        PermitPool { limit, room: Arc::new(Semaphore::new(most as usize)), most, refused: AtomicU64::new(0) }
     }
 
     /// A place, if there is one.
@@ -42,8 +42,14 @@ impl Places {
     }
 
     /// How many there are.
-    pub fn most(&self) -> u32 {
+    pub fn capacity(&self) -> u32 {
         self.most
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `capacity`")]
+    pub fn most(&self) -> u32 {
+        self.capacity()
     }
 
     /// How many are taken.
@@ -60,7 +66,7 @@ mod tests {
 
     #[test]
     fn places_are_counted_and_so_is_who_got_none() {
-        let places = Places::new("guests", 2);
+        let places = PermitPool::new("guests", 2);
         let usage = |used, refused| Usage { limit: "guests", used, most: 2, refused: Some(refused) };
         let (one, two) = (places.take(), places.take());
         assert!(one.is_some() && two.is_some() && places.take().is_none());

@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use hstream_records::cursor::{Cursor, Step};
 use hstream_records::decoder::{content, envelope};
-use hstream_records::{ID_BYTES, MESSAGE_BYTES};
+use hstream_records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use hstream_store::{LogStore, ReadLimits, ShardId, StoredBatch};
 use hstreamdb_proto::api::{HStreamRecord, ReadStreamByKeyRequest, ReadStreamByKeyResponse, RecordId};
 use hstreamdb_proto::batch::split_readable;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tonic::Status;
 
 /// How much is read at a time.
-const AT_ONCE: ReadLimits = ReadLimits { max_batches: 32, max_bytes: MESSAGE_BYTES };
+const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 32, max_bytes: MAX_MESSAGE_BYTES };
 
 /// Serves one call, of the stream that `find` finds, until its range is exhausted, the client closes, an error or until `ended` says why it has to end.
 pub async fn run(
@@ -85,11 +85,11 @@ async fn serve(
                     // Steps that only unpack are none of the cursor's.
                     if tell_gaps
                         && ahead.is_empty()
-                        && let Some(ids) = cursor.told_gap()
+                        && let Some(ids) = cursor.gap_ids()
                     {
                         let message =
                             ReadStreamByKeyResponse { record_ids: ids.to_vec(), ..Default::default() };
-                        let charge = memory.reserve(ids.len() * ID_BYTES).await;
+                        let charge = memory.reserve(ids.len() * MAX_ID_BYTES).await;
                         if responses.send(Ok(Some((message, charge)))).await.is_err() {
                             return Ok(());
                         }
@@ -126,7 +126,7 @@ async fn serve(
 /// Reads on unless there is something to unpack.
 async fn search(log: &dyn LogStore, cursor: &mut Cursor, ahead: &mut VecDeque<StoredBatch>) -> Result<Step> {
     if ahead.is_empty() {
-        return Ok(cursor.step(log, AT_ONCE).await?);
+        return Ok(cursor.step(log, READ_LIMITS).await?);
     }
     // Unpacking takes its time; others get a turn in between.
     tokio::task::yield_now().await;
@@ -149,8 +149,8 @@ fn cut(found: &mut VecDeque<(RecordId, HStreamRecord)>, credit: u64) -> ReadStre
     let mut size = 0;
     while (response.record_ids.len() as u64) < credit {
         let Some((id, record)) = found.pop_front() else { break };
-        let bytes = record.encoded_len() + ID_BYTES + 16;
-        if !response.record_ids.is_empty() && size + bytes > MESSAGE_BYTES {
+        let bytes = record.encoded_len() + MAX_ID_BYTES + 16;
+        if !response.record_ids.is_empty() && size + bytes > MAX_MESSAGE_BYTES {
             found.push_front((id, record));
             break;
         }

@@ -6,7 +6,7 @@ use crate::limits::{Budget, Charge};
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
 use hstream_records::received::{received, received_bytes};
-use hstream_records::{ID_BYTES, MESSAGE_BYTES};
+use hstream_records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use hstream_store::{LogStore, ReadLimits, ShardId, StoredBatch};
 use hstreamdb_proto::api::{ReceivedRecord, RecordId};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 pub const MAX_BATCHES_PER_MESSAGE: usize = 10;
 
 /// Most bytes of one read, the first batch aside; what a read is charged before it begins.
-const READ_BYTES: usize = 1024 * 1024;
+const MAX_READ_BYTES: usize = 1024 * 1024;
 
 /// Where a call's responses go: messages, then `None` for a good end or an error. Nothing but the channel's
 /// end without either means that the sending task failed.
@@ -74,8 +74,8 @@ async fn feed<R: Send>(
         let mut position = 0;
         while let Some(cursor) = cursors.get_mut(position) {
             let most = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
-            let mut charge = memory.reserve(READ_BYTES).await;
-            match cursor.step(log, ReadLimits { max_batches: most, max_bytes: READ_BYTES }).await? {
+            let mut charge = memory.reserve(MAX_READ_BYTES).await;
+            match cursor.step(log, ReadLimits { max_batches: most, max_bytes: MAX_READ_BYTES }).await? {
                 Step::Done => {
                     cursors.swap_remove(position);
                     continue;
@@ -84,8 +84,8 @@ async fn feed<R: Send>(
                 Step::Batches(batches) => {
                     idle = false;
                     if plan.tell_gaps
-                        && let Some(ids) = cursor.told_gap()
-                        && !tell(responses, charge.split(ids.len() * ID_BYTES), &respond, ids).await
+                        && let Some(ids) = cursor.gap_ids()
+                        && !tell(responses, charge.split(ids.len() * MAX_ID_BYTES), &respond, ids).await
                     {
                         return Ok(());
                     }
@@ -134,7 +134,7 @@ async fn send<R: Send>(
     let mut charge = Some(charge);
     for batch in batches {
         let bytes = received_bytes(&batch);
-        if !message.is_empty() && size + bytes > MESSAGE_BYTES {
+        if !message.is_empty() && size + bytes > MAX_MESSAGE_BYTES {
             let charge = fit(memory, charge.take(), size).await;
             if responses.send(Ok(Some((respond(std::mem::take(&mut message)), charge)))).await.is_err() {
                 return false;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hstream_cluster::ownership::{Keeper, Kind, Ownership};
 use hstream_records::cursor::{Cursor, Step};
 use hstream_records::received::{received, received_bytes, with_each_id, without_head};
-use hstream_records::{ID_BYTES, MESSAGE_BYTES};
+use hstream_records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use hstream_store::{
     Expect, FIRST_LSN, LogStore, Lsn, MetaStore, ReadLimits, ShardId, StoreError, StoredBatch, background,
 };
@@ -27,7 +27,7 @@ const PREFIX: &str = "reader/";
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// More batches than this fit into no answer, however small they are.
-const MAX_BATCHES_PER_POLL: usize = MESSAGE_BYTES / ID_BYTES;
+const MAX_BATCHES_PER_POLL: usize = MAX_MESSAGE_BYTES / MAX_ID_BYTES;
 
 /// Positions are collected for this long before they are written.
 const SAVE_DELAY: Duration = Duration::from_secs(1);
@@ -55,14 +55,14 @@ pub struct NewReader {
 pub struct PolledReaders {
     log: Arc<dyn LogStore>,
     memory: Arc<Budget>,
-    saved: Arc<Saved>,
+    saved: Arc<SaveState>,
     /// Ends the task that writes positions.
     _saver: DropGuard,
 }
 
 /// What the task that writes positions needs to know.
 #[derive(Debug)]
-struct Saved {
+struct SaveState {
     meta: Arc<dyn MetaStore>,
     ownership: Arc<Ownership>,
     /// Readers polled since the start.
@@ -75,16 +75,16 @@ struct Reader {
     shard: ShardId,
     position: Position,
     /// Held by one poll at a time.
-    turn: tokio::sync::Mutex<Turn>,
+    turn: tokio::sync::Mutex<ReaderState>,
 }
 
 #[derive(Debug)]
-struct Turn {
+struct ReaderState {
     spec: NewReader,
     cursor: Cursor,
 }
 
-impl Saved {
+impl SaveState {
     fn open(&self) -> MutexGuard<'_, HashMap<String, Arc<Reader>>> {
         self.open.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
@@ -142,7 +142,7 @@ impl Saved {
 }
 
 #[async_trait]
-impl Keeper for Saved {
+impl Keeper for SaveState {
     /// A reader that moves costs its client one look-up.
     fn is_idle(&self, _: &str) -> bool {
         true
@@ -180,8 +180,8 @@ impl PolledReaders {
             Some((reader.shard, positions.get(key.strip_prefix(PREFIX)?)?.saturating_sub(1)))
         });
         log.outgrow(&passed.collect::<Vec<_>>()).await?;
-        let saved = Arc::new(Saved { meta, ownership, open: Mutex::default(), moved: Notify::new() });
-        let keeper: Weak<Saved> = Arc::downgrade(&saved);
+        let saved = Arc::new(SaveState { meta, ownership, open: Mutex::default(), moved: Notify::new() });
+        let keeper: Weak<SaveState> = Arc::downgrade(&saved);
         saved.ownership.keep(Kind::ShardReader, keeper);
         let stop = CancellationToken::new();
         background::spawn(saved.clone().save_in_background(stop.clone()));
@@ -319,7 +319,7 @@ impl PolledReaders {
         let opened = Arc::new(Reader {
             shard: spec.shard,
             position: Position::new(found.version, start, claim),
-            turn: tokio::sync::Mutex::new(Turn { spec, cursor }),
+            turn: tokio::sync::Mutex::new(ReaderState { spec, cursor }),
         });
         let opened = self.saved.share(id, opened);
         // Deleted, and perhaps created anew, while it was opened here: then this one must not stay.
@@ -333,7 +333,7 @@ impl PolledReaders {
     }
 }
 
-impl Turn {
+impl ReaderState {
     /// What comes next, and what it was charged; nothing when nothing came in time.
     async fn read(
         &mut self,
@@ -345,8 +345,12 @@ impl Turn {
         let wait = Duration::from_millis(u64::from(self.spec.timeout_ms)).min(MAX_WAIT);
         let deadline = tokio::time::Instant::now() + wait;
         loop {
-            let charge = memory.reserve(MESSAGE_BYTES).await;
-            match self.cursor.step(log, ReadLimits { max_batches: most, max_bytes: MESSAGE_BYTES }).await? {
+            let charge = memory.reserve(MAX_MESSAGE_BYTES).await;
+            match self
+                .cursor
+                .step(log, ReadLimits { max_batches: most, max_bytes: MAX_MESSAGE_BYTES })
+                .await?
+            {
                 Step::Batches(batches) => {
                     if let Some(gap) = self.cursor.lost() {
                         // Told once; the next poll goes on behind the gap.
@@ -386,11 +390,14 @@ impl Turn {
     ) -> Result<Vec<StoredBatch>> {
         let tail = log.tail(self.spec.shard)?;
         let mut size: usize = batches.iter().map(received_bytes).sum();
-        while batches.len() < most && size < MESSAGE_BYTES && self.cursor.next() <= tail {
+        while batches.len() < most && size < MAX_MESSAGE_BYTES && self.cursor.next() <= tail {
             let next = self.cursor.next();
             match self
                 .cursor
-                .step(log, ReadLimits { max_batches: most - batches.len(), max_bytes: MESSAGE_BYTES - size })
+                .step(
+                    log,
+                    ReadLimits { max_batches: most - batches.len(), max_bytes: MAX_MESSAGE_BYTES - size },
+                )
                 .await
             {
                 Ok(Step::Batches(more)) if self.cursor.lost().is_none() => {
@@ -413,7 +420,7 @@ impl Turn {
         let mut size = 0;
         for batch in batches {
             let bytes = received_bytes(&batch);
-            if !records.is_empty() && size + bytes > MESSAGE_BYTES {
+            if !records.is_empty() && size + bytes > MAX_MESSAGE_BYTES {
                 self.cursor.back_to(batch.lsn);
                 break;
             }

@@ -14,7 +14,7 @@ use tonic::Code;
 
 const PREFIX: &str = "reader-position/";
 /// Positions written at the same time, each under a guard of its own.
-const WRITTEN_AT_ONCE: usize = 64;
+const MAX_CONCURRENT_WRITES: usize = 64;
 
 /// Position of one reader; what it starts at while it has none is 0.
 #[derive(Debug)]
@@ -96,7 +96,8 @@ impl Position {
         }
         let writes: Vec<_> =
             shared.into_iter().map(|(id, position, _)| position.save_guarded(meta, ownership, id)).collect();
-        let written: Vec<Result<()>> = stream::iter(writes).buffer_unordered(WRITTEN_AT_ONCE).collect().await;
+        let written: Vec<Result<()>> =
+            stream::iter(writes).buffer_unordered(MAX_CONCURRENT_WRITES).collect().await;
         written.into_iter().collect()
     }
 
@@ -167,14 +168,14 @@ mod tests {
     use hstream_cluster::ownership::Kind;
     use hstream_store::disk::{Disk, FaultDisk};
     use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
-    use hstream_store::staged::{Call, Staged, When};
+    use hstream_store::staged::{Call, FailpointStore, When};
     use std::sync::Arc;
     use std::time::Duration;
 
     /// A polled reader on a node that shares its store.
     #[derive(Clone)]
     struct Reader {
-        staged: Arc<Staged>,
+        staged: Arc<FailpointStore>,
         ownership: Arc<Ownership>,
         position: Arc<Position>,
     }
@@ -183,7 +184,7 @@ mod tests {
         async fn new() -> Reader {
             let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
             let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
-            let staged = Staged::over(EmbeddedStore::open(disk, options).await.unwrap().meta());
+            let staged = FailpointStore::over(EmbeddedStore::open(disk, options).await.unwrap().meta());
             let ownership = Ownership::sharing(staged.clone(), NodeId(1)).await;
             let claim = ownership.claim(Kind::ShardReader, "r").await.unwrap();
             Reader { staged, ownership, position: Arc::new(Position::new(7, 1, claim)) }

@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Each power of two is cut into this many parts, so a percentile is at most 1/8 too high.
-const PARTS: u64 = 8;
+const SUB_BUCKETS: u64 = 8;
 /// Up to 2^38 microseconds, which is three days; what takes longer counts as that.
-const BUCKETS: usize = 36 * PARTS as usize;
+const BUCKETS: usize = 36 * SUB_BUCKETS as usize;
 
 /// Powers of two whose bounds are told, as microseconds: 64 µs to 17 s.
-const SPREAD: std::ops::RangeInclusive<u32> = 6..=24;
+const EXPORTED_POWERS: std::ops::RangeInclusive<u32> = 6..=24;
 
 /// Counts of durations in microseconds.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Histogram {
             begin = end;
             (bound, count)
         };
-        let mut spread: Vec<_> = SPREAD.map(|power| below(Some(1 << power))).collect();
+        let mut spread: Vec<_> = EXPORTED_POWERS.map(|power| below(Some(1 << power))).collect();
         spread.push(below(None));
         (Duration::from_micros(self.sum.load(Relaxed)), spread)
     }
@@ -77,24 +77,24 @@ impl Histogram {
     }
 }
 
-/// Small values have a bucket each; after that each power of two has [`PARTS`].
+/// Small values have a bucket each; after that each power of two has [`SUB_BUCKETS`].
 fn bucket(us: u64) -> usize {
-    if us < 2 * PARTS {
+    if us < 2 * SUB_BUCKETS {
         return us as usize;
     }
-    let power = u64::from(us.ilog2()) - u64::from(PARTS.ilog2());
-    let bucket = power * PARTS + (us >> power);
+    let power = u64::from(us.ilog2()) - u64::from(SUB_BUCKETS.ilog2());
+    let bucket = power * SUB_BUCKETS + (us >> power);
     usize::try_from(bucket).unwrap_or(BUCKETS).min(BUCKETS - 1)
 }
 
 /// Highest value of a bucket.
 fn highest(bucket: usize) -> u64 {
     let bucket = bucket as u64;
-    if bucket < 2 * PARTS {
+    if bucket < 2 * SUB_BUCKETS {
         return bucket;
     }
-    let power = bucket / PARTS - 1;
-    ((bucket % PARTS + PARTS + 1) << power) - 1
+    let power = bucket / SUB_BUCKETS - 1;
+    ((bucket % SUB_BUCKETS + SUB_BUCKETS + 1) << power) - 1
 }
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ mod tests {
             let bucket = bucket(us);
             assert!(us <= highest(bucket), "{us}");
             assert!(bucket == 0 || highest(bucket - 1) < us, "{us}");
-            assert!(highest(bucket) - us <= us / PARTS, "{us}: {}", highest(bucket));
+            assert!(highest(bucket) - us <= us / SUB_BUCKETS, "{us}: {}", highest(bucket));
         }
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
     }
@@ -137,7 +137,7 @@ mod tests {
         }
         for (part, exact) in [(0.0, 1), (0.5, 500), (0.75, 750), (0.95, 950), (0.99, 990), (1.0, 1_000)] {
             let got = histogram.percentile(part);
-            assert!((exact..=exact + exact / PARTS).contains(&got), "{part}: {got}");
+            assert!((exact..=exact + exact / SUB_BUCKETS).contains(&got), "{part}: {got}");
         }
         histogram.record(Duration::MAX);
         assert!(histogram.percentile(1.0) > 1 << 37);

@@ -17,7 +17,7 @@ mod subscription;
 
 pub use counted_log::CountedLog;
 pub use histogram::Histogram;
-pub use series::{LONGEST_INTERVAL, Series};
+pub use series::{MAX_INTERVAL, Series};
 pub use stream::StreamStats;
 pub use subscription::SubscriptionStats;
 
@@ -49,7 +49,7 @@ pub type Counter<T> = fn(&T) -> u64;
 #[derive(Debug)]
 pub struct Stats {
     began: Instant,
-    catalogue: Arc<Streams>,
+    catalog: Arc<Streams>,
     streams: RwLock<HashMap<StreamId, Arc<StreamStats>>>,
     /// Calls of `Append`, refused ones included.
     append_calls: Series<1>,
@@ -61,11 +61,11 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Counters for the streams of a catalogue, all at 0.
-    pub fn new(catalogue: Arc<Streams>) -> Arc<Self> {
+    /// Counters for the streams of a catalog, all at 0.
+    pub fn new(catalog: Arc<Streams>) -> Arc<Self> {
         let stats = Arc::new(Stats {
             began: Instant::now(),
-            catalogue,
+            catalog,
             streams: RwLock::default(),
             append_calls: Series::new(),
             append_request_latency: Histogram::default(),
@@ -74,7 +74,7 @@ impl Stats {
             absent: Histogram::default(),
         });
         let forgetful = Arc::downgrade(&stats);
-        stats.catalogue.when_gone(move |stream| {
+        stats.catalog.on_removal(move |stream| {
             if let Some(stats) = forgetful.upgrade() {
                 stats.forget_stream(stream);
             }
@@ -96,9 +96,9 @@ impl Stats {
             return found;
         }
         let stats = self.write().entry(id).or_default().clone();
-        // The catalogue tells that a stream is gone when it takes that in, which this look waits for: either it or
+        // The catalog tells that a stream is gone when it takes that in, which this look waits for: either it or
         // that call removes what was inserted too late.
-        if self.catalogue.by_id(id).is_none_or(|stream| stream.archived) {
+        if self.catalog.by_id(id).is_none_or(|stream| stream.archived) {
             self.write().remove(&id);
         }
         stats
@@ -119,14 +119,14 @@ impl Stats {
         self.read().iter().map(|(id, stats)| (*id, stats.clone())).collect()
     }
 
-    /// Forgets a stream that the catalogue has no more, or has archived.
+    /// Forgets a stream that the catalog has no more, or has archived.
     fn forget_stream(&self, id: StreamId) {
         self.write().remove(&id);
     }
 
     /// The counters of the stream that takes records into a shard, if there is one.
     pub fn taking(&self, shard: ShardId) -> Option<Arc<StreamStats>> {
-        let stream = self.catalogue.by_shard(shard).filter(|stream| !stream.archived)?;
+        let stream = self.catalog.by_shard(shard).filter(|stream| !stream.archived)?;
         Some(self.stream(stream.id))
     }
 
@@ -136,7 +136,7 @@ impl Stats {
         if batches.is_empty() {
             return;
         }
-        if let Some(stream) = self.catalogue.by_shard(shard).filter(|stream| !stream.archived) {
+        if let Some(stream) = self.catalog.by_shard(shard).filter(|stream| !stream.archived) {
             let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
             let records = batches.iter().map(|batch| u64::from(batch.records)).sum();
             self.stream(stream.id).read(batches.len(), records, bytes);
@@ -182,3 +182,7 @@ impl Stats {
         }
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_INTERVAL`")]
+pub const LONGEST_INTERVAL: Duration = MAX_INTERVAL;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The past reaches back this far.
-pub const LONGEST_INTERVAL: Duration = Duration::from_secs(600);
+pub const MAX_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Length of a tick.
 const TICK: Duration = Duration::from_millis(200);
@@ -37,7 +37,7 @@ pub struct Series<const N: usize> {
     totals: [AtomicU64; N],
     /// One more than the tick of the youngest mark; 0 before the first.
     marked: AtomicU64,
-    past: Mutex<Past<N>>,
+    history: Mutex<History<N>>,
 }
 
 impl<const N: usize> Default for Series<N> {
@@ -53,12 +53,12 @@ impl<const N: usize> Series<N> {
             started: Instant::now(),
             totals: std::array::from_fn(|_| AtomicU64::new(0)),
             marked: AtomicU64::new(0),
-            past: Mutex::default(),
+            history: Mutex::default(),
         }
     }
 
-    fn past(&self) -> MutexGuard<'_, Past<N>> {
-        self.past.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    fn history(&self) -> MutexGuard<'_, History<N>> {
+        self.history.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
     /// Adds to every total; 0 leaves one as it is.
@@ -69,10 +69,10 @@ impl<const N: usize> Series<N> {
     fn add_at(&self, now: Instant, amounts: [u64; N]) {
         let tick = ticks(now.saturating_duration_since(self.started));
         if self.marked.load(Relaxed) <= tick {
-            let mut past = self.past();
+            let mut history = self.history();
             // Others may have come first.
             if self.marked.load(Relaxed) <= tick {
-                past.push(Mark { tick, totals: self.totals() });
+                history.push(Sample { tick, totals: self.totals() });
                 self.marked.store(tick + 1, Relaxed);
             }
         }
@@ -93,19 +93,19 @@ impl<const N: usize> Series<N> {
     }
 
     /// How much one total grew per second in each of these intervals up to now. A series younger than an interval
-    /// answers for its age, so that its beginning does not look slow. Beyond [`LONGEST_INTERVAL`] the answers are
+    /// answers for its age, so that its beginning does not look slow. Beyond [`MAX_INTERVAL`] the answers are
     /// rough.
     pub fn rates(&self, which: usize, intervals: &[Duration]) -> Vec<f64> {
         self.rates_at(Instant::now(), which, intervals)
     }
 
     fn rates_at(&self, now: Instant, which: usize, intervals: &[Duration]) -> Vec<f64> {
-        let past = self.past();
+        let history = self.history();
         let total = self.total(which) as f64;
         let now = now.saturating_duration_since(self.started);
-        let age = now.saturating_sub(past.since).max(MIN_AGE);
+        let age = now.saturating_sub(history.since).max(MIN_AGE);
         let rate = |interval: &Duration| {
-            let before = now.checked_sub(*interval).map_or(0.0, |at| past.total_at(at, which, now, total));
+            let before = now.checked_sub(*interval).map_or(0.0, |at| history.total_at(at, which, now, total));
             let seconds = age.min(*interval).as_secs_f64();
             if seconds > 0.0 { (total - before).max(0.0) / seconds } else { 0.0 }
         };
@@ -114,14 +114,15 @@ impl<const N: usize> Series<N> {
 
     /// Memory it takes now, its past included.
     pub fn bytes(&self) -> usize {
-        let marks: usize = self.past().levels.iter().map(VecDeque::capacity).sum();
-        size_of::<Self>() + marks * size_of::<Mark<N>>()
+        let marks: usize = self.history().levels.iter().map(VecDeque::capacity).sum();
+        size_of::<Self>() + marks * size_of::<Sample<N>>()
     }
 
     /// Everything at 0, as if it began now.
     pub fn reset(&self) {
-        let mut past = self.past();
-        *past = Past { since: Instant::now().saturating_duration_since(self.started), ..Past::default() };
+        let mut history = self.history();
+        *history =
+            History { since: Instant::now().saturating_duration_since(self.started), ..History::default() };
         self.marked.store(0, Relaxed);
         for total in &self.totals {
             total.store(0, Relaxed);
@@ -131,29 +132,29 @@ impl<const N: usize> Series<N> {
 
 /// Marks of one series, in order of time from the last level's first to the first level's last.
 #[derive(Debug)]
-struct Past<const N: usize> {
-    levels: [VecDeque<Mark<N>>; LEVELS.len()],
+struct History<const N: usize> {
+    levels: [VecDeque<Sample<N>>; LEVELS.len()],
     /// When counting began, measured from the start of the series.
     since: Duration,
 }
 
 /// What the totals were when a tick began.
 #[derive(Debug, Clone, Copy)]
-struct Mark<const N: usize> {
+struct Sample<const N: usize> {
     tick: u64,
     totals: [u64; N],
 }
 
-impl<const N: usize> Default for Past<N> {
+impl<const N: usize> Default for History<N> {
     fn default() -> Self {
-        Past { levels: Default::default(), since: Duration::ZERO }
+        History { levels: Default::default(), since: Duration::ZERO }
     }
 }
 
-impl<const N: usize> Past<N> {
+impl<const N: usize> History<N> {
     /// Adds the youngest mark. What becomes too old for a level moves to the next one, unless that has a mark for
     /// the longer span of time already.
-    fn push(&mut self, mut mark: Mark<N>) {
+    fn push(&mut self, mut mark: Sample<N>) {
         for (level, marks) in LEVELS.iter().zip(&mut self.levels) {
             mark.tick -= mark.tick % level.stride;
             if marks.back().is_some_and(|last| last.tick == mark.tick) {
@@ -329,8 +330,8 @@ mod tests {
         }
         assert!(series.bytes() <= 5 * 1024, "{}", series.bytes());
         assert!(Series::<5>::new().bytes() < 512);
-        let past = series.past();
-        assert!(past.levels.iter().zip(&LEVELS).all(|(marks, level)| marks.len() == level.marks));
+        let history = series.history();
+        assert!(history.levels.iter().zip(&LEVELS).all(|(marks, level)| marks.len() == level.marks));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tonic::Code;
 /// Below this number every identity may have been given away, whatever became of its owner.
 const IDS_BELOW: &str = "stream-ids-below";
 /// Identities that one write sets aside: those of a minute, so that creating rarely waits for a second sync.
-const IDS_SET_ASIDE: u64 = 60_000 << 20;
+const IDS_PER_RESERVATION: u64 = 60_000 << 20;
 
 /// Hands out identities that were never handed out before, by whatever node.
 ///
@@ -56,7 +56,7 @@ impl Ids {
             };
             let first = first.max(below);
             let end = end_of(first, count)?;
-            let set_aside = end.saturating_add(IDS_SET_ASIDE);
+            let set_aside = end.saturating_add(IDS_PER_RESERVATION);
             match self.meta.put(IDS_BELOW, encode(&set_aside)?, expect).await {
                 Ok(_) => {
                     *range = Range { next: end, end: set_aside };

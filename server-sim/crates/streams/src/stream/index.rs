@@ -3,7 +3,7 @@
 use super::{Stream, StreamId, is_hidden};
 use crate::error::{Result, ServerError};
 use bytes::Bytes;
-use hstream_store::{Mirror, ShardId, Versioned};
+use hstream_store::{MirrorState, ShardId, Versioned};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -75,7 +75,7 @@ pub(super) struct Archived {
 }
 
 /// Told of every stream that is gone or archived.
-type WhenGone = Box<dyn Fn(StreamId) + Send + Sync>;
+type RemovalCallback = Box<dyn Fn(StreamId) + Send + Sync>;
 
 /// Every stream as this node knows it.
 #[derive(Default)]
@@ -84,7 +84,7 @@ pub(super) struct Index {
     archived: HashMap<StreamId, Archived>,
     by_id: HashMap<StreamId, Arc<Stream>>,
     by_shard: HashMap<ShardId, Arc<Stream>>,
-    when_gone: Vec<WhenGone>,
+    when_gone: Vec<RemovalCallback>,
 }
 
 impl fmt::Debug for Index {
@@ -150,7 +150,7 @@ impl Index {
     }
 
     /// Tells `when_gone` of every stream that goes from now on.
-    pub(super) fn when_gone(&mut self, when_gone: WhenGone) {
+    pub(super) fn on_removal(&mut self, when_gone: RemovalCallback) {
         self.when_gone.push(when_gone);
     }
 
@@ -214,7 +214,7 @@ impl Index {
     }
 }
 
-impl Mirror for Index {
+impl MirrorState for Index {
     type Error = ServerError;
 
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<()> {

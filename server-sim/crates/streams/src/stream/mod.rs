@@ -1,13 +1,13 @@
 //! Streams and their shards: which exist, under which identity, and in which order they come and go.
 
-mod catalogue;
+mod catalog;
 mod ids;
 mod index;
-mod missing_copies;
+mod missing_replicas;
 mod name;
 
-pub use catalogue::{NewStream, StreamReaders, Streams};
-pub use missing_copies::{CopyNotice, copy_notices};
+pub use catalog::{NewStream, StreamReaders, Streams};
+pub use missing_replicas::{ReplicaWarning, replica_warnings};
 pub use name::is_hidden;
 pub use name::{check_lookup_id, check_name};
 
@@ -103,6 +103,14 @@ mod decimal {
         String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ReplicaWarning`")]
+pub type CopyNotice = ReplicaWarning;
+
+#[allow(deprecated)]
+#[doc(hidden)]
+pub use missing_replicas::copy_notices;
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@
 use hstreamdb_proto::directives::Directive;
 
 /// Records that failed together are delivered again in this many portions, where deliveries are limited.
-const PORTIONS: u32 = 8;
+const REDELIVERY_GROUPS: u32 = 8;
 
 /// Where the records are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Attempts {
         } else if self.stage == Stage::Returned {
             open
         } else {
-            open.div_ceil(PORTIONS)
+            open.div_ceil(REDELIVERY_GROUPS)
         }
     }
 

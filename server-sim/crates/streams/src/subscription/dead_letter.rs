@@ -22,7 +22,7 @@ const BATCH_BYTES: usize = 512 << 10;
 
 /// What is put aside and why.
 #[derive(Debug, Clone)]
-pub(super) struct Burial<'a> {
+pub(super) struct DeadLetterBatch<'a> {
     pub(super) subscription: &'a str,
     pub(super) shard: ShardId,
     pub(super) open: &'a [Range<u32>],
@@ -35,15 +35,15 @@ pub(super) struct Burial<'a> {
 /// Why they cannot be put aside at all.
 pub(super) fn batches(
     batch: &StoredBatch,
-    burial: &Burial<'_>,
+    dead_letters: &DeadLetterBatch<'_>,
     target: &Stream,
 ) -> Result<Vec<(ShardId, NewBatch)>, String> {
-    match apart(batch, burial, target) {
+    match apart(batch, dead_letters, target) {
         Ok(batches) => Ok(batches),
         Err(reason) => {
             tracing::warn!(
-                subscription = burial.subscription,
-                shard = burial.shard,
+                subscription = dead_letters.subscription,
+                shard = dead_letters.shard,
                 lsn = batch.lsn,
                 reason,
                 "batch cannot be taken apart, it goes to the dead-letter stream whole"
@@ -57,18 +57,19 @@ pub(super) fn batches(
 
 fn apart(
     batch: &StoredBatch,
-    burial: &Burial<'_>,
+    dead_letters: &DeadLetterBatch<'_>,
     target: &Stream,
 ) -> Result<Vec<(ShardId, NewBatch)>, String> {
     let unpacked = Unpacked::open(batch)?;
     let (kind, records) = (unpacked.kind(), unpacked.records());
     let mut full = Vec::new();
     let mut filling: BTreeMap<ShardId, Batch> = BTreeMap::new();
-    for batch_index in burial.open.iter().cloned().flatten() {
+    for batch_index in dead_letters.open.iter().cloned().flatten() {
         let bytes = records.get(batch_index as usize).ok_or("an index lies beyond it")?;
         let mut record = HStreamRecord::decode(bytes.clone()).map_err(|error| error.to_string())?;
-        let id = RecordId { shard_id: burial.shard, batch_id: batch.lsn, batch_index };
-        let (subscription, deliveries) = (burial.subscription.to_owned(), burial.deliveries.to_string());
+        let id = RecordId { shard_id: dead_letters.shard, batch_id: batch.lsn, batch_index };
+        let (subscription, deliveries) =
+            (dead_letters.subscription.to_owned(), dead_letters.deliveries.to_string());
         mark(&mut record, &id, [(SUBSCRIPTION, subscription), (DELIVERIES, deliveries)]);
         let key = record.header.as_ref().map_or("", |header| &header.key);
         let shard = target.shard_of_key(key).ok_or("the dead-letter stream has no shards")?.id;
@@ -126,8 +127,8 @@ mod tests {
         unpacked.records().iter().map(|record| HStreamRecord::decode(record.clone()).unwrap()).collect()
     }
 
-    fn burial(open: &[Range<u32>]) -> Burial<'_> {
-        Burial { subscription: "s", shard: 5, open, deliveries: 3 }
+    fn dead_letters(open: &[Range<u32>]) -> DeadLetterBatch<'_> {
+        DeadLetterBatch { subscription: "s", shard: 5, open, deliveries: 3 }
     }
 
     #[test]
@@ -135,7 +136,7 @@ mod tests {
         let keys = ["a", "b", "c", "d", "e", "f"];
         let batch = stored(CompressionType::Zstd, keys.iter().map(|key| record(key, 3)).collect());
         let target = target(4);
-        let put_aside = batches(&batch, &burial(&[1..3, 5..6]), &target).unwrap();
+        let put_aside = batches(&batch, &dead_letters(&[1..3, 5..6]), &target).unwrap();
         let mut seen = Vec::new();
         for (shard, batch) in &put_aside {
             for record in unpack(batch) {
@@ -154,7 +155,7 @@ mod tests {
     #[test]
     fn many_large_records_become_several_batches_in_order() {
         let batch = stored(CompressionType::None, (0..8).map(|_| record("", 200 << 10)).collect());
-        let put_aside = batches(&batch, &burial(std::slice::from_ref(&(0..8))), &target(1)).unwrap();
+        let put_aside = batches(&batch, &dead_letters(std::slice::from_ref(&(0..8))), &target(1)).unwrap();
         assert!(put_aside.len() > 2 && put_aside.iter().all(|(_, batch)| batch.bytes.len() < 1 << 20));
         let ids = put_aside.iter().flat_map(|(_, batch)| unpack(batch));
         let ids: Vec<String> =
@@ -166,7 +167,7 @@ mod tests {
     fn a_batch_that_cannot_be_taken_apart_is_put_aside_as_stored() {
         let garbage = BatchedRecord { batch_size: 3, payload: "garbage".into(), ..Default::default() };
         let batch = StoredBatch { lsn: 7, time_ms: 1, records: 3, bytes: garbage.encode_to_vec().into() };
-        let put_aside = batches(&batch, &burial(std::slice::from_ref(&(1..2))), &target(1)).unwrap();
+        let put_aside = batches(&batch, &dead_letters(std::slice::from_ref(&(1..2))), &target(1)).unwrap();
         let [(_, whole)] = &put_aside[..] else { panic!("{put_aside:?}") };
         assert_eq!((whole.bytes.clone(), whole.records), (batch.bytes, 3));
     }

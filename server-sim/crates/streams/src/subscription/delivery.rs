@@ -1,6 +1,6 @@
 //! A stored batch as a consumer receives it: whole, or some of its records.
 
-use hstream_records::ID_BYTES;
+use hstream_records::MAX_ID_BYTES;
 use hstream_records::decoder::{Unpacked, envelope};
 use hstream_records::received::with_ids;
 use hstream_store::{Lsn, ShardId, StoredBatch};
@@ -71,7 +71,7 @@ fn outgoing(
 ) -> Outgoing {
     let payload = record.payload.len();
     let received = with_ids(shard, lsn, record, indexes);
-    let bytes = payload + id_runs::count(&received.record_ids) * ID_BYTES + 64;
+    let bytes = payload + id_runs::count(&received.record_ids) * MAX_ID_BYTES + 64;
     Outgoing { message: StreamingFetchResponse { received_records: Some(received) }, bytes }
 }
 
@@ -79,7 +79,7 @@ fn outgoing(
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use hstream_records::MAX_CONTENT;
+    use hstream_records::MAX_CONTENT_BYTES;
     use hstreamdb_proto::api::{BatchHStreamRecords, CompressionType, HStreamRecord, HStreamRecordHeader};
     use hstreamdb_proto::compression::{compress, decompress};
     use prost::Message as _;
@@ -108,7 +108,7 @@ mod tests {
         let received = outgoing.message.received_records.unwrap();
         let record = received.record.unwrap();
         let kind = CompressionType::try_from(record.compression_type).unwrap();
-        let content = decompress(kind, &record.payload, MAX_CONTENT).unwrap();
+        let content = decompress(kind, &record.payload, MAX_CONTENT_BYTES).unwrap();
         let records = BatchHStreamRecords::decode(content).unwrap().records;
         let ids = id_runs::expanded(received.record_ids);
         assert!(ids.iter().all(|id| id.shard_id == 5 && id.batch_id == 77));

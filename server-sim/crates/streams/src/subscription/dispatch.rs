@@ -1,9 +1,9 @@
 //! The task that delivers: does what [`State`](super::state::State) decides, one read at a time.
 
 use super::ack_window::Part;
-use super::dead_letter::{self, Burial};
+use super::dead_letter::{self, DeadLetterBatch};
 use super::delivery::{self, Outgoing};
-use super::live::Live;
+use super::live::LiveSubscription;
 use super::shard::NewRecords;
 use super::state::Job;
 use crate::error::{Class, ServerError};
@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-impl Live {
+impl LiveSubscription {
     /// Delivers until the subscription ends.
     pub(super) async fn deliver(self: Arc<Self>) {
         let _end = EndOnDrop(&self);
@@ -96,7 +96,7 @@ impl Live {
                     }
                 }
                 Job::Bury { shard, part, open, deliveries } => {
-                    if let Err(reason) = self.bury(shard, part, open, deliveries).await {
+                    if let Err(reason) = self.move_to_dead_letter(shard, part, open, deliveries).await {
                         tracing::warn!(
                             subscription = self.definition.id,
                             shard,
@@ -154,7 +154,7 @@ impl Live {
         open: Vec<Range<u32>>,
         stored: Option<StoredBatch>,
     ) -> Result<Cut, StoreError> {
-        let kept = match self.unpacked.get(shard, lsn) {
+        let kept = match self.batch_cache.get(shard, lsn) {
             // It may have been trimmed since.
             Some(kept) if self.log.trim_point(shard)? <= lsn => Some(kept),
             _ => None,
@@ -167,7 +167,7 @@ impl Live {
                 None => return Ok(Cut::Gone),
             },
         };
-        let unpacked = self.unpacked.clone();
+        let unpacked = self.batch_cache.clone();
         // Taking a batch apart may mean decompressing megabytes.
         let cut = tokio::task::spawn_blocking(move || {
             let batch = match (kept, stored) {
@@ -226,7 +226,7 @@ impl Live {
             Cut::Gone | Cut::Never(_) => self.state().pass_over(shard, lsn),
         }
         if !self.state().is_in_parts(shard) {
-            self.unpacked.forget(shard, lsn);
+            self.batch_cache.forget(shard, lsn);
         }
         Ok(())
     }
@@ -248,7 +248,7 @@ impl Live {
 
     /// Puts the open records of a batch into the dead-letter stream; they count as acknowledged once that is
     /// durable. A stop in between, or a move to another node, puts them there twice.
-    async fn bury(
+    async fn move_to_dead_letter(
         &self,
         shard: ShardId,
         part: Part,
@@ -263,8 +263,9 @@ impl Live {
         };
         let subscription = self.definition.id.clone();
         let apart = tokio::task::spawn_blocking(move || {
-            let burial = Burial { subscription: &subscription, shard, open: &open, deliveries };
-            dead_letter::batches(&batch, &burial, &target)
+            let dead_letters =
+                DeadLetterBatch { subscription: &subscription, shard, open: &open, deliveries };
+            dead_letter::batches(&batch, &dead_letters, &target)
         });
         for (to, batch) in apart.await.map_err(|error| error.to_string())?? {
             // The next owner puts aside what it finds open.
@@ -324,7 +325,7 @@ impl Cut {
 }
 
 /// Consumers hear about it even if the dispatcher panics.
-struct EndOnDrop<'a>(&'a Live);
+struct EndOnDrop<'a>(&'a LiveSubscription);
 
 impl Drop for EndOnDrop<'_> {
     fn drop(&mut self) {

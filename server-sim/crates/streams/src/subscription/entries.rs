@@ -2,12 +2,12 @@
 
 use super::ack_window::AckedAhead;
 use super::definition::{DEFINITIONS, Definition};
-use super::live::Live;
+use super::live::LiveSubscription;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::StreamId;
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{MetaStore, Mirror, ShardId, StoreError, Versioned};
+use hstream_store::{MetaStore, MirrorState, ShardId, StoreError, Versioned};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -61,7 +61,7 @@ impl Entries {
     }
 }
 
-impl Mirror for Entries {
+impl MirrorState for Entries {
     type Error = ServerError;
 
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<()> {
@@ -103,7 +103,7 @@ pub(super) struct Entry {
 pub(super) enum Phase {
     /// No consumer since this process started, or delivery failed.
     Idle,
-    Running(Arc<Live>),
+    Running(Arc<LiveSubscription>),
     Deleting,
 }
 
@@ -174,7 +174,7 @@ impl Entry {
     }
 
     /// Delivery has begun.
-    pub(super) fn run(&self, live: Arc<Live>) {
+    pub(super) fn run(&self, live: Arc<LiveSubscription>) {
         *self.phase() = Phase::Running(live);
         self.served.store(true, Ordering::Relaxed);
     }
@@ -183,7 +183,7 @@ impl Entry {
         self.served.load(Ordering::Relaxed)
     }
 
-    pub(super) fn live(&self) -> Option<Arc<Live>> {
+    pub(super) fn live(&self) -> Option<Arc<LiveSubscription>> {
         match &*self.phase() {
             Phase::Running(live) => Some(live.clone()),
             Phase::Idle | Phase::Deleting => None,

@@ -1,7 +1,7 @@
 //! One consumer's call: acknowledgements in, batches out.
 
 use super::ConsumerId;
-use super::live::Live;
+use super::live::LiveSubscription;
 use super::outbox::{End, Outbox};
 use crate::limits::Budget;
 use futures::{Stream, StreamExt as _};
@@ -42,12 +42,12 @@ pub struct Caller {
 
 /// How long the last requests of a consumer that has gone may take. What it sent before it went has arrived, but may still wait
 /// for this node's memory.
-const LAST_REQUESTS: Duration = Duration::from_secs(1);
+const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Response stream of a consumer; dropping it detaches the consumer, once the acknowledgements that it had sent are taken.
 #[derive(Debug)]
 pub struct Fetch {
-    live: Arc<Live>,
+    live: Arc<LiveSubscription>,
     id: ConsumerId,
     outbox: Arc<Outbox>,
     over: bool,
@@ -61,7 +61,7 @@ impl Fetch {
     /// Takes the consumer's acknowledgements from `requests` until the consumer closes its side, which ends the call once everything
     /// acknowledged is durable. It is `informed` if it knows which incarnation of the subscription it acknowledges.
     pub(super) fn new<S>(
-        live: Arc<Live>,
+        live: Arc<LiveSubscription>,
         id: ConsumerId,
         outbox: Arc<Outbox>,
         informed: bool,
@@ -87,7 +87,7 @@ impl Fetch {
 
 /// The other half of a call: what the consumer says.
 struct Reader {
-    live: Arc<Live>,
+    live: Arc<LiveSubscription>,
     id: ConsumerId,
     outbox: Arc<Outbox>,
     informed: bool,
@@ -106,7 +106,7 @@ impl Reader {
             self.gone.cancelled().await;
             // An end that came from here does not wait for the consumer to hear of it.
             if !self.live.ended() {
-                tokio::time::sleep(LAST_REQUESTS).await;
+                tokio::time::sleep(LAST_REQUESTS_TIMEOUT).await;
             }
         };
         tokio::pin!(given_up);

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Longest wait for checkpoints when all subscriptions are looked at.
-const CHECKPOINTS_WITHIN: Duration = Duration::from_secs(1);
+const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One shard of a subscription against the end of the shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,7 +122,7 @@ impl Subscriptions {
 
     async fn all_stored(&self) -> Option<Stored> {
         let listed = futures::future::try_join(self.meta.list(CHECKPOINTS), self.meta.list(ACKNOWLEDGED));
-        let (checkpoints, acknowledged) = timeout(CHECKPOINTS_WITHIN, listed).await.ok()?.ok()?;
+        let (checkpoints, acknowledged) = timeout(CHECKPOINT_READ_TIMEOUT, listed).await.ok()?.ok()?;
         let checkpoints = checkpoints.iter().filter_map(|(key, value)| {
             let lsn = std::str::from_utf8(&value.value).ok()?.parse().ok()?;
             Some((Definition::parse_checkpoint(key)?, lsn))

@@ -7,12 +7,12 @@
 
 use super::ConsumerId;
 use super::ack_window::AckedAhead;
+use super::batch_cache::BatchCache;
 use super::definition::Definition;
 use super::delivery;
 use super::outbox::Outbox;
 use super::policy::{DeadLetter, Policy};
-use super::state::{Introduction, Progress, Rules, Start, State};
-use super::unpacked::UnpackedBatches;
+use super::state::{ConsumerSettings, Progress, Rules, Start, State};
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{Stream, Streams};
@@ -32,17 +32,17 @@ use tonic::Code;
 /// Acknowledgements are collected for this long before their checkpoint is written.
 const CHECKPOINT_DELAY: Duration = Duration::from_millis(100);
 /// Pause after a checkpoint that could not be written.
-const CHECKPOINT_RETRY: Duration = Duration::from_secs(1);
+const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Longest wait for a checkpoint somebody needs to be durable.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Live {
+pub(super) struct LiveSubscription {
     pub(super) definition: Arc<Definition>,
     pub(super) log: Arc<dyn LogStore>,
     meta: Arc<dyn MetaStore>,
     pub(super) streams: Arc<Streams>,
-    pub(super) unpacked: Arc<UnpackedBatches>,
+    pub(super) batch_cache: Arc<BatchCache>,
     state: Mutex<State>,
     /// Where records go that were delivered too often.
     dead_letter: Mutex<Option<DeadLetter>>,
@@ -57,12 +57,12 @@ pub(super) struct Live {
     ownership: Arc<Ownership>,
     claim: Claim,
     /// Held while checkpoints are written, so that they never go back.
-    writing: tokio::sync::Mutex<Writing>,
+    writing: tokio::sync::Mutex<CheckpointWrite>,
 }
 
 /// What became of the last checkpoints that were written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Writing {
+enum CheckpointWrite {
     Answered,
     /// They may be stored.
     Unanswered,
@@ -71,25 +71,25 @@ enum Writing {
 }
 
 /// What a subscription stands on.
-pub(super) struct Foundation {
+pub(super) struct LiveContext {
     pub(super) log: Arc<dyn LogStore>,
     pub(super) meta: Arc<dyn MetaStore>,
     pub(super) streams: Arc<Streams>,
     pub(super) ownership: Arc<Ownership>,
-    pub(super) unpacked: Arc<UnpackedBatches>,
+    pub(super) batch_cache: Arc<BatchCache>,
     pub(super) finished: Arc<Notify>,
 }
 
-impl Live {
+impl LiveSubscription {
     /// Continues a subscription from its checkpoints, which are read after it was claimed: no earlier owner can move
     /// them any more.
     pub(super) async fn start(
         definition: Arc<Definition>,
-        foundation: Foundation,
+        context: LiveContext,
         claim: Claim,
         stats: Arc<SubscriptionStats>,
     ) -> Result<Arc<Self>> {
-        let Foundation { log, meta, streams, ownership, unpacked, finished } = foundation;
+        let LiveContext { log, meta, streams, ownership, batch_cache, finished } = context;
         let stored = futures::future::try_join(
             read_checkpoints(&definition, &*meta),
             read_acknowledged(&definition, &*meta),
@@ -109,12 +109,12 @@ impl Live {
         };
         let state = State::new(rules, starts, Instant::now()).counted_by(stats.clone());
         let dead_letter = definition.policy.dead_letter.clone();
-        let live = Arc::new(Live {
+        let live = Arc::new(LiveSubscription {
             definition,
             log,
             meta,
             streams,
-            unpacked,
+            batch_cache,
             ownership,
             claim,
             state: Mutex::new(state),
@@ -124,7 +124,7 @@ impl Live {
             stop: CancellationToken::new(),
             finished,
             stats,
-            writing: tokio::sync::Mutex::new(Writing::Answered),
+            writing: tokio::sync::Mutex::new(CheckpointWrite::Answered),
         });
         background::spawn(live.clone().deliver());
         background::spawn(live.clone().write_checkpoints());
@@ -149,13 +149,13 @@ impl Live {
     ///
     /// # Errors
     /// [`Class::ConsumerExists`]; [`Class::SubscriptionInvalidError`] when this subscription is ending.
-    pub(super) fn attach(&self, introduction: Introduction) -> Result<(ConsumerId, Arc<Outbox>)> {
-        let name = introduction.name.clone();
+    pub(super) fn attach(&self, settings: ConsumerSettings) -> Result<(ConsumerId, Arc<Outbox>)> {
+        let name = settings.name.clone();
         let mut state = self.state();
         if state.ended().is_some() {
             return Err(ServerError::new(Class::SubscriptionInvalidError, self.definition.id.clone()));
         }
-        let attached = state.attach(introduction, Instant::now());
+        let attached = state.attach(settings, Instant::now());
         drop(state);
         let attached = attached.ok_or_else(|| ServerError::new(Class::ConsumerExists, name))?;
         self.wake.notify_one();
@@ -226,7 +226,7 @@ impl Live {
     /// or one that is being written may have been read by another node already.
     pub(super) fn checkpoints(&self) -> Option<Vec<(ShardId, Lsn)>> {
         let writing = self.writing.try_lock().ok()?;
-        (*writing == Writing::Answered && self.owned()).then(|| self.state().checkpoints())
+        (*writing == CheckpointWrite::Answered && self.owned()).then(|| self.state().checkpoints())
     }
 
     /// How far every shard is.
@@ -274,7 +274,7 @@ impl Live {
         self.stop.cancel();
     }
 
-    /// As [`Live::end`], but only if nobody is attached; false otherwise.
+    /// As [`LiveSubscription::end`], but only if nobody is attached; false otherwise.
     pub(super) fn end_if_idle(&self, reason: ServerError) -> bool {
         let mut state = self.state();
         if state.has_consumers() {
@@ -315,7 +315,7 @@ impl Live {
 
     /// Waits for a checkpoint being written and lets none follow.
     pub(super) async fn seal(&self) {
-        *self.writing.lock().await = Writing::Sealed;
+        *self.writing.lock().await = CheckpointWrite::Sealed;
     }
 
     async fn write_once(self: Arc<Self>, all: bool) -> Result<()> {
@@ -327,7 +327,7 @@ impl Live {
         if unsaved.is_empty() && unremembered.is_empty() {
             return Ok(());
         }
-        if *writing == Writing::Sealed {
+        if *writing == CheckpointWrite::Sealed {
             let ended = self.state().ended().cloned();
             return Err(ended.unwrap_or_else(|| moved(&self.definition.id)));
         }
@@ -337,11 +337,11 @@ impl Live {
             .map(|(shard, lsn)| (format!("{prefix}{shard}"), Bytes::from(lsn.to_string())))
             .collect();
         values.extend(self.definition.encode_acknowledged(&unremembered)?);
-        *writing = Writing::Unanswered;
+        *writing = CheckpointWrite::Unanswered;
         match self.ownership.write(&self.claim, &*self.meta, values).await {
-            Ok(()) => *writing = Writing::Answered,
+            Ok(()) => *writing = CheckpointWrite::Answered,
             Err(StoreError::Conflict { .. }) => {
-                *writing = Writing::Sealed;
+                *writing = CheckpointWrite::Sealed;
                 self.fenced();
                 return Err(moved(&self.definition.id));
             }
@@ -383,7 +383,7 @@ impl Live {
                 tracing::warn!(subscription = self.definition.id, %error, "checkpoint not written, trying again");
                 tokio::select! {
                     () = self.stop.cancelled() => return,
-                    () = tokio::time::sleep(CHECKPOINT_RETRY) => self.dirty.notify_one(),
+                    () = tokio::time::sleep(CHECKPOINT_RETRY_DELAY) => self.dirty.notify_one(),
                 }
             }
         }

@@ -3,8 +3,8 @@
 //! | file | what |
 //! | --- | --- |
 //! | `registry` | which subscriptions exist, and which run here |
-//! | `creating`, `removing` | how they come and go |
-//! | `finished` | those of a deleted stream, which end once they have delivered it |
+//! | `create`, `remove` | how they come and go |
+//! | `draining` | those of a deleted stream, which end once they have delivered it |
 //! | `serving` | one that this node serves: attach a consumer |
 //! | `entries` | all of them as this node knows them, following the store |
 //! | `definition` | what is stored about one |
@@ -13,47 +13,47 @@
 //! | `policy` | what one may ask for beyond the published protocol |
 //! | `state` | every decision about delivery, without I/O |
 //! | `shard` | how far one shard was read, delivered, acknowledged |
-//! | `ack_window`, `open_records` | what one shard has in flight |
+//! | `ack_window`, `unacked` | what one shard has in flight |
 //! | `attempt` | the stage of delivered records, and the number of their attempts |
 //! | `early_acks` | what was acknowledged before it was delivered |
 //! | `assignment` | which consumer owns which shard |
-//! | `share` | how much of the window each consumer can count on |
-//! | `agenda` | which shards have something to do |
+//! | `fair_share` | how much of the window each consumer can count on |
+//! | `ready_shards` | which shards have something to do |
 //! | `outbox` | messages on their way to one consumer |
 //! | `dispatch` | the task that delivers |
 //! | `delivery` | a stored batch, or a part of it, as a message |
-//! | `unpacked` | batches taken apart, kept while their parts go out |
+//! | `batch_cache` | batches taken apart, kept while their parts go out |
 //! | `dead_letter` | records delivered too often, as batches of another stream |
 //! | `fetch` | one consumer's call |
 
 mod ack_window;
-mod agenda;
 mod assignment;
 mod attempt;
-mod creating;
+mod batch_cache;
+mod create;
 mod dead_letter;
 mod definition;
 mod delivery;
 mod dispatch;
+mod draining;
 mod early_acks;
 mod entries;
+mod fair_share;
 mod fetch;
-mod finished;
 mod lag;
 mod live;
-mod open_records;
 mod outbox;
 mod policy;
+mod ready_shards;
 mod registry;
-mod removing;
+mod remove;
 mod seek;
 mod serving;
 mod shard;
-mod share;
 mod state;
-mod unpacked;
+mod unacked;
 
-pub use creating::NewSubscription;
+pub use create::NewSubscription;
 pub use definition::Definition;
 pub use fetch::{Caller, Fetch};
 pub use lag::{ShardLag, SubscriptionLag};

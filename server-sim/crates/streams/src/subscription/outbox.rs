@@ -19,7 +19,7 @@ const MAX_MESSAGES: usize = 64;
 /// No further message is added once this many bytes wait; one message may exceed it.
 const MAX_BYTES: usize = 2 << 20;
 /// A dispatcher reads for a consumer while so much of the node's memory for deliveries is free.
-const LEAST_MEMORY: usize = 1 << 20;
+const MIN_FREE_MEMORY: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -77,7 +77,7 @@ impl Outbox {
         let full = inner.queue.len() >= MAX_MESSAGES || inner.bytes >= MAX_BYTES;
         inner.wanted = full || inner.wanted && !inner.half_empty();
         // The first message may be larger than that; the next one then waits longer.
-        inner.short = self.memory.as_ref().is_some_and(|memory| !memory.has_room(LEAST_MEMORY));
+        inner.short = self.memory.as_ref().is_some_and(|memory| !memory.has_room(MIN_FREE_MEMORY));
         let allowed = self.allowed(&inner);
         let room = !inner.closed && !inner.wanted && !inner.short && allowed > 0;
         room.then(|| (allowed.min(MAX_MESSAGES - inner.queue.len()), MAX_BYTES - inner.bytes))

@@ -3,7 +3,7 @@
 use super::ack_window::AckedAhead;
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
-use super::live::{Live, read_acknowledged, read_checkpoints};
+use super::live::{LiveSubscription, read_acknowledged, read_checkpoints};
 use super::registry::{Subscriptions, in_task};
 use crate::error::{Class, Result, ServerError};
 use hstream_cluster::ownership::Claim;
@@ -27,15 +27,15 @@ pub enum Position {
 
 /// Where one shard continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct ShardPosition {
     first: Lsn,
     /// Records from there on that are not to be delivered.
     acked: AckedAhead,
 }
 
-impl Place {
+impl ShardPosition {
     fn at(first: Lsn) -> Self {
-        Place { first, acked: Vec::new() }
+        ShardPosition { first, acked: Vec::new() }
     }
 
     /// The first record to deliver.
@@ -83,7 +83,7 @@ impl Subscriptions {
         }
         let live = live.filter(|live| live.owned());
         // Before anybody is sent away, see that the position makes sense.
-        self.places(&definition, position).await?;
+        self.positions(&definition, position).await?;
         if let Some(live) = &live {
             let moved = || {
                 let text = format!("subscription {id} was moved to another position; attach again");
@@ -100,10 +100,10 @@ impl Subscriptions {
             // Nothing can be written for it any more, whatever fails below.
             *entry.phase() = Phase::Idle;
         }
-        let places = self.places(&definition, position).await?;
-        let start = places.iter().map(|(&shard, place)| (shard, place.first)).collect();
+        let positions = self.positions(&definition, position).await?;
+        let start = positions.iter().map(|(&shard, place)| (shard, place.first)).collect();
         let moved = Definition { incarnation: rand::random(), start, ..(*definition).clone() };
-        let acked: Vec<(ShardId, AckedAhead)> = places
+        let acked: Vec<(ShardId, AckedAhead)> = positions
             .iter()
             .filter(|(_, place)| !place.acked.is_empty())
             .map(|(&shard, place)| (shard, place.acked.clone()))
@@ -113,11 +113,15 @@ impl Subscriptions {
         let outcome = entry.redefine(moved, &acked, &*self.meta, &self.ownership, claim).await;
         *entry.phase() = Phase::Idle;
         outcome?;
-        Live::forget_checkpoints(&definition, &*self.meta).await;
-        Ok(places.iter().map(|(&shard, place)| place.record(shard)).collect())
+        LiveSubscription::forget_checkpoints(&definition, &*self.meta).await;
+        Ok(positions.iter().map(|(&shard, place)| place.record(shard)).collect())
     }
 
-    async fn places(&self, definition: &Definition, position: Position) -> Result<BTreeMap<ShardId, Place>> {
+    async fn positions(
+        &self,
+        definition: &Definition,
+        position: Position,
+    ) -> Result<BTreeMap<ShardId, ShardPosition>> {
         if let Position::Record(id) = position
             && !definition.start.contains_key(&id.shard_id)
         {
@@ -132,46 +136,48 @@ impl Subscriptions {
         if !matches!(position, Position::Time(_)) {
             self.log.catch_up(&definition.start.keys().copied().collect::<Vec<_>>()).await?;
         }
-        let mut places = BTreeMap::new();
+        let mut positions = BTreeMap::new();
         for (&shard, &first) in &definition.start {
             let at = match position {
-                Position::Earliest => self.log.trim_point(shard).map(Place::at),
-                Position::Latest => self.log.tail(shard).map(|tail| Place::at(tail.saturating_add(1))),
-                Position::Time(ms) => self.log.find_time(shard, ms).await.map(Place::at),
-                Position::Record(id) if id.shard_id == shard => self.place_of(id).await,
+                Position::Earliest => self.log.trim_point(shard).map(ShardPosition::at),
+                Position::Latest => {
+                    self.log.tail(shard).map(|tail| ShardPosition::at(tail.saturating_add(1)))
+                }
+                Position::Time(ms) => self.log.find_time(shard, ms).await.map(ShardPosition::at),
+                Position::Record(id) if id.shard_id == shard => self.position_of(id).await,
                 Position::Record(_) => {
                     let checkpoint = checkpoints.get(&shard);
                     let first = checkpoint.map_or(first, |done| first.max(done.saturating_add(1)));
                     let mut acked = acknowledged.remove(&shard).unwrap_or_default();
                     acked.retain(|(lsn, _)| *lsn >= first);
-                    Ok(Place { first, acked })
+                    Ok(ShardPosition { first, acked })
                 }
             };
             match at {
-                Ok(at) => places.insert(shard, at),
+                Ok(at) => positions.insert(shard, at),
                 // Deleted with its stream; it delivers nothing wherever it starts.
-                Err(StoreError::ShardNotFound(_)) => places.insert(shard, Place::at(first)),
+                Err(StoreError::ShardNotFound(_)) => positions.insert(shard, ShardPosition::at(first)),
                 Err(error) => return Err(error.into()),
             };
         }
-        Ok(places)
+        Ok(positions)
     }
 
     /// The place of a record, or of the first one behind it that is stored.
-    async fn place_of(&self, id: RecordId) -> Result<Place, StoreError> {
+    async fn position_of(&self, id: RecordId) -> Result<ShardPosition, StoreError> {
         let end = self.log.tail(id.shard_id)?.saturating_add(1);
         // Nothing is known of what is to come: who waits for that would miss what comes before.
         let first = id.batch_id.clamp(1, end);
         if id.batch_index == 0 || first != id.batch_id || first == end {
-            return Ok(Place::at(first));
+            return Ok(ShardPosition::at(first));
         }
         let chunk = self.log.read(id.shard_id, first, ReadLimits { max_batches: 1, max_bytes: 0 }).await?;
         Ok(match chunk.batches.first().filter(|batch| batch.lsn == first) {
             Some(batch) if id.batch_index < batch.records => {
-                Place { first, acked: vec![(first, 0..id.batch_index)] }
+                ShardPosition { first, acked: vec![(first, 0..id.batch_index)] }
             }
-            Some(_) => Place::at(first.saturating_add(1)),
-            None => Place::at(first),
+            Some(_) => ShardPosition::at(first.saturating_add(1)),
+            None => ShardPosition::at(first),
         })
     }
 }

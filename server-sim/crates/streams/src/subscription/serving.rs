@@ -1,8 +1,8 @@
 //! Subscriptions that this node serves, and why it does not serve others.
 
 use super::fetch::{Caller, Fetch};
-use super::live::Live;
-use super::state::Introduction;
+use super::live::LiveSubscription;
+use super::state::ConsumerSettings;
 use crate::error::{Class, Result, ServerError};
 use futures::Stream;
 use hstream_cluster::NodeId;
@@ -55,7 +55,7 @@ impl From<NotServed> for ServerError {
 
 /// A subscription that this node serves.
 #[derive(Debug)]
-pub struct Serving(pub(super) Arc<Live>);
+pub struct Serving(pub(super) Arc<LiveSubscription>);
 
 impl Serving {
     /// Attaches the consumer that `first` names; the rest of `requests` are its acknowledgements.
@@ -83,7 +83,7 @@ impl Serving {
         // After a reconnect a client may begin with what it could not acknowledge before; nothing of that is to go to it again.
         live.ack(&first.ack_ids, incarnation.is_some());
         let name = first.consumer_name.clone();
-        let (consumer, outbox) = live.attach(Introduction {
+        let (consumer, outbox) = live.attach(ConsumerSettings {
             name,
             uri,
             user_agent,
@@ -109,7 +109,11 @@ impl Serving {
     }
 }
 
-fn check_incarnation(live: &Live, first: &StreamingFetchRequest, known: Option<u64>) -> Result<()> {
+fn check_incarnation(
+    live: &LiveSubscription,
+    first: &StreamingFetchRequest,
+    known: Option<u64>,
+) -> Result<()> {
     if known.is_none_or(|known| known == live.incarnation()) {
         return Ok(());
     }

@@ -11,13 +11,13 @@ mod state;
 use super::EmbeddedOptions;
 use super::segment_id::SegmentId;
 use super::segment_index;
-use super::segments::{Segment, SegmentUse, Segments, UNFINISHED};
+use super::segments::{Segment, SegmentUse, Segments, TEMP_SUFFIX};
 use super::shard::Shard;
 use super::writer::{create_segment, empty_snapshot};
 use crate::disk::Disk;
 use crate::{Result, ShardId, StoreError};
 use scan::{End, Scan};
-use state::State;
+use state::RecoveryState;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -151,7 +151,7 @@ impl Files {
         for name in names {
             let orphan = SegmentId::parse_index(&name).is_some_and(|id| !files.segments.contains(&id));
             let unfinished =
-                name.strip_suffix(UNFINISHED).is_some_and(|name| SegmentId::parse(name).is_some());
+                name.strip_suffix(TEMP_SUFFIX).is_some_and(|name| SegmentId::parse(name).is_some());
             if orphan || unfinished {
                 files.leftovers.push(name);
             }
@@ -173,9 +173,9 @@ impl Files {
 
 /// What was read.
 struct Read {
-    state: State,
+    state: RecoveryState,
     /// The last segment.
-    last: Option<Last>,
+    last: Option<LastSegment>,
     /// The one before it and where it could be continued, should the last one be no more than a beginning.
     previous: Option<(Segment, u64)>,
     /// Slots of segments whose index was good.
@@ -185,16 +185,16 @@ struct Read {
 }
 
 /// The last segment of the log.
-struct Last {
+struct LastSegment {
     segment: Segment,
     bytes: Vec<u8>,
     end: End,
 }
 
-impl Last {
+impl LastSegment {
     /// Ends the segment behind its last whole write; returns it and where to continue.
     fn settle(self, disk: &dyn Disk) -> io::Result<(Segment, u64)> {
-        let Last { segment, bytes, end } = self;
+        let LastSegment { segment, bytes, end } = self;
         if !segment.id.is_compacted() {
             // What a crashed process wrote may be in memory only, whatever a sync now says: write it again.
             let rewrite = bytes.get(end.rewrite_from..end.len).unwrap_or_default();
@@ -251,7 +251,7 @@ impl Reader<'_> {
     }
 
     fn nothing(&self) -> Read {
-        let state = State::new(&self.options.producers);
+        let state = RecoveryState::new(&self.options.producers);
         Read { state, last: None, previous: None, indexed: Vec::new(), verified: Vec::new() }
     }
 
@@ -263,7 +263,7 @@ impl Reader<'_> {
         let end = scan.run(&mut read.state);
         read.verified.push(known.slot);
         if last {
-            read.last = Some(Last { segment, bytes, end });
+            read.last = Some(LastSegment { segment, bytes, end });
         } else {
             let len = continued_at(&segment, &end);
             read.previous = Some((segment, len));

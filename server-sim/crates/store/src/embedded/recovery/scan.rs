@@ -10,7 +10,7 @@ use super::super::frame::{HEADER_LEN, Header, Kind, find_header};
 use super::super::segment_index::ShardEntries;
 use super::super::segments::Segment;
 use super::super::snapshot::{ShardSnapshot, decode_snapshot};
-use super::state::State;
+use super::state::RecoveryState;
 use std::collections::BTreeMap;
 
 /// A segment in memory.
@@ -41,7 +41,7 @@ enum Step {
 
 impl Scan<'_> {
     /// Takes all frames into `state`.
-    pub fn run(&self, state: &mut State) -> End {
+    pub fn run(&self, state: &mut RecoveryState) -> End {
         let name = self.segment.id.name();
         // Older segments gone, this one is where shards come from.
         let mut start_len = state.start_len();
@@ -53,7 +53,7 @@ impl Scan<'_> {
             if let Step::Frame(header, next) = step {
                 state.frames += 1;
                 let body = self.bytes.get(at + HEADER_LEN..next);
-                state.apply(&header, body, self.segment.place(at as u32), self.segment.slot);
+                state.apply(&header, body, self.segment.position(at as u32), self.segment.slot);
                 let closing = header.kind.is_snapshot() && header.group_start > 0;
                 if header.kind.is_snapshot() && !closing {
                     // Twice the same; what went before may have been longer.
@@ -104,7 +104,7 @@ impl Scan<'_> {
             });
             let mut unknown = at;
             if let Step::BadBody(header, next) = step {
-                state.apply(&header, None, self.segment.place(at as u32), self.segment.slot);
+                state.apply(&header, None, self.segment.position(at as u32), self.segment.slot);
                 unknown = next;
             }
             // Nothing but shard state stands before the end of the first write.
@@ -149,8 +149,8 @@ impl Scan<'_> {
     }
 
     fn step(&self, at: usize) -> Step {
-        let place = self.segment.place(at as u32);
-        let Some(header) = self.bytes.get(at..).and_then(|rest| Header::decode(rest, place)) else {
+        let position = self.segment.position(at as u32);
+        let Some(header) = self.bytes.get(at..).and_then(|rest| Header::decode(rest, position)) else {
             return Step::BadHeader;
         };
         let next = at + HEADER_LEN + header.body_len as usize;
@@ -165,18 +165,18 @@ impl Scan<'_> {
         if let Step::BadBody(_, next) = damaged
             && let Ok(offset) = u32::try_from(*next)
             && let Some(header) =
-                self.bytes.get(*next..).and_then(|rest| Header::decode(rest, self.segment.place(offset)))
+                self.bytes.get(*next..).and_then(|rest| Header::decode(rest, self.segment.position(offset)))
         {
             return Some((offset, header));
         }
-        find_header(self.bytes, at + 1, self.segment.place(0))
+        find_header(self.bytes, at + 1, self.segment.position(0))
     }
 
     /// Start of the newest write of which a header behind `at` is intact.
     fn newest_write(&self, at: usize) -> usize {
         let mut newest = 0;
         let mut from = at + 1;
-        while let Some((offset, header)) = find_header(self.bytes, from, self.segment.place(0)) {
+        while let Some((offset, header)) = find_header(self.bytes, from, self.segment.position(0)) {
             newest = newest.max(header.group_start as usize);
             let next = offset as usize + HEADER_LEN + header.body_len as usize;
             from = if next <= self.bytes.len() { next } else { offset as usize + 1 };

@@ -1,7 +1,7 @@
 //! The state of all shards as far as the log was read.
 
 use super::super::entry::Entry;
-use super::super::frame::{Header, Kind, Place};
+use super::super::frame::{FramePosition, Header, Kind};
 use super::super::segment_index::ShardEntries;
 use super::super::segments::Segments;
 use super::super::shard::Shard;
@@ -16,9 +16,9 @@ use std::sync::Arc;
 
 /// What frames add up to.
 #[derive(Debug, Default)]
-pub struct State {
+pub struct RecoveryState {
     limits: ProducerLimits,
-    shards: BTreeMap<ShardId, Found>,
+    shards: BTreeMap<ShardId, RecoveredShard>,
     deleted: HashSet<ShardId>,
     /// How many batches fit into each stretch whose frames cannot be told, in log order.
     holes: Vec<u64>,
@@ -35,7 +35,7 @@ pub struct State {
 }
 
 #[derive(Debug)]
-struct Found {
+struct RecoveredShard {
     shard: ShardSnapshot,
     index: VecDeque<Entry>,
     /// LSN of the last batch in the log, whether it can be read or not.
@@ -44,12 +44,12 @@ struct Found {
     settled: usize,
 }
 
-impl Found {
-    fn new(spec: ShardSpec, settled: usize) -> Found {
+impl RecoveredShard {
+    fn new(spec: ShardSpec, settled: usize) -> RecoveredShard {
         let nothing = FIRST_LSN - 1;
         let producers = ProducerTable::default();
         let shard = ShardSnapshot { spec, trimmed: nothing, tail: nothing, time_ms: 0, producers };
-        Found { shard, index: VecDeque::new(), seen: nothing, settled }
+        RecoveredShard { shard, index: VecDeque::new(), seen: nothing, settled }
     }
 
     fn trim(&mut self, up_to: Lsn) {
@@ -73,7 +73,7 @@ impl Found {
         (lost, next)
     }
 
-    /// The last of the batches that [`Found::lost`] counts.
+    /// The last of the batches that [`RecoveredShard::lost`] counts.
     fn last_lost(&self) -> Lsn {
         let mut last = self.shard.tail;
         for entry in self.index.iter().rev() {
@@ -86,17 +86,17 @@ impl Found {
     }
 }
 
-impl State {
+impl RecoveryState {
     /// Nothing read yet.
-    pub fn new(limits: &ProducerLimits) -> State {
-        State { limits: *limits, ..State::default() }
+    pub fn new(limits: &ProducerLimits) -> RecoveryState {
+        RecoveryState { limits: *limits, ..RecoveryState::default() }
     }
 
     /// Takes in an intact frame, or a batch of which only the header is intact.
-    pub fn apply(&mut self, header: &Header, body: Option<&[u8]>, place: Place, slot: u32) {
+    pub fn apply(&mut self, header: &Header, body: Option<&[u8]>, position: FramePosition, slot: u32) {
         let decoded = match (header.kind, body) {
             (Kind::Batch, body) => {
-                self.apply_batch(header, body.is_some(), place, slot);
+                self.apply_batch(header, body.is_some(), position, slot);
                 true
             }
             (Kind::Trim, _) => {
@@ -114,20 +114,20 @@ impl State {
         };
         if !decoded {
             tracing::error!(
-                segment = place.segment, offset = place.offset, kind = ?header.kind,
+                segment = position.segment, offset = position.offset, kind = ?header.kind,
                 "a change of shards in the log cannot be read; it may have been undone by this"
             );
         }
     }
 
-    fn apply_batch(&mut self, header: &Header, intact: bool, place: Place, slot: u32) {
+    fn apply_batch(&mut self, header: &Header, intact: bool, position: FramePosition, slot: u32) {
         if self.deleted.contains(&header.shard) {
             return;
         }
         let settled = self.holes.len();
         let found = self.shards.entry(header.shard).or_insert_with(|| {
             tracing::error!(shard = header.shard, "the creation of a shard is lost; it is kept for ever");
-            Found::new(ShardSpec { shard: header.shard, retention_secs: 0, replicas: 1 }, settled)
+            RecoveredShard::new(ShardSpec { shard: header.shard, retention_secs: 0, replicas: 1 }, settled)
         });
         let shard = &mut found.shard;
         // The tail may be ahead: a compacted segment begins with the state at its end.
@@ -144,7 +144,7 @@ impl State {
                 lsn: header.lsn,
                 time_ms: header.time_ms,
                 segment: slot,
-                offset: place.offset,
+                offset: position.offset,
                 body_len: header.body_len,
                 records: header.records,
             });
@@ -172,7 +172,7 @@ impl State {
         let settled = self.holes.len();
         for spec in specs {
             self.deleted.remove(&spec.shard);
-            self.shards.entry(spec.shard).or_insert_with(|| Found::new(spec, settled));
+            self.shards.entry(spec.shard).or_insert_with(|| RecoveredShard::new(spec, settled));
         }
     }
 
@@ -192,7 +192,8 @@ impl State {
         self.apply_delete(gone);
         for snapshot in snapshots {
             let id = snapshot.spec.shard;
-            let found = self.shards.entry(id).or_insert_with(|| Found::new(snapshot.spec.clone(), settled));
+            let found =
+                self.shards.entry(id).or_insert_with(|| RecoveredShard::new(snapshot.spec.clone(), settled));
             found.settled = settled;
             // Of what was written last: times may step back.
             let (tail, time_ms) = if snapshot.tail >= found.shard.tail {

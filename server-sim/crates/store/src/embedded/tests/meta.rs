@@ -1,7 +1,7 @@
 //! Metadata: versions, durability, damage.
 
 use super::*;
-use crate::{Expect, Guard, MetaChange, MetaStore, Seen};
+use crate::{Expect, Guard, MetaChange, MetaStore, WatchEvent};
 
 fn value(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -156,8 +156,8 @@ async fn damaged_values_are_never_served() {
     assert!(damages > 0);
 }
 
-fn change(key: &str, text: Option<&str>, version: u64) -> Option<Seen> {
-    Some(Seen::Change(MetaChange { key: key.into(), value: text.map(value), version }))
+fn change(key: &str, text: Option<&str>, version: u64) -> Option<WatchEvent> {
+    Some(WatchEvent::Change(MetaChange { key: key.into(), value: text.map(value), version }))
 }
 
 #[tokio::test]
@@ -173,7 +173,7 @@ async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_version
     meta.delete("a/absent", Expect::Any).await.unwrap();
     let last = meta.put("a/1", value("z"), Expect::Absent).await.unwrap();
     assert_eq!(watch.try_next(), change("a/1", Some("x"), first));
-    let Some(Seen::Change(deleted)) = watch.try_next() else { panic!("no deletion") };
+    let Some(WatchEvent::Change(deleted)) = watch.try_next() else { panic!("no deletion") };
     assert_eq!((deleted.key.as_str(), &deleted.value), ("a/1", &None));
     assert!(first < deleted.version && deleted.version < last, "{deleted:?}");
     assert_eq!(watch.next().await, change("a/1", Some("z"), last));
@@ -199,10 +199,12 @@ async fn a_change_is_in_every_watch_before_its_write_is_answered() {
             .unwrap()
             .unwrap();
         for watch in &mut watches {
-            assert!(watch.has_news());
-            assert!(matches!(watch.try_next(), Some(Seen::Change(change)) if change.key == format!("k/{n}")));
+            assert!(watch.has_pending());
+            assert!(
+                matches!(watch.try_next(), Some(WatchEvent::Change(change)) if change.key == format!("k/{n}"))
+            );
             assert_eq!(watch.try_next(), None);
-            assert!(!watch.has_news());
+            assert!(!watch.has_pending());
         }
     }
 }
@@ -229,9 +231,9 @@ async fn a_watch_that_lagged_says_so_and_shows_what_is_left() {
     let many = (0..3000).map(|n| (format!("k/{n}"), value("v"))).collect();
     meta.put_many(many, None).await.unwrap();
     let last = meta.put("k/last", value("v"), Expect::Any).await.unwrap();
-    assert_eq!(watch.next().await, Some(Seen::Missed));
+    assert_eq!(watch.next().await, Some(WatchEvent::Missed));
     let mut seen = Vec::new();
-    while let Some(Seen::Change(change)) = watch.try_next() {
+    while let Some(WatchEvent::Change(change)) = watch.try_next() {
         seen.push(change);
     }
     assert!(seen.windows(2).all(|pair| pair[0].version < pair[1].version));
@@ -239,7 +241,7 @@ async fn a_watch_that_lagged_says_so_and_shows_what_is_left() {
     // What is written elsewhere is no reason to lag.
     assert_eq!(others.try_next(), None);
     meta.put("other/1", value("v"), Expect::Any).await.unwrap();
-    assert!(matches!(others.try_next(), Some(Seen::Change(_))));
+    assert!(matches!(others.try_next(), Some(WatchEvent::Change(_))));
 }
 
 #[tokio::test]
@@ -267,7 +269,7 @@ async fn values_written_under_a_guard_are_written_together_or_not_at_all() {
     }
     assert_eq!(value_of(&meta, "a").await, Some(value("2")));
     assert_eq!(watch.try_next(), change("owner", Some("you"), other));
-    assert!(matches!(watch.try_next(), Some(Seen::Change(MetaChange { value: None, .. }))));
+    assert!(matches!(watch.try_next(), Some(WatchEvent::Change(MetaChange { value: None, .. }))));
     assert_eq!(watch.try_next(), None);
 }
 

@@ -12,7 +12,7 @@ pub(super) use reports::count;
 
 use super::ConsumerId;
 use super::attempt::{Attempts, Stage};
-use super::open_records::OpenRecords;
+use super::unacked::UnackedRecords;
 use hstream_store::Lsn;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::{Range, RangeInclusive};
@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Slots and queued deadlines that may be stale without being cleared away, on top of as many as are not.
-const STALE: usize = 64;
+const STALE_SLACK: usize = 64;
 
 /// Records that share a deadline and their attempts, named by the first of them: a whole batch, or a part of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -74,7 +74,7 @@ impl Slot {
 
 /// What one consumer has.
 #[derive(Debug, Default)]
-struct Held {
+struct ConsumerLoad {
     parts: usize,
     records: u64,
 }
@@ -87,13 +87,13 @@ pub(super) struct AckWindow {
     /// Slots that are done.
     done: usize,
     /// Open records of the parts of which some are acknowledged, counted from the first of the part.
-    partly: HashMap<Part, OpenRecords>,
+    partly: HashMap<Part, UnackedRecords>,
     /// Deadlines in order; one that is not its slot's (any more) is stale.
     queue: VecDeque<(Tick, Part)>,
     /// Deadlines earlier than one given before them. Never stale.
     aside: BTreeSet<(Tick, Part)>,
     /// By the consumer that got a part last.
-    held: HashMap<ConsumerId, Held>,
+    held: HashMap<ConsumerId, ConsumerLoad>,
     /// Last LSN delivered completely, or skipped.
     position: Lsn,
     unacked: u64,
@@ -178,7 +178,7 @@ impl AckWindow {
         }
         let index = index - slot.first;
         if slot.records > 1 {
-            let partly = self.partly.entry(slot.part()).or_insert_with(|| OpenRecords::all(slot.records));
+            let partly = self.partly.entry(slot.part()).or_insert_with(|| UnackedRecords::all(slot.records));
             if !partly.close(index, slot.records, slot.open) {
                 return None;
             }
@@ -186,7 +186,7 @@ impl AckWindow {
         slot.open -= 1;
         self.unacked -= 1;
         let (holder, done) = (slot.holder, slot.open == 0);
-        self.let_go(holder, done, 1);
+        self.release(holder, done, 1);
         if done {
             self.finish(at);
         }
@@ -216,7 +216,7 @@ impl AckWindow {
         let slot = self.slots.get_mut(at)?;
         let (holder, open) = (slot.holder, std::mem::take(&mut slot.open));
         self.unacked -= u64::from(open);
-        self.let_go(holder, true, open);
+        self.release(holder, true, open);
         self.finish(at);
         Some((holder, open))
     }
@@ -310,7 +310,7 @@ impl AckWindow {
         slot.message = to.message;
         slot.attempts = slot.attempts.sent(to.reports);
         let open = slot.open;
-        self.let_go(from, true, open);
+        self.release(from, true, open);
         self.take_hold(to.consumer, open);
         Some((from, open))
     }
@@ -363,7 +363,7 @@ impl AckWindow {
             return;
         }
         self.queue.push_back((deadline, part));
-        if self.queue.len() > 2 * self.parts() + STALE {
+        if self.queue.len() > 2 * self.parts() + STALE_SLACK {
             let mut queue = std::mem::take(&mut self.queue);
             queue.retain(|entry| self.is_current(entry));
             self.queue = queue;
@@ -399,14 +399,14 @@ impl AckWindow {
         if self.slots.is_empty() {
             // Whatever is queued is stale, and what a burst needed is given back.
             self.queue.clear();
-            self.queue.shrink_to(STALE);
-            self.slots.shrink_to(STALE);
-            self.partly.shrink_to(STALE);
+            self.queue.shrink_to(STALE_SLACK);
+            self.slots.shrink_to(STALE_SLACK);
+            self.partly.shrink_to(STALE_SLACK);
         }
         // The next part in flight keeps its own `before`: everything between the two is done.
-        if self.done > self.parts() + STALE {
+        if self.done > self.parts() + STALE_SLACK {
             self.slots.retain(|slot| slot.open > 0);
-            self.slots.shrink_to(2 * self.slots.len() + STALE);
+            self.slots.shrink_to(2 * self.slots.len() + STALE_SLACK);
             self.done = 0;
         }
     }
@@ -417,7 +417,7 @@ impl AckWindow {
         held.records += u64::from(records);
     }
 
-    fn let_go(&mut self, consumer: ConsumerId, part: bool, records: u32) {
+    fn release(&mut self, consumer: ConsumerId, part: bool, records: u32) {
         if let Some(held) = self.held.get_mut(&consumer) {
             held.parts -= usize::from(part);
             held.records -= u64::from(records);

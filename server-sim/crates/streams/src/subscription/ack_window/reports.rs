@@ -3,7 +3,7 @@
 use super::{AckWindow, Part, Slot};
 use crate::subscription::ConsumerId;
 use crate::subscription::attempt::{Attempts, Departure, Stage};
-use crate::subscription::open_records::OpenRecords;
+use crate::subscription::unacked::UnackedRecords;
 use hstreamdb_proto::id_runs::Run;
 use std::ops::Range;
 use tokio::time::Instant;
@@ -62,7 +62,7 @@ impl AckWindow {
         if from != consumer {
             // It came in an earlier call, so it does not wait in the outbox of this one.
             slot.message = u64::MAX;
-            self.let_go(from, true, open);
+            self.release(from, true, open);
             self.take_hold(consumer, open);
         }
         Some((from, open))
@@ -142,7 +142,7 @@ impl AckWindow {
             let slot = Slot { first, records: end - first, open: count(open), ..whole };
             if slot.open < slot.records {
                 let ranges = open.iter().map(|open| (open.start - first, open.end - first));
-                self.partly.insert(slot.part(), OpenRecords::Ranges(ranges.collect()));
+                self.partly.insert(slot.part(), UnackedRecords::Ranges(ranges.collect()));
             }
             self.aside.insert((slot.deadline, slot.part()));
             self.slots.push_back(slot);

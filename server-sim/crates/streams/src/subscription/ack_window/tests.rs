@@ -131,7 +131,7 @@ fn a_slot_stays_small_and_a_drained_window_gives_its_memory_back() {
         assert!(acked(&mut window, lsn, 0));
     }
     assert_eq!((window.committed(), window.next_deadline()), (100_000, None));
-    assert!(window.slots.capacity() <= 2 * STALE && window.queue.capacity() <= 2 * STALE);
+    assert!(window.slots.capacity() <= 2 * STALE_SLACK && window.queue.capacity() <= 2 * STALE_SLACK);
 }
 
 #[test]

@@ -3,20 +3,20 @@
 //! Definitions stand in the [`MetaStore`], and every node follows them. What changes several things runs in a task of its
 //! own, so that a caller who goes away cannot leave them apart.
 
+use super::batch_cache::BatchCache;
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition};
 use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
-use super::live::{Foundation, Live, read_checkpoints};
+use super::live::{LiveContext, LiveSubscription, read_checkpoints};
 use super::policy::{Policy, PolicyChange};
 use super::serving::{Claiming, NotServed, Serving};
-use super::unpacked::UnpackedBatches;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{StreamId, Streams};
 use async_trait::async_trait;
 use futures::Stream;
 use hstream_cluster::ownership::{Claim, ClaimError, Keeper, Kind, Ownership};
-use hstream_store::{Expect, Follower, LogStore, Lsn, MetaStore, ShardId, View, background};
+use hstream_store::{Expect, LogStore, Lsn, MetaMirror, MetaStore, MirrorGuard, ShardId, background};
 use hstreamdb_proto::api::{Consumer, StreamingFetchRequest};
 use std::collections::HashSet;
 use std::future::Future;
@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 
 /// Longest wait for checkpoints that only the store can tell. Consumers ask for them to learn whether this node is alive, and
 /// take longer silence for its end.
-const CHECKPOINTS_WITHIN: Duration = Duration::from_secs(2);
+const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Every subscription of this store.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ pub struct Subscriptions {
     pub(super) meta: Arc<dyn MetaStore>,
     pub(super) streams: Arc<Streams>,
     pub(super) ownership: Arc<Ownership>,
-    pub(super) entries: Arc<Follower<Entries>>,
-    unpacked: Arc<UnpackedBatches>,
+    pub(super) entries: Arc<MetaMirror<Entries>>,
+    batch_cache: Arc<BatchCache>,
     closed: AtomicBool,
     /// One that reads a deleted stream may have nothing left to deliver.
     pub(super) finished: Arc<Notify>,
@@ -58,7 +58,7 @@ impl Subscriptions {
         // Before the definitions: a definition is written before its checkpoints.
         let checkpoints = meta.list(CHECKPOINTS).await?;
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
-        let entries = Follower::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
+        let entries = MetaMirror::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
         let incarnations: HashSet<u64> =
             entries.read().iter().map(|entry| entry.definition().incarnation).collect();
         let of_none = |key: &str| {
@@ -93,7 +93,7 @@ impl Subscriptions {
             streams,
             ownership,
             entries,
-            unpacked: Arc::default(),
+            batch_cache: Arc::default(),
             closed: AtomicBool::new(false),
             finished: Arc::default(),
         };
@@ -115,7 +115,7 @@ impl Subscriptions {
         }
     }
 
-    fn read(&self) -> View<'_, Entries> {
+    fn read(&self) -> MirrorGuard<'_, Entries> {
         self.entries.read()
     }
 
@@ -143,7 +143,7 @@ impl Subscriptions {
     /// # Errors
     /// What the store reports: then it is not known.
     pub async fn is_read(&self, stream: StreamId) -> Result<bool> {
-        self.entries.fresh().await?;
+        self.entries.catch_up().await?;
         Ok(self.read().is_read(stream))
     }
 
@@ -184,7 +184,8 @@ impl Subscriptions {
             return Ok(checkpoints);
         }
         let definition = entry.definition();
-        let stored = tokio::time::timeout(CHECKPOINTS_WITHIN, read_checkpoints(&definition, &*self.meta));
+        let stored =
+            tokio::time::timeout(CHECKPOINT_READ_TIMEOUT, read_checkpoints(&definition, &*self.meta));
         let stored = stored.await.unwrap_or_else(|_| {
             let text = format!("the store does not tell the checkpoints of subscription {id} now; try again");
             Err(ServerError::new(Class::ServerNotAvailable, text))
@@ -258,7 +259,7 @@ impl Subscriptions {
     pub(super) async fn to_change(&self, id: &str) -> Result<(Arc<Entry>, Claim)> {
         self.find(id).await?;
         let claim = self.claim(id, Claiming::IfPlacedHere).await?;
-        self.entries.fresh().await?;
+        self.entries.catch_up().await?;
         Ok((self.entry(id)?, claim))
     }
 
@@ -292,7 +293,7 @@ impl Subscriptions {
     }
 
     /// The running subscription, started if need be.
-    async fn start(&self, entry: &Arc<Entry>, claim: Claim) -> Result<Arc<Live>> {
+    async fn start(&self, entry: &Arc<Entry>, claim: Claim) -> Result<Arc<LiveSubscription>> {
         let _turn = entry.turn.lock().await;
         if self.is_closed() {
             return Err(stopping());
@@ -320,20 +321,20 @@ impl Subscriptions {
         // What was written from here without an answer, checkpoints or a move, has come or never will.
         self.ownership.settle(&claim).await?;
         // Whoever served it before may have moved or deleted it.
-        self.entries.fresh().await?;
+        self.entries.catch_up().await?;
         let definition = entry.definition();
         if !self.read().get(&definition.id).is_some_and(|now| Arc::ptr_eq(now, entry)) {
             return Err(ServerError::new(Class::SubscriptionInvalidError, definition.id.clone()));
         }
-        let foundation = Foundation {
+        let context = LiveContext {
             log: self.log.clone(),
             meta: self.meta.clone(),
             streams: self.streams.clone(),
             ownership: self.ownership.clone(),
-            unpacked: self.unpacked.clone(),
+            batch_cache: self.batch_cache.clone(),
             finished: self.finished.clone(),
         };
-        let live = Live::start(definition, foundation, claim, entry.stats.clone()).await?;
+        let live = LiveSubscription::start(definition, context, claim, entry.stats.clone()).await?;
         entry.run(live.clone());
         Ok(live)
     }

@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 /// How long new records of a shard that was taken over wait for those that its former owner has: long enough for one that
 /// works to finish and acknowledge, too short to matter if it never does.
-pub(super) const HANDOVER: Duration = Duration::from_secs(1);
+pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A consumer as it introduces itself.
 #[derive(Debug, Clone, Default)]
-pub(in crate::subscription) struct Introduction {
+pub(in crate::subscription) struct ConsumerSettings {
     pub(in crate::subscription) name: String,
     pub(in crate::subscription) uri: String,
     pub(in crate::subscription) user_agent: String,
@@ -38,7 +38,7 @@ pub(in crate::subscription) struct Introduction {
 
 #[derive(Debug)]
 pub(super) struct Attached {
-    pub(super) introduction: Introduction,
+    pub(super) settings: ConsumerSettings,
     pub(super) outbox: Arc<Outbox>,
     /// The shard whose next batch waits until a part of it is worth sending, and since when. The consumer's other shards
     /// wait behind it, or their smaller batches would take all that becomes free.
@@ -56,13 +56,12 @@ impl State {
     /// not seen end, is over by that: no client reads it any more.
     pub(in crate::subscription) fn attach(
         &mut self,
-        introduction: Introduction,
+        settings: ConsumerSettings,
         now: Instant,
     ) -> Option<(ConsumerId, Arc<Outbox>)> {
         let mut others = self.consumers.iter();
-        if let Some((&id, other)) = others.find(|(_, other)| other.introduction.name == introduction.name) {
-            let same =
-                introduction.instance.is_some() && other.introduction.instance == introduction.instance;
+        if let Some((&id, other)) = others.find(|(_, other)| other.settings.name == settings.name) {
+            let same = settings.instance.is_some() && other.settings.instance == settings.instance;
             if !same && !other.departing {
                 return None;
             }
@@ -72,17 +71,17 @@ impl State {
         }
         let id = ConsumerId(self.next_consumer);
         self.next_consumer += 1;
-        let outbox = Arc::new(Outbox::new(introduction.memory.clone(), introduction.credit));
-        if introduction.confirm {
+        let outbox = Arc::new(Outbox::new(settings.memory.clone(), settings.credit));
+        if settings.confirm {
             for (shard, state) in &self.shards {
                 if let Some(checkpoint) = state.persisted {
                     outbox.confirm(*shard, checkpoint);
                 }
             }
         }
-        let record_limit = introduction.record_limit;
+        let record_limit = settings.record_limit;
         let attached = Attached {
-            introduction,
+            settings,
             outbox: outbox.clone(),
             waiting: None,
             departing: false,
@@ -109,7 +108,7 @@ impl State {
     /// Removes a consumer that is lost. What never left its outbox is due at once, the rest when its time is up, or at
     /// once as well if the subscription asks for that.
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
-        let is_brief = |consumer: &Attached| consumer.introduction.record_limit.is_some();
+        let is_brief = |consumer: &Attached| consumer.settings.record_limit.is_some();
         let keeps = self.consumers.get(&id).is_some_and(is_brief);
         self.remove(id, now, self.rules.redeliver_on_disconnect && !keeps, false);
     }
@@ -118,9 +117,8 @@ impl State {
     /// saw, is due at once, if the consumer has a name of its own: otherwise others may speak for it. Where deliveries are limited
     /// and the consumer does not report, it waits for its time: a few restarts would bury records that no consumer has handled.
     pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
-        let Some(Attached { introduction, .. }) = self.consumers.get(&id) else { return };
-        let at_once =
-            introduction.reports || (introduction.instance.is_some() && self.rules.max_deliveries == 0);
+        let Some(Attached { settings, .. }) = self.consumers.get(&id) else { return };
+        let at_once = settings.reports || (settings.instance.is_some() && self.rules.max_deliveries == 0);
         self.remove(id, now, at_once || self.rules.redeliver_on_disconnect, true);
     }
 
@@ -129,7 +127,7 @@ impl State {
         self.stats.not_sent(consumer.outbox.records());
         let first_unsent = consumer.outbox.close();
         let from = if all_is_due { 0 } else { first_unsent };
-        let departure = consumer.introduction.reports.then(|| {
+        let departure = consumer.settings.reports.then(|| {
             let windows = self.shards.values().map(|shard| &shard.window);
             let held = windows.filter(|window| window.held_by(id) > 0);
             let single_record = held.map(|window| window.started_by(id)).sum::<u64>() == 1;
@@ -170,7 +168,7 @@ impl State {
         for id in shards {
             let foreign = self.is_held_by_others(id);
             if let Some(shard) = self.shards.get_mut(&id) {
-                shard.yields_until = foreign.then(|| now + HANDOVER);
+                shard.yields_until = foreign.then(|| now + HANDOVER_TIMEOUT);
                 self.note(id);
             }
         }
@@ -185,10 +183,10 @@ impl State {
 
     pub(in crate::subscription) fn consumers(&self) -> Vec<Consumer> {
         let here = self.consumers.values().filter(|consumer| !consumer.departing);
-        let list = here.map(|Attached { introduction, .. }| Consumer {
-            name: introduction.name.clone(),
-            uri: introduction.uri.clone(),
-            user_agent: introduction.user_agent.clone(),
+        let list = here.map(|Attached { settings, .. }| Consumer {
+            name: settings.name.clone(),
+            uri: settings.uri.clone(),
+            user_agent: settings.user_agent.clone(),
         });
         list.collect()
     }

@@ -4,17 +4,17 @@ mod consumers;
 mod new_records;
 mod reports;
 
-pub(super) use consumers::Introduction;
+pub(super) use consumers::ConsumerSettings;
 
 use super::ConsumerId;
 use super::ack_window::{AckedAhead, Delivery, Part, count};
-use super::agenda::Agenda;
 use super::assignment::Assignment;
 use super::attempt::Stage;
 use super::delivery::Outgoing;
 use super::early_acks::EarlyAcks;
+use super::fair_share::FairShares;
+use super::ready_shards::ReadyShards;
 use super::shard::{NewRecords, Shard};
-use super::share::Shares;
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
 use consumers::Attached;
@@ -28,16 +28,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Pause of a shard after a failed read.
-const RETRY: Duration = Duration::from_secs(1);
+const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of a message that never was one: its batch is due without having gone out.
-const NEVER: u64 = u64::MAX;
+const NEVER_SENT: u64 = u64::MAX;
 
 /// Most parts in flight, so that the memory of a subscription is bounded whatever `maxUnackedRecords` says.
 const MAX_IN_FLIGHT: usize = 1 << 20;
 
 /// Pause after the node's memory for deliveries was found taken.
-const MEMORY_RETRY: Duration = Duration::from_millis(100);
+const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What the dispatcher does next, outside the lock.
 #[derive(Debug, PartialEq)]
@@ -131,8 +131,8 @@ pub(super) struct State {
     shards: BTreeMap<ShardId, Shard>,
     consumers: BTreeMap<ConsumerId, Attached>,
     assignment: Assignment,
-    agenda: Agenda,
-    shares: Shares,
+    ready_shards: ReadyShards,
+    shares: FairShares,
     in_flight: usize,
     ahead_bytes: usize,
     next_consumer: u64,
@@ -157,12 +157,12 @@ impl State {
             }
         }
         State {
-            shares: Shares::new(rules.max_unacked),
+            shares: FairShares::new(rules.max_unacked),
             rules,
             assignment: Assignment::new(shards.keys().copied()),
             shards,
             consumers: BTreeMap::new(),
-            agenda: Agenda::default(),
+            ready_shards: ReadyShards::default(),
             in_flight: 0,
             ahead_bytes: 0,
             next_consumer: 0,
@@ -257,7 +257,7 @@ impl State {
             self.in_flight -= shard.window.parts();
             self.ahead_bytes -= shard.ahead_bytes();
             self.assignment.remove(id);
-            self.agenda.remove(id);
+            self.ready_shards.remove(id);
             self.shares.share_among(|consumer| self.assignment.owns(consumer));
             self.early.remove_shard(id);
         }
@@ -267,7 +267,7 @@ impl State {
     fn note(&mut self, id: ShardId) {
         if let Some(shard) = self.shards.get_mut(&id) {
             let timer = shard.timer();
-            self.agenda.note(id, shard.has_data(), timer);
+            self.ready_shards.note(id, shard.has_data(), timer);
         }
     }
 
@@ -292,10 +292,10 @@ impl State {
     }
 
     fn look_around(&mut self, now: Instant) -> Job {
-        let mut round = self.agenda.round(now);
+        let mut round = self.ready_shards.round(now);
         // No more than these own shards.
         let mut full = Full::among(self.consumers.len().min(self.shards.len()));
-        while let Some(id) = round.next(&self.agenda) {
+        while let Some(id) = round.next(&self.ready_shards) {
             let owner = self.assignment.owner(id);
             if full.has(owner) && !round.is_due(id) {
                 continue;
@@ -304,7 +304,7 @@ impl State {
             let job = self.job_of(id, now);
             self.note(id);
             if self.sent || job.is_some() {
-                self.agenda.served(id);
+                self.ready_shards.served(id);
             } else if let Some(owner) = owner.filter(|owner| self.is_full(*owner, now)) {
                 full.add(owner);
                 // The one that waits for room lets no other one of its consumer pass.
@@ -320,10 +320,10 @@ impl State {
                 return job;
             }
         }
-        let patience = self.patience_ends(now);
+        let patience = self.window_wait_deadline(now);
         let short = self.consumers.values().any(|consumer| consumer.outbox.short_of_memory());
-        let again = short.then(|| now + MEMORY_RETRY);
-        Job::Wait(self.agenda.next_timer(now).into_iter().chain(patience).chain(again).min())
+        let again = short.then(|| now + MEMORY_RETRY_DELAY);
+        Job::Wait(self.ready_shards.next_timer(now).into_iter().chain(patience).chain(again).min())
     }
 
     fn job_of(&mut self, id: ShardId, now: Instant) -> Option<Job> {
@@ -345,7 +345,7 @@ impl State {
                 continue;
             }
             // What still waits to leave for the same consumer would only arrive twice.
-            if holder == owner_id && message != NEVER && !owner.outbox.took(message) {
+            if holder == owner_id && message != NEVER_SENT && !owner.outbox.took(message) {
                 shard.window.postpone(part, now + self.rules.ack_timeout);
                 continue;
             }
@@ -359,7 +359,7 @@ impl State {
                 return None;
             }
             let mut open = shard.window.open(part)?;
-            if owner.introduction.reports && self.in_flight < MAX_IN_FLIGHT {
+            if owner.settings.reports && self.in_flight < MAX_IN_FLIGHT {
                 let portion = attempts.portion(count(&open), self.rules.max_deliveries);
                 keep_first(&mut open, portion);
             }
@@ -385,7 +385,7 @@ impl State {
         // Acknowledged meanwhile, or nobody there: the next round decides.
         let (Some(owner), Some(attempts)) = (owner, shard.window.attempts(part)) else { return };
         let Some(consumer) = self.consumers.get(&owner) else { return };
-        let (records, end, reports) = (outgoing.records(), outgoing.end(), consumer.introduction.reports);
+        let (records, end, reports) = (outgoing.records(), outgoing.end(), consumer.settings.reports);
         if shard.window.open(part).is_none_or(|open| open.first().is_none_or(|open| open.start >= end)) {
             return;
         }
@@ -423,7 +423,7 @@ impl State {
     /// A part could not be read again: try later, and let new ones pass meanwhile.
     pub(super) fn not_again(&mut self, id: ShardId, part: Part, now: Instant) {
         if let Some(shard) = self.shards.get_mut(&id) {
-            shard.window.postpone(part, now + RETRY);
+            shard.window.postpone(part, now + READ_RETRY_DELAY);
             self.note(id);
         }
     }
@@ -431,7 +431,7 @@ impl State {
     /// A read failed: leave the shard alone for a moment.
     pub(super) fn failed(&mut self, id: ShardId, now: Instant) {
         if let Some(shard) = self.shards.get_mut(&id) {
-            shard.retry_at = Some(now + RETRY);
+            shard.retry_at = Some(now + READ_RETRY_DELAY);
             self.note(id);
         }
     }
@@ -457,7 +457,7 @@ impl State {
     pub(super) fn saved(&mut self, id: ShardId, lsn: Lsn) {
         let Some(shard) = self.shards.get_mut(&id) else { return };
         shard.persisted = shard.persisted.max(Some(lsn));
-        for consumer in self.consumers.values().filter(|consumer| consumer.introduction.confirm) {
+        for consumer in self.consumers.values().filter(|consumer| consumer.settings.confirm) {
             consumer.outbox.confirm(id, lsn);
         }
     }

@@ -3,7 +3,7 @@
 //! `maxUnackedRecords` is never exceeded. A batch that does not fit into what its consumer may have goes out in parts. Those
 //! are cut outside the lock ([`Job::Part`]); whole batches leave as they were stored.
 
-use super::{Job, MAX_IN_FLIGHT, NEVER, RETRY, State};
+use super::{Job, MAX_IN_FLIGHT, NEVER_SENT, READ_RETRY_DELAY, State};
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Delivery;
 use crate::subscription::delivery::{self, Outgoing};
@@ -14,17 +14,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Most batches of one read.
-const READ_BATCHES: usize = 100;
+const MAX_READ_BATCHES: usize = 100;
 /// Batches that are read even if the window has room for fewer.
-const READ_AHEAD: usize = 16;
+const MIN_READ_BATCHES: usize = 16;
 /// Most bytes of one read, the first batch aside.
-const READ_BYTES: usize = 512 << 10;
+const MAX_READ_BYTES: usize = 512 << 10;
 /// Most bytes that were read and wait because the window is full.
-const AHEAD_BYTES: usize = 4 << 20;
+const MAX_READ_AHEAD_BYTES: usize = 4 << 20;
 /// How long a batch waits until a part of it is worth sending; then it takes whatever is free.
-pub(super) const PATIENCE: Duration = Duration::from_millis(100);
+pub(super) const MAX_WINDOW_WAIT: Duration = Duration::from_millis(100);
 /// Most shards that are looked at to find out among how many a consumer's room is shared.
-const RIVALS: usize = 32;
+const MAX_COMPETING_SHARDS: usize = 32;
 
 impl State {
     /// Sends what was read of a shard, and says what has to be done for more of it.
@@ -44,10 +44,10 @@ impl State {
         }
         let window = usize::try_from(self.shares.free()).unwrap_or(usize::MAX);
         // A window that opens by one record at a time should not mean one read per record.
-        let least = if self.ahead_bytes < AHEAD_BYTES / 2 { READ_AHEAD } else { 1 };
+        let least = if self.ahead_bytes < MAX_READ_AHEAD_BYTES / 2 { MIN_READ_BATCHES } else { 1 };
         let limits = ReadLimits {
-            max_batches: self.turn(id, messages).min(READ_BATCHES).min(window.max(least)),
-            max_bytes: bytes.min(READ_BYTES),
+            max_batches: self.turn(id, messages).min(MAX_READ_BATCHES).min(window.max(least)),
+            max_bytes: bytes.min(MAX_READ_BYTES),
         };
         Some(Job::Read { shard: id, from: shard.next, limits })
     }
@@ -55,7 +55,7 @@ impl State {
     /// Messages of a shard before the next one of its owner has its turn, out of those that the owner has room for.
     fn turn(&self, id: ShardId, messages: usize) -> usize {
         let owner = self.assignment.owner(id);
-        let rivals = self.agenda.with_data().take(RIVALS);
+        let rivals = self.ready_shards.with_data().take(MAX_COMPETING_SHARDS);
         let rivals = match self.consumers.len() {
             1 => rivals.len(),
             _ => rivals.filter(|shard| self.assignment.owner(*shard) == owner).count(),
@@ -111,7 +111,7 @@ impl State {
         let (room, step) = (self.shares.room(owner), self.shares.step().min(self.shares.wants(owner)));
         let consumer = self.consumers.get_mut(&owner)?;
         let since = consumer.waiting.filter(|(waiting, _)| *waiting == id).map_or(now, |(_, since)| since);
-        if room < step.min(u64::from(records)) && now < since + PATIENCE {
+        if room < step.min(u64::from(records)) && now < since + MAX_WINDOW_WAIT {
             consumer.waiting = Some((id, since));
             return None;
         }
@@ -119,8 +119,8 @@ impl State {
     }
 
     /// When a batch that waits takes whatever is free.
-    pub(super) fn patience_ends(&self, now: Instant) -> Option<Instant> {
-        let ends = self.consumers.values().filter_map(|consumer| Some(consumer.waiting?.1 + PATIENCE));
+    pub(super) fn window_wait_deadline(&self, now: Instant) -> Option<Instant> {
+        let ends = self.consumers.values().filter_map(|consumer| Some(consumer.waiting?.1 + MAX_WINDOW_WAIT));
         ends.filter(|end| *end > now).min()
     }
 
@@ -164,10 +164,10 @@ impl State {
                     Some(number) => (number, now + self.rules.ack_timeout),
                     None => {
                         self.stats.not_sent(batch.records as usize);
-                        (NEVER, now)
+                        (NEVER_SENT, now)
                     }
                 };
-                let to = Delivery { consumer: owner, message, reports: consumer.introduction.reports };
+                let to = Delivery { consumer: owner, message, reports: consumer.settings.reports };
                 self.deliver(id, &NewRecords { lsn: batch.lsn, indexes: 0..batch.records }, to, deadline);
             }
             Err(reason) => tracing::error!(
@@ -229,7 +229,7 @@ impl State {
         let Some(consumer) = self.consumers.get(&owner) else { return };
         let count = outgoing.records();
         if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
-            let to = Delivery { consumer: owner, message, reports: consumer.introduction.reports };
+            let to = Delivery { consumer: owner, message, reports: consumer.settings.reports };
             self.deliver(id, records, to, now + self.rules.ack_timeout);
             if let Some(shard) = self.shards.get_mut(&id) {
                 shard.went_up_to(records.indexes.end);
@@ -277,7 +277,7 @@ impl State {
         self.ahead_bytes += shard.ahead_bytes() - before;
         if stuck {
             // The tail says there is something, the read says there is not: never spin on that.
-            shard.retry_at = Some(now + RETRY);
+            shard.retry_at = Some(now + READ_RETRY_DELAY);
         }
         self.send_whole(id, now);
         self.limit_ahead(id);
@@ -286,7 +286,7 @@ impl State {
 
     /// Gives back what was read too far ahead; it is read again later.
     fn limit_ahead(&mut self, id: ShardId) {
-        if self.ahead_bytes <= AHEAD_BYTES {
+        if self.ahead_bytes <= MAX_READ_AHEAD_BYTES {
             return;
         }
         if let Some(shard) = self.shards.get_mut(&id) {

@@ -98,10 +98,7 @@ impl State {
     /// Whether another consumer could take over shards. One with a record limit leaves in a moment.
     fn has_substitute(&self, stalled: ConsumerId) -> bool {
         self.consumers.iter().any(|(id, other)| {
-            *id != stalled
-                && !other.suspended
-                && !other.departing
-                && other.introduction.record_limit.is_none()
+            *id != stalled && !other.suspended && !other.departing && other.settings.record_limit.is_none()
         })
     }
 
@@ -122,7 +119,7 @@ impl State {
         consumer.suspended = true;
         tracing::info!(
             subscription = self.rules.subscription,
-            consumer = consumer.introduction.name,
+            consumer = consumer.settings.name,
             "the consumer took no record within the ack timeout; its shards go to other consumers"
         );
         let shards: Vec<ShardId> = self.shards.keys().copied().collect();

@@ -1,8 +1,8 @@
-//! Two nodes over one store, each with a catalogue of its own: every order of their steps that matters, played out.
+//! Two nodes over one store, each with a catalog of its own: every order of their steps that matters, played out.
 
-mod chance;
-mod finished;
-mod moves;
+mod draining;
+mod randomised;
+mod seek;
 
 use super::*;
 use crate::stream::{NewStream, Stream as Shards};
@@ -13,7 +13,7 @@ use hstream_cluster::NodeId;
 use hstream_cluster::ownership::Session;
 use hstream_store::disk::{Disk, FaultDisk};
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
-use hstream_store::staged::{Call, Staged, When};
+use hstream_store::staged::{Call, FailpointStore, When};
 use hstream_store::{Expect, FIRST_LSN, NewBatch, ReadLimits, StoreError};
 use std::collections::BTreeMap;
 use tokio::task::JoinHandle;
@@ -27,18 +27,18 @@ async fn open_store() -> EmbeddedStore {
 /// One node's domain.
 #[derive(Clone)]
 struct Side {
-    staged: Arc<Staged>,
+    staged: Arc<FailpointStore>,
     streams: Arc<Streams>,
     subscriptions: Arc<Subscriptions>,
 }
 
 impl Side {
-    async fn open(store: &EmbeddedStore, staged: Arc<Staged>) -> Side {
+    async fn open(store: &EmbeddedStore, staged: Arc<FailpointStore>) -> Side {
         let ownership = Ownership::alone(Arc::new(Session::exclusive(NodeId(1))));
         Side::owning(store, staged, ownership).await
     }
 
-    async fn owning(store: &EmbeddedStore, staged: Arc<Staged>, ownership: Arc<Ownership>) -> Side {
+    async fn owning(store: &EmbeddedStore, staged: Arc<FailpointStore>, ownership: Arc<Ownership>) -> Side {
         let streams = Streams::open(store.log(), staged.clone()).await.unwrap();
         let subscriptions =
             Subscriptions::open(store.log(), staged.clone(), streams.clone(), ownership).await.unwrap();
@@ -87,16 +87,16 @@ struct Nodes {
 impl Nodes {
     async fn open() -> Nodes {
         let store = open_store().await;
-        let a = Side::open(&store, Staged::over(store.meta())).await;
-        let b = Side::open(&store, Staged::over(store.meta())).await;
+        let a = Side::open(&store, FailpointStore::over(store.meta())).await;
+        let b = Side::open(&store, FailpointStore::over(store.meta())).await;
         Nodes { store, a, b }
     }
 
     /// On an engine whose watches may be behind.
     async fn unsettled() -> Nodes {
         let store = open_store().await;
-        let a = Side::open(&store, Staged::unsettled(store.meta())).await;
-        let b = Side::open(&store, Staged::unsettled(store.meta())).await;
+        let a = Side::open(&store, FailpointStore::unsettled(store.meta())).await;
+        let b = Side::open(&store, FailpointStore::unsettled(store.meta())).await;
         Nodes { store, a, b }
     }
 
@@ -105,7 +105,7 @@ impl Nodes {
     async fn check(&self) {
         self.check_on(&self.a).await;
         self.check_on(&self.b).await;
-        self.check_on(&Side::open(&self.store, Staged::over(self.store.meta())).await).await;
+        self.check_on(&Side::open(&self.store, FailpointStore::over(self.store.meta())).await).await;
     }
 
     async fn check_on(&self, side: &Side) {
@@ -221,7 +221,7 @@ async fn a_stream_whose_data_went_before_its_name_is_none_to_subscribe_to() {
     let nodes = Nodes::open().await;
     let Nodes { a, store, .. } = &nodes;
     a.create("s").await.unwrap();
-    let late = Side::open(store, Staged::silent(store.meta())).await;
+    let late = Side::open(store, FailpointStore::silent(store.meta())).await;
     let mut name_goes = a.staged.stop(When::Before, Call::Delete, "stream/s");
     let deletion = a.deleting("s", false);
     name_goes.reached().await;
@@ -318,7 +318,7 @@ async fn a_decision_found_by_a_node_that_starts_is_carried_out() {
     archives.reached().await;
     deletion.abort();
     deletion.await.unwrap_err();
-    let started = Side::open(&nodes.store, Staged::over(nodes.store.meta())).await;
+    let started = Side::open(&nodes.store, FailpointStore::over(nodes.store.meta())).await;
     assert!(started.streams.by_id(stream.id).unwrap().archived);
     nodes.check().await;
 }
@@ -453,7 +453,7 @@ async fn a_subscription_to_a_stream_that_is_gone_is_removed_by_the_next_start() 
     looks.reached().await;
     creation.abort();
     assert!(a.subscriptions.exists("sub"));
-    let started = Side::open(&nodes.store, Staged::over(nodes.store.meta())).await;
+    let started = Side::open(&nodes.store, FailpointStore::over(nodes.store.meta())).await;
     assert!(!started.subscriptions.exists("sub"));
     assert!(!a.subscriptions.exists("sub"));
 }
@@ -463,7 +463,7 @@ async fn checkpoints_of_a_subscription_created_while_a_node_starts_stay() {
     let nodes = Nodes::open().await;
     let Nodes { a, .. } = &nodes;
     a.create("s").await.unwrap();
-    let staged = Staged::over(nodes.store.meta());
+    let staged = FailpointStore::over(nodes.store.meta());
     let mut lists = staged.stop(When::Before, Call::List, "checkpoint/");
     let start = tokio::spawn({
         let (log, streams, staged) = (nodes.store.log(), a.streams.clone(), staged.clone());

@@ -2,8 +2,8 @@
 
 mod reports;
 
-use super::consumers::HANDOVER;
-use super::new_records::PATIENCE;
+use super::consumers::HANDOVER_TIMEOUT;
+use super::new_records::MAX_WINDOW_WAIT;
 use super::*;
 use crate::subscription::delivery;
 use crate::subscription::outbox::Outbox;
@@ -29,7 +29,7 @@ struct Sim {
 }
 
 /// What a consumer saw: shard, LSN, indexes.
-type Seen = (ShardId, Lsn, Vec<u32>);
+type WatchEvent = (ShardId, Lsn, Vec<u32>);
 
 fn batch(lsn: Lsn, records: u32, payload: usize) -> StoredBatch {
     let record = HStreamRecord { header: None, payload: Bytes::from(vec![b'x'; payload]) };
@@ -38,8 +38,8 @@ fn batch(lsn: Lsn, records: u32, payload: usize) -> StoredBatch {
     StoredBatch { lsn, time_ms: 1, records, bytes: batch.encode_to_vec().into() }
 }
 
-fn introduction(name: &str) -> Introduction {
-    Introduction { name: name.into(), ..Introduction::default() }
+fn settings(name: &str) -> ConsumerSettings {
+    ConsumerSettings { name: name.into(), ..ConsumerSettings::default() }
 }
 
 impl Sim {
@@ -75,7 +75,7 @@ impl Sim {
     }
 
     fn attach(&mut self, name: &str) -> ConsumerId {
-        let (id, outbox) = self.state.attach(introduction(name), self.now).unwrap();
+        let (id, outbox) = self.state.attach(settings(name), self.now).unwrap();
         self.outboxes.insert(id, outbox);
         id
     }
@@ -126,7 +126,7 @@ impl Sim {
     }
 
     /// Takes one message of a consumer.
-    fn take(&mut self, consumer: ConsumerId) -> Option<Seen> {
+    fn take(&mut self, consumer: ConsumerId) -> Option<WatchEvent> {
         let mut context = Context::from_waker(Waker::noop());
         let Poll::Ready(Ok((message, _))) = self.outboxes[&consumer].poll(&mut context) else { return None };
         let ids = id_runs::expanded(message.received_records.unwrap().record_ids);
@@ -135,7 +135,7 @@ impl Sim {
     }
 
     /// Everything that reaches a consumer that takes whatever comes.
-    fn drain(&mut self, consumer: ConsumerId) -> Vec<Seen> {
+    fn drain(&mut self, consumer: ConsumerId) -> Vec<WatchEvent> {
         let mut all = Vec::new();
         loop {
             self.run();
@@ -184,9 +184,9 @@ fn a_batch_larger_than_the_window_comes_in_parts_and_the_window_is_kept() {
     }
     let consumer = sim.attach("a");
     assert_eq!(sim.drain(consumer), [(1, 1, vec![0, 1, 2]), (1, 2, vec![0, 1]), (1, 2, vec![2, 3])]);
-    assert_eq!(sim.run(), Some(sim.now + PATIENCE), "one record is not worth a message yet");
-    sim.now += PATIENCE;
-    let mut open: VecDeque<Seen> = sim.drain(consumer).into();
+    assert_eq!(sim.run(), Some(sim.now + MAX_WINDOW_WAIT), "one record is not worth a message yet");
+    sim.now += MAX_WINDOW_WAIT;
+    let mut open: VecDeque<WatchEvent> = sim.drain(consumer).into();
     assert_eq!(open, [(1, 2, vec![4])]);
     assert_eq!(sim.state.progress()[0].delivered, 1, "the second one is not complete");
     sim.ack(1, 1, 0..3);
@@ -195,7 +195,7 @@ fn a_batch_larger_than_the_window_comes_in_parts_and_the_window_is_kept() {
     while let Some((shard, lsn, indexes)) = open.pop_front() {
         seen.extend(indexes.iter().map(|index| (lsn, *index)));
         sim.ack(shard, lsn, indexes);
-        sim.now += PATIENCE;
+        sim.now += MAX_WINDOW_WAIT;
         open.extend(sim.drain(consumer));
         assert!(sim.state.shares.unacked() <= 8);
     }
@@ -224,7 +224,7 @@ fn a_large_batch_is_not_starved_by_small_ones_of_other_shards() {
     for _ in 0..100 {
         sim.append(2, 1);
     }
-    let mut open: VecDeque<Seen> = first.into();
+    let mut open: VecDeque<WatchEvent> = first.into();
     let mut large_came = false;
     for _ in 0..20 {
         open.extend(sim.drain(consumer));
@@ -245,7 +245,7 @@ fn small_batches_wait_behind_a_part_of_a_large_one_for_a_moment_only() {
     assert_eq!(sim.drain(consumer), [], "five records are not worth a message yet");
     sim.append(1, 1);
     assert_eq!(sim.drain(consumer), [], "the large one comes first");
-    sim.now += PATIENCE;
+    sim.now += MAX_WINDOW_WAIT;
     sim.run();
     assert_eq!(sim.take(consumer), Some((2, 1, (0..5).collect())));
     sim.ack(1, 1, 0..35);
@@ -294,7 +294,7 @@ fn a_departed_consumers_batches_go_to_the_next_one() {
     sim.detach(a);
     assert_eq!(sim.run(), None, "with nobody there no deadline matters");
     let b = sim.attach("b");
-    let lsns = |seen: Vec<Seen>| seen.into_iter().map(|seen| seen.1).collect::<Vec<_>>();
+    let lsns = |seen: Vec<WatchEvent>| seen.into_iter().map(|seen| seen.1).collect::<Vec<_>>();
     assert_eq!(lsns(sim.drain(b)), [3, 4], "what never left comes at once");
     sim.append(1, 1);
     assert_eq!(lsns(sim.drain(b)), [5]);
@@ -305,8 +305,8 @@ fn a_departed_consumers_batches_go_to_the_next_one() {
 #[test]
 fn who_leaves_in_order_and_has_a_name_of_its_own_keeps_nothing() {
     let mut sim = Sim::new(100, 1);
-    let introduction = Introduction { instance: Some("one".into()), ..introduction("a") };
-    let (a, outbox) = sim.state.attach(introduction, sim.now).unwrap();
+    let settings = ConsumerSettings { instance: Some("one".into()), ..settings("a") };
+    let (a, outbox) = sim.state.attach(settings, sim.now).unwrap();
     sim.outboxes.insert(a, outbox);
     for _ in 0..4 {
         sim.append(1, 1);
@@ -316,7 +316,7 @@ fn who_leaves_in_order_and_has_a_name_of_its_own_keeps_nothing() {
     sim.ack(1, 1, [0]);
     sim.state.leave(a, sim.now);
     let b = sim.attach("b");
-    let lsns = |seen: Vec<Seen>| seen.into_iter().map(|seen| seen.1).collect::<Vec<_>>();
+    let lsns = |seen: Vec<WatchEvent>| seen.into_iter().map(|seen| seen.1).collect::<Vec<_>>();
     assert_eq!(lsns(sim.drain(b)), [2, 3, 4]);
     // One without may still acknowledge, through others.
     sim.state.leave(b, sim.now);
@@ -330,8 +330,8 @@ fn a_consumer_that_takes_so_many_records_gets_them_at_once_and_has_them_after_it
     sim.state.rules.redeliver_on_disconnect = true;
     sim.append(1, 10);
     let fetch = |sim: &mut Sim, records| {
-        let introduction = Introduction { record_limit: Some(records), ..introduction("a") };
-        let (id, outbox) = sim.state.attach(introduction, sim.now).unwrap();
+        let settings = ConsumerSettings { record_limit: Some(records), ..settings("a") };
+        let (id, outbox) = sim.state.attach(settings, sim.now).unwrap();
         sim.outboxes.insert(id, outbox);
         let seen = sim.drain(id);
         sim.detach(id);
@@ -352,8 +352,8 @@ fn restarts_of_consumers_do_not_bury_what_nobody_has_looked_at() {
     sim.state.rules.max_deliveries = 2;
     sim.append(1, 1);
     for _ in 0..4 {
-        let introduction = Introduction { instance: Some("one".into()), ..introduction("a") };
-        let (id, outbox) = sim.state.attach(introduction, sim.now).unwrap();
+        let settings = ConsumerSettings { instance: Some("one".into()), ..settings("a") };
+        let (id, outbox) = sim.state.attach(settings, sim.now).unwrap();
         sim.outboxes.insert(id, outbox);
         sim.run();
         sim.drain(id);
@@ -370,8 +370,8 @@ fn what_several_left_behind_comes_in_order() {
         sim.append(1, 1);
     }
     for lsn in 1..=20 {
-        let introduction = Introduction { instance: Some("one".into()), ..introduction("a") };
-        let (id, outbox) = sim.state.attach(introduction, sim.now).unwrap();
+        let settings = ConsumerSettings { instance: Some("one".into()), ..settings("a") };
+        let (id, outbox) = sim.state.attach(settings, sim.now).unwrap();
         sim.outboxes.insert(id, outbox);
         sim.run();
         assert_eq!(sim.take(id), Some((1, lsn, vec![0])));
@@ -401,11 +401,11 @@ fn a_moved_shard_waits_a_moment_for_what_its_old_owner_has() {
 
     let mut silent = Sim::new(100, 2);
     let (a, b) = moved(&mut silent);
-    assert_eq!(silent.run(), Some(silent.now + HANDOVER));
-    silent.now += HANDOVER;
+    assert_eq!(silent.run(), Some(silent.now + HANDOVER_TIMEOUT));
+    silent.now += HANDOVER_TIMEOUT;
     assert_eq!(silent.drain(b), [(2, 2, vec![0])], "it never acknowledges, and nothing waits for that");
     silent.ack(2, 1, [0]);
-    silent.now += TIMEOUT - HANDOVER;
+    silent.now += TIMEOUT - HANDOVER_TIMEOUT;
     assert_eq!(silent.drain(b), [(2, 1, vec![1])]);
     assert_eq!(silent.drain(a), []);
 
@@ -453,8 +453,8 @@ fn a_read_that_finds_nothing_below_the_tail_is_repeated_later_not_at_once() {
     sim.attach("a");
     sim.state.tail(1, 5);
     sim.state.arrived(1, ReadChunk { next: 1, ..Default::default() }, sim.now);
-    assert_eq!(sim.state.next_job(sim.now), Job::Wait(Some(sim.now + RETRY)));
-    sim.now += RETRY;
+    assert_eq!(sim.state.next_job(sim.now), Job::Wait(Some(sim.now + READ_RETRY_DELAY)));
+    sim.now += READ_RETRY_DELAY;
     assert!(matches!(sim.state.next_job(sim.now), Job::Read { .. }));
 }
 
@@ -476,7 +476,7 @@ fn what_was_trimmed_while_in_flight_is_done() {
 fn names_are_unique_among_attached_consumers() {
     let mut sim = Sim::new(1, 1);
     let a = sim.attach("a");
-    assert!(sim.state.attach(introduction("a"), sim.now).is_none());
+    assert!(sim.state.attach(settings("a"), sim.now).is_none());
     sim.detach(a);
     sim.attach("a");
 }
@@ -484,13 +484,13 @@ fn names_are_unique_among_attached_consumers() {
 #[test]
 fn a_consumer_that_calls_again_takes_the_place_of_its_first_call() {
     let mut sim = Sim::new(100, 1);
-    let called = |instance: &str| Introduction { instance: Some(instance.into()), ..introduction("a") };
+    let called = |instance: &str| ConsumerSettings { instance: Some(instance.into()), ..settings("a") };
     let (first, dead) = sim.state.attach(called("one"), sim.now).unwrap();
     sim.append(1, 1);
     sim.outboxes.insert(first, dead.clone());
     sim.run();
     assert_eq!(sim.take(first).map(|seen| seen.1), Some(1), "it left, and nobody got it");
-    for other in [introduction("a"), called("two")] {
+    for other in [settings("a"), called("two")] {
         assert!(sim.state.attach(other, sim.now).is_none(), "a name is one consumer's");
     }
     let (again, outbox) = sim.state.attach(called("one"), sim.now).unwrap();
@@ -516,7 +516,7 @@ proptest::proptest! {
         let mut sim = Sim::new(max_unacked, 3);
         let mut attached: Vec<ConsumerId> = Vec::new();
         let mut acked: BTreeSet<(ShardId, Lsn, u32)> = BTreeSet::new();
-        let mut received: Vec<Seen> = Vec::new();
+        let mut received: Vec<WatchEvent> = Vec::new();
         let mut saved: BTreeMap<ShardId, Lsn> = BTreeMap::new();
         let mut names = 0;
         for (step, number, count) in steps {
@@ -630,7 +630,7 @@ fn a_large_batch_that_is_not_acknowledged_leaves_others_their_part() {
             got += 1;
             sim.ack(shard, lsn, indexes);
         }
-        sim.now = sim.now.max(until.min(sim.now + PATIENCE));
+        sim.now = sim.now.max(until.min(sim.now + MAX_WINDOW_WAIT));
     }
     assert_eq!(got, 20);
     let mut parts = sim.drain(large);
@@ -651,7 +651,7 @@ fn what_a_departed_consumer_has_goes_to_others_at_once_if_asked_for() {
         assert_eq!(sim.drain(gone), [(1, 1, vec![0, 1])]);
         sim.ack(1, 1, [1]);
         sim.detach(gone);
-        let expected: &[Seen] = if at_once { &[(1, 1, vec![0])] } else { &[] };
+        let expected: &[WatchEvent] = if at_once { &[(1, 1, vec![0])] } else { &[] };
         assert_eq!(sim.drain(next), expected);
         sim.now += TIMEOUT;
         assert_eq!(sim.drain(next), [(1, 1, vec![0])]);
@@ -684,7 +684,7 @@ fn what_was_delivered_often_enough_is_buried_instead() {
 fn consumers_that_ask_hear_of_durable_checkpoints() {
     let mut sim = Sim::new(100, 2);
     sim.state.saved(2, 7);
-    let asks = Introduction { confirm: true, ..introduction("asks") };
+    let asks = ConsumerSettings { confirm: true, ..settings("asks") };
     let (_, outbox) = sim.state.attach(asks, sim.now).unwrap();
     let silent = sim.attach("silent");
     sim.state.saved(1, 3);
@@ -754,7 +754,7 @@ fn early_acknowledgements_reach_the_parts_that_come_later() {
     sim.ack(1, 1, [0, 9, 10, 11]);
     sim.ack(1, 2, [0]);
     assert_eq!(sim.drain(consumer), []);
-    sim.now += PATIENCE;
+    sim.now += MAX_WINDOW_WAIT;
     assert_eq!(sim.drain(consumer), [(1, 1, vec![8])]);
     sim.ack(1, 1, 0..9);
     assert_eq!(sim.drain(consumer), []);
@@ -768,7 +768,7 @@ fn every_part_of_a_batch_has_its_own_timeout_and_its_own_deliveries() {
     sim.state.set_policy(false, 2);
     sim.append(1, 6);
     let consumer = sim.attach("a");
-    let single = |range: Range<u32>| range.map(|index| (1, 1, vec![index])).collect::<Vec<Seen>>();
+    let single = |range: Range<u32>| range.map(|index| (1, 1, vec![index])).collect::<Vec<WatchEvent>>();
     assert_eq!(sim.drain(consumer), single(0..4));
     sim.now += TIMEOUT / 2;
     sim.ack(1, 1, [0, 1]);
@@ -820,7 +820,7 @@ fn large_batches_that_wait_are_given_back_and_come_all_the_same() {
             seen.extend(indexes.iter().map(|index| (shard, lsn, *index)));
             sim.ack(shard, lsn, indexes);
         }
-        sim.now += PATIENCE;
+        sim.now += MAX_WINDOW_WAIT;
     }
     assert_eq!(seen.len(), 20 * 2 * 300);
 }

@@ -4,7 +4,7 @@ use super::*;
 use hstreamdb_proto::directives::{self, Directive};
 
 /// A batch as a consumer that reports receives it.
-type Flagged = (Seen, Option<Directive>);
+type Flagged = (WatchEvent, Option<Directive>);
 
 impl Sim {
     fn limited(max_deliveries: u32, shards: u64) -> Self {
@@ -14,8 +14,8 @@ impl Sim {
     }
 
     fn attach_reporting(&mut self, name: &str) -> ConsumerId {
-        let introduction = Introduction { instance: Some(name.into()), reports: true, ..introduction(name) };
-        let (id, outbox) = self.state.attach(introduction, self.now).unwrap();
+        let settings = ConsumerSettings { instance: Some(name.into()), reports: true, ..settings(name) };
+        let (id, outbox) = self.state.attach(settings, self.now).unwrap();
         self.outboxes.insert(id, outbox);
         id
     }
@@ -42,17 +42,22 @@ impl Sim {
         }
     }
 
-    fn receive(&mut self, consumer: ConsumerId) -> Vec<Seen> {
+    fn receive(&mut self, consumer: ConsumerId) -> Vec<WatchEvent> {
         self.receive_all(consumer).0.into_iter().map(|(seen, _)| seen).collect()
     }
 
-    fn say(&mut self, consumer: ConsumerId, directive: Directive, (shard_id, batch_id, indexes): &Seen) {
+    fn say(
+        &mut self,
+        consumer: ConsumerId,
+        directive: Directive,
+        (shard_id, batch_id, indexes): &WatchEvent,
+    ) {
         let id = |&batch_index| RecordId { shard_id: *shard_id, batch_id: *batch_id, batch_index };
         let entries: Vec<_> = [directive.entry()].into_iter().chain(indexes.iter().map(id)).collect();
         self.state.report(consumer, &entries, false, self.now);
     }
 
-    fn start(&mut self, consumer: ConsumerId, seen: &Seen) {
+    fn start(&mut self, consumer: ConsumerId, seen: &WatchEvent) {
         self.say(consumer, Directive::Started, seen);
     }
 }
@@ -159,7 +164,7 @@ fn a_record_that_kills_its_consumer_goes_to_the_dead_letter_stream_alone() {
         let mut crashes = 0;
         loop {
             let consumer = sim.attach_reporting("a");
-            let (mut unsent, mut crashed) = (Vec::<Seen>::new(), false);
+            let (mut unsent, mut crashed) = (Vec::<WatchEvent>::new(), false);
             for (batch, warning) in sim.receive_all(consumer).0 {
                 if let Some(warning) = warning {
                     unsent.drain(..).for_each(|(shard, lsn, indexes)| sim.ack(shard, lsn, indexes));
@@ -320,7 +325,7 @@ proptest::proptest! {
         let (mut started, mut done) = (BTreeSet::new(), BTreeSet::new());
         for (name, (step, number, first, count)) in steps.into_iter().enumerate() {
             let (shard, lsn) = (number as u64 % 2 + 1, number as u64 / 2 + 1);
-            let records: Seen = (shard, lsn, (first..first + count).collect());
+            let records: WatchEvent = (shard, lsn, (first..first + count).collect());
             let keys = records.2.iter().map(|index| (shard, lsn, *index));
             let consumer = attached[number % attached.len()];
             match step {

@@ -1,0 +1,329 @@
+//! Batches per shard: one gathers records while another is under way.
+//!
+//! A shard has one append under way at a time, so its batches are stored in order and its stamps have no gaps. A batch that has
+//! nothing to wait for leaves at once: a slow store makes batches grow, and a slow source waits for nothing.
+
+use super::durable_watermark::DurableWatermark;
+use super::encoder::{Batch, Encode, added_len};
+use hstream_store::{NewBatch, ProducerStamp, ShardId};
+use std::collections::{HashMap, VecDeque};
+
+/// The lane of a shard, by its place in [`ShardBatcher`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ShardQueueId(usize);
+
+/// A batch that is to be appended.
+#[derive(Debug, Clone)]
+pub struct ReadyBatch<S> {
+    /// Its lane, which waits for it.
+    pub lane: ShardQueueId,
+    /// What its lane belongs to.
+    pub owner: S,
+    /// Where it goes.
+    pub shard: ShardId,
+    /// What is appended.
+    pub batch: NewBatch,
+}
+
+/// A record that no batch can take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TooLarge {
+    /// What a batch with nothing else would take.
+    pub bytes: usize,
+}
+
+/// Records of one shard, in the order in which they were read.
+#[derive(Debug)]
+struct ShardQueue<S> {
+    owner: S,
+    shard: ShardId,
+    ready: VecDeque<PendingBatch>,
+    /// The newest batch, which still takes records.
+    open: Option<PendingBatch>,
+    /// First record and bytes of the batch that is under way.
+    in_flight: Option<(u64, usize)>,
+    /// Sequence of the next batch that leaves.
+    sequence: u64,
+    /// Bytes of the last batch that left: the next one need not grow to it step by step.
+    capacity_hint: usize,
+}
+
+#[derive(Debug)]
+struct PendingBatch {
+    /// Number of its first record.
+    first: u64,
+    batch: Batch,
+}
+
+/// All that a run has read and not yet stored.
+#[derive(Debug)]
+pub struct ShardBatcher<S> {
+    queues: Vec<ShardQueue<S>>,
+    by_shard: HashMap<ShardId, ShardQueueId>,
+    watermark: DurableWatermark,
+    /// Lanes with something to append and nothing under way.
+    idle: Vec<ShardQueueId>,
+    pending_bytes: usize,
+    /// Most bytes of a stored batch.
+    max_bytes: usize,
+    /// Id and epoch.
+    producer: Option<(u128, u32)>,
+}
+
+impl<S: Clone> ShardBatcher<S> {
+    /// For batches of at most so many bytes, stamped with the id and epoch of a producer if there is one.
+    pub fn new(max_bytes: usize, producer: Option<(u128, u32)>) -> Self {
+        let (queues, by_shard, idle) = (Vec::new(), HashMap::new(), Vec::new());
+        ShardBatcher {
+            queues,
+            by_shard,
+            watermark: DurableWatermark::default(),
+            idle,
+            pending_bytes: 0,
+            max_bytes,
+            producer,
+        }
+    }
+
+    /// The lane of a shard, which belongs to `owner`, such as its stream.
+    pub fn queue(&mut self, owner: &S, shard: ShardId) -> ShardQueueId {
+        let next = ShardQueueId(self.queues.len());
+        let found = *self.by_shard.entry(shard).or_insert(next);
+        if found != next {
+            return found;
+        }
+        self.queues.push(ShardQueue {
+            owner: owner.clone(),
+            shard,
+            ready: VecDeque::new(),
+            open: None,
+            in_flight: None,
+            sequence: 0,
+            capacity_hint: 0,
+        });
+        next
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `queue`")]
+    pub fn lane(&mut self, owner: &S, shard: ShardId) -> ShardQueueId {
+        self.queue(owner, shard)
+    }
+
+    /// Takes a record.
+    ///
+    /// # Errors
+    /// [`TooLarge`]: the record was not taken.
+    pub fn push(&mut self, id: ShardQueueId, record: &impl Encode) -> Result<(), TooLarge> {
+        let Some(queue) = self.queues.get_mut(id.0) else { return Ok(()) };
+        let len = added_len(record);
+        if let Some(sealed) = queue.open.take_if(|open| !open.batch.has_room(len, self.max_bytes)) {
+            queue.ready.push_back(sealed);
+        }
+        if queue.open.is_none() {
+            let bytes = Batch::len_alone(len);
+            if bytes > self.max_bytes {
+                return Err(TooLarge { bytes });
+            }
+        }
+        let number = self.watermark.next();
+        let open = queue.open.get_or_insert_with(|| {
+            self.watermark.open(number);
+            PendingBatch { first: number, batch: Batch::with_capacity(len.max(queue.capacity_hint)) }
+        });
+        open.batch.push(record);
+        self.pending_bytes += len;
+        if open.first == number && queue.in_flight.is_none() && queue.ready.is_empty() {
+            self.idle.push(id);
+        }
+        Ok(())
+    }
+
+    /// The next batch that has nothing to wait for.
+    pub fn next_ready(&mut self) -> Option<ReadyBatch<S>> {
+        let id = self.idle.pop()?;
+        let queue = self.queues.get_mut(id.0)?;
+        let PendingBatch { first, batch } = queue.ready.pop_front().or_else(|| queue.open.take())?;
+        queue.capacity_hint = batch.content_len();
+        queue.in_flight = Some((first, queue.capacity_hint));
+        let sequence = queue.sequence;
+        let producer = self.producer.map(|(id, epoch)| ProducerStamp { id, epoch, sequence });
+        queue.sequence += 1;
+        let batch = NewBatch { producer, ..batch.finish() };
+        Some(ReadyBatch { lane: id, owner: queue.owner.clone(), shard: queue.shard, batch })
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `next_ready`")]
+    pub fn leave(&mut self) -> Option<ReadyBatch<S>> {
+        self.next_ready()
+    }
+
+    /// The batch of this lane that was under way is durable.
+    pub fn stored(&mut self, id: ShardQueueId) {
+        let Some(queue) = self.queues.get_mut(id.0) else { return };
+        let Some((first, bytes)) = queue.in_flight.take() else { return };
+        self.watermark.close(first);
+        self.pending_bytes -= bytes;
+        if queue.open.is_some() || !queue.ready.is_empty() {
+            self.idle.push(id);
+        }
+    }
+
+    /// Bytes of records that are not durable.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `pending_bytes`")]
+    pub fn held(&self) -> usize {
+        self.pending_bytes()
+    }
+
+    /// Up to which record everything is durable, and which one was read last.
+    pub fn watermark(&self) -> &DurableWatermark {
+        &self.watermark
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `watermark`")]
+    pub fn front(&self) -> &DurableWatermark {
+        self.watermark()
+    }
+
+    /// The next record has a number above this one.
+    pub fn skip(&mut self, number: u64) {
+        self.watermark.skip(number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encoder::{Header, NewRecord};
+    use crate::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
+    use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord};
+    use proptest::prelude::*;
+    use prost::Message as _;
+
+    fn texts(ready_batch: &ReadyBatch<()>) -> Vec<String> {
+        let stored = BatchedRecord::decode(ready_batch.batch.bytes.clone()).unwrap();
+        let records = BatchHStreamRecords::decode(stored.payload).unwrap().records;
+        assert_eq!(records.len(), ready_batch.batch.records as usize);
+        records.into_iter().map(|record| String::from_utf8(record.payload.to_vec()).unwrap()).collect()
+    }
+
+    fn push(batcher: &mut ShardBatcher<()>, queue: ShardQueueId, payload: &str) -> Result<(), TooLarge> {
+        let header = Header::new();
+        let record =
+            NewRecord { header: &header, attributes: [("", None); 2], key: "", payload: payload.as_bytes() };
+        batcher.push(queue, &record)
+    }
+
+    #[test]
+    fn a_batch_gathers_while_another_is_under_way() {
+        let mut batcher = ShardBatcher::new(1000, Some((7, 3)));
+        let queue = batcher.queue(&(), 11);
+        assert_eq!(batcher.queue(&(), 11), queue);
+        push(&mut batcher, queue, "a").unwrap();
+        let first = batcher.next_ready().unwrap();
+        assert_eq!(texts(&first), ["a"]);
+        assert_eq!(first.batch.producer, Some(ProducerStamp { id: 7, epoch: 3, sequence: 0 }));
+        push(&mut batcher, queue, "b").unwrap();
+        push(&mut batcher, queue, "c").unwrap();
+        assert!(batcher.next_ready().is_none());
+        assert_eq!(batcher.watermark().durable(), 0);
+        batcher.stored(queue);
+        assert_eq!(batcher.watermark().durable(), 1);
+        let second = batcher.next_ready().unwrap();
+        assert_eq!(texts(&second), ["b", "c"]);
+        assert_eq!(second.batch.producer, Some(ProducerStamp { id: 7, epoch: 3, sequence: 1 }));
+        batcher.stored(queue);
+        assert_eq!((batcher.watermark().durable(), batcher.pending_bytes()), (3, 0));
+        assert!(batcher.next_ready().is_none());
+    }
+
+    #[test]
+    fn the_largest_record_fits_to_the_byte() {
+        let (mut fits, mut max_bytes) = (0, 0);
+        for size in 150..250 {
+            let mut batcher = ShardBatcher::new(200, Some((7, 3)));
+            let queue = batcher.queue(&(), 11);
+            match push(&mut batcher, queue, &"x".repeat(size)) {
+                Ok(()) => {
+                    fits = size;
+                    max_bytes = batcher.next_ready().unwrap().batch.bytes.len();
+                }
+                Err(TooLarge { bytes }) => {
+                    assert_eq!(bytes, 200 + size - fits);
+                    assert_eq!((batcher.pending_bytes(), batcher.watermark().read()), (0, 0));
+                    assert!(batcher.next_ready().is_none());
+                }
+            }
+        }
+        assert_eq!(max_bytes, 200);
+    }
+
+    #[test]
+    fn the_ids_of_a_batch_fit_into_a_message_with_it_however_small_its_records_are() {
+        let mut batcher = ShardBatcher::new(1 << 20, None);
+        let queue = batcher.queue(&(), 11);
+        (0..300_000).for_each(|_| batcher.push(queue, &[0x0a_u8, 0].as_slice()).unwrap());
+        let mut records = 0;
+        while let Some(ReadyBatch { batch, .. }) = batcher.next_ready() {
+            assert!(
+                batch.bytes.len() + batch.records as usize * MAX_ID_BYTES <= MAX_MESSAGE_BYTES,
+                "{}",
+                batch.records
+            );
+            records += batch.records;
+            batcher.stored(queue);
+        }
+        assert_eq!(records, 300_000);
+    }
+
+    proptest! {
+        #[test]
+        fn every_record_leaves_once_and_in_the_order_of_its_shard(
+            steps in proptest::collection::vec((0..3usize, 0..3usize, 1..60usize), 0..300),
+        ) {
+            let mut batcher = ShardBatcher::new(150, Some((7, 3)));
+            let ids: Vec<_> = (0..3).map(|shard| batcher.queue(&(), shard)).collect();
+            let mut sent = vec![Vec::new(); 3];
+            let mut stored = vec![Vec::new(); 3];
+            let mut sequences = [0; 3];
+            let mut in_flight: [Option<ReadyBatch<()>>; 3] = Default::default();
+            let mut take = |batcher: &mut ShardBatcher<()>, in_flight: &mut [Option<ReadyBatch<()>>; 3]| {
+                while let Some(ready_batch) = batcher.next_ready() {
+                    let shard = ready_batch.shard as usize;
+                    assert!(ready_batch.batch.bytes.len() <= 150);
+                    assert_eq!(ready_batch.batch.producer.unwrap().sequence, sequences[shard]);
+                    sequences[shard] += 1;
+                    assert!(in_flight[shard].replace(ready_batch).is_none(), "one at a time");
+                }
+            };
+            let mut settle = |batcher: &mut ShardBatcher<()>, ready_batch: ReadyBatch<()>| {
+                stored[ready_batch.shard as usize].extend(texts(&ready_batch));
+                batcher.stored(ready_batch.lane);
+            };
+            for (number, (shard, what, size)) in steps.into_iter().enumerate() {
+                match what {
+                    0 => take(&mut batcher, &mut in_flight),
+                    1 => in_flight[shard].take().into_iter().for_each(|ready_batch| settle(&mut batcher, ready_batch)),
+                    _ => {
+                        let text = format!("{number:size$}");
+                        prop_assert_eq!(push(&mut batcher, ids[shard], &text), Ok(()));
+                        sent[shard].push(text);
+                    }
+                }
+            }
+            while batcher.pending_bytes() > 0 {
+                take(&mut batcher, &mut in_flight);
+                in_flight.iter_mut().filter_map(Option::take).for_each(|ready_batch| settle(&mut batcher, ready_batch));
+            }
+            prop_assert_eq!(batcher.watermark().durable(), batcher.watermark().read());
+            prop_assert_eq!(stored, sent);
+        }
+    }
+}

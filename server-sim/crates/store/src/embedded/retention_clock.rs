@@ -1,0 +1,88 @@
+//! The time by which old batches are removed.
+//!
+//! What is removed is gone for good, so a clock that suddenly is ahead must not decide alone: it may be corrected in a minute.
+//! It is believed once it has been ahead for an hour; until then time passes as it did before.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A step ahead up to this is nothing to be wary of: batches go so much earlier.
+const MAX_TRUSTED_JUMP: Duration = Duration::from_secs(300);
+/// A clock that has been ahead for so long is right.
+const JUMP_CONFIRMATION_TIME: Duration = Duration::from_secs(3600);
+
+/// A clock that takes its time to follow another one ahead.
+#[derive(Debug)]
+pub struct RetentionClock {
+    /// What was believed last, and when.
+    believed: (u64, Instant),
+    ahead_since: Option<Instant>,
+}
+
+impl RetentionClock {
+    /// Begins with what the other clock says.
+    pub fn new(told_ms: u64) -> RetentionClock {
+        RetentionClock { believed: (told_ms, Instant::now()), ahead_since: None }
+    }
+
+    /// The time in milliseconds, given what the other clock says now.
+    pub fn time_ms(&mut self, told_ms: u64) -> u64 {
+        let (believed_ms, at) = self.believed;
+        let expected_ms = believed_ms.saturating_add(millis(at.elapsed()));
+        if told_ms > expected_ms.saturating_add(millis(MAX_TRUSTED_JUMP)) {
+            let since = *self.ahead_since.get_or_insert_with(|| {
+                tracing::warn!(
+                    ahead = ?Duration::from_millis(told_ms - expected_ms),
+                    "the clock was set ahead; no batch is removed for that within the next hour"
+                );
+                Instant::now()
+            });
+            if since.elapsed() < JUMP_CONFIRMATION_TIME {
+                return expected_ms;
+            }
+        }
+        *self = RetentionClock::new(told_ms);
+        told_ms
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: u64 = 60_000;
+    const DAY: u64 = 24 * 60 * MINUTE;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_is_ahead_for_a_while_changes_nothing() {
+        let mut clock = RetentionClock::new(DAY);
+        for minute in 1..=50 {
+            tokio::time::advance(Duration::from_millis(MINUTE)).await;
+            let right = DAY + minute * MINUTE;
+            let ahead = if (10..40).contains(&minute) { 365 * DAY } else { 0 };
+            assert_eq!(clock.time_ms(right + ahead), right, "minute {minute}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_stays_ahead_is_right_after_an_hour() {
+        let mut clock = RetentionClock::new(DAY);
+        for minute in 0..=70 {
+            let told = 2 * DAY + minute * MINUTE;
+            let time = if minute < 60 { DAY + minute * MINUTE } else { told };
+            assert_eq!(clock.time_ms(told), time, "minute {minute}");
+            tokio::time::advance(Duration::from_millis(MINUTE)).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_is_set_back_is_believed_at_once() {
+        let mut clock = RetentionClock::new(2 * DAY);
+        assert_eq!(clock.time_ms(DAY), DAY);
+        assert_eq!(clock.time_ms(DAY + MINUTE), DAY + MINUTE);
+    }
+}

@@ -1,0 +1,185 @@
+//! Searching the batches of a shard by append time.
+//!
+//! Times ascend in runs: where a clock was corrected that had been ahead, they step back and another run begins. Usually there is
+//! one run.
+
+use super::entry::Entry;
+use crate::Lsn;
+use crate::append_time::is_ahead;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// Where the times of an index step back.
+#[derive(Debug, Default)]
+pub struct TimeIndex {
+    /// First batch of each run but the first one.
+    steps: VecDeque<Lsn>,
+    last_ms: u64,
+}
+
+impl TimeIndex {
+    /// Those of an index.
+    pub fn of(index: &VecDeque<Entry>) -> Self {
+        let mut times = TimeIndex::default();
+        index.iter().for_each(|entry| times.push(entry));
+        times
+    }
+
+    /// A batch comes to the end of the index.
+    pub fn push(&mut self, entry: &Entry) {
+        if entry.time_ms < self.last_ms {
+            self.steps.push_back(entry.lsn);
+        }
+        self.last_ms = entry.time_ms;
+    }
+
+    /// The index begins behind `up_to` from now on.
+    pub fn trim(&mut self, up_to: Lsn) {
+        let gone = self.steps.partition_point(|lsn| *lsn <= up_to);
+        self.steps.drain(..gone);
+    }
+
+    /// Place in the index of the first batch with an append time of at least `time_ms`; its length if there is none.
+    ///
+    /// Times that are ahead of `now_ms` are wrong. Of such a batch its place tells that it is no younger than the next one with a
+    /// right time, or than `end_ms` if there is none; if that is not before `time_ms`, the batch counts, too. So a read gets rather
+    /// too much, and a removal takes rather too little.
+    pub fn find(&self, index: &VecDeque<Entry>, time_ms: u64, now_ms: u64, end_ms: u64) -> usize {
+        let mut ahead = None;
+        for run in self.runs(index) {
+            let right = run.start..first(index, run.clone(), |entry| is_ahead(entry.time_ms, now_ms));
+            let found = first(index, right.clone(), |entry| entry.time_ms >= time_ms);
+            if found < right.end {
+                return ahead.filter(|_| found == run.start).unwrap_or(found);
+            }
+            if !right.is_empty() {
+                ahead = None;
+            }
+            if right.end < run.end {
+                ahead = ahead.or(Some(right.end));
+            }
+        }
+        ahead.filter(|_| time_ms <= end_ms).unwrap_or(index.len())
+    }
+
+    /// Place of the first batch whose time is at least `time_ms`, right or wrong; the length of the index if there is none.
+    pub fn find_written(&self, index: &VecDeque<Entry>, time_ms: u64) -> usize {
+        let in_run = |run: Range<usize>| {
+            let end = run.end;
+            Some(first(index, run, |entry| entry.time_ms >= time_ms)).filter(|found| *found < end)
+        };
+        self.runs(index).find_map(in_run).unwrap_or(index.len())
+    }
+
+    /// Append time of the first batch from place `from` on whose time is not ahead of `now_ms`.
+    pub fn oldest(&self, index: &VecDeque<Entry>, from: usize, now_ms: u64) -> Option<u64> {
+        let firsts = self.runs(index).filter(|run| run.end > from).map(|run| run.start.max(from));
+        let mut times = firsts.filter_map(|at| index.get(at)).map(|entry| entry.time_ms);
+        times.find(|time_ms| !is_ahead(*time_ms, now_ms))
+    }
+
+    /// Places of the batches of each run.
+    fn runs(&self, index: &VecDeque<Entry>) -> impl Iterator<Item = Range<usize>> {
+        let mut start = 0;
+        let steps = self.steps.iter().map(|lsn| index.partition_point(|entry| entry.lsn < *lsn));
+        steps.chain([index.len()]).map(move |end| std::mem::replace(&mut start, end)..end)
+    }
+}
+
+/// The first place in a range from which on `is_reached` holds; the end of the range if it never does.
+fn first(index: &VecDeque<Entry>, range: Range<usize>, is_reached: impl Fn(&Entry) -> bool) -> usize {
+    let Range { mut start, mut end } = range;
+    while start < end {
+        let middle = start + (end - start) / 2;
+        if index.get(middle).is_none_or(&is_reached) {
+            end = middle;
+        } else {
+            start = middle + 1;
+        }
+    }
+    start
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// Seconds count from here.
+    const DAWN: u64 = 1_800_000_000_000;
+
+    fn entry(place: usize, second: u64) -> Entry {
+        let lsn = place as Lsn + 1;
+        Entry { lsn, time_ms: DAWN + second * 1000, segment: 1, offset: 0, body_len: 10, records: 1 }
+    }
+
+    fn index(seconds: &[u64]) -> VecDeque<Entry> {
+        seconds.iter().enumerate().map(|(place, second)| entry(place, *second)).collect()
+    }
+
+    /// Where each second is found at another one.
+    fn found(seconds: &[u64], now: u64, wanted: &[u64]) -> Vec<usize> {
+        let index = index(seconds);
+        let times = TimeIndex::of(&index);
+        let now_ms = DAWN + now * 1000;
+        wanted.iter().map(|second| times.find(&index, DAWN + second * 1000, now_ms, now_ms)).collect()
+    }
+
+    #[test]
+    fn a_time_that_is_ahead_hides_nothing_behind_it() {
+        let seconds = [100, 200, 90_000, 300, 400, 500];
+        assert_eq!(found(&seconds, 500, &[0, 100, 101, 300, 301, 500, 501]), [0, 0, 1, 2, 4, 5, 6]);
+        assert_eq!(found(&seconds, 500, &[201, 80_000, 99_000]), [2, 6, 6], "it was appended after 200");
+    }
+
+    #[test]
+    fn batches_behind_which_nothing_is_dated_right_are_as_young_as_can_be() {
+        assert_eq!(found(&[100, 90_000, 90_000], 500, &[50, 101, 500, 501]), [0, 1, 1, 3]);
+        assert_eq!(found(&[90_000, 80_000, 90_000], 500, &[0, 500, 501]), [0, 0, 3]);
+    }
+
+    #[test]
+    fn a_time_that_is_behind_does_not_make_what_is_before_it_old() {
+        assert_eq!(found(&[1000, 1100, 5, 1200, 1300], 1300, &[0, 1000, 1050, 1150]), [0, 0, 1, 3]);
+    }
+
+    #[test]
+    fn the_oldest_time_is_that_of_the_first_batch_that_is_dated_right() {
+        let index = index(&[100, 90_000, 90_001, 300, 90_000]);
+        let times = TimeIndex::of(&index);
+        let oldest = |from| times.oldest(&index, from, DAWN + 500_000).map(|ms| (ms - DAWN) / 1000);
+        assert_eq!([0, 1, 2, 3, 4].map(oldest), [Some(100), Some(300), Some(300), Some(300), None]);
+    }
+
+    /// What [`TimeIndex::find`] promises, batch by batch.
+    fn looked_through(index: &VecDeque<Entry>, time_ms: u64, now_ms: u64, end_ms: u64) -> usize {
+        let ahead = |place: usize| is_ahead(index[place].time_ms, now_ms);
+        let right = (0..index.len()).find(|place| !ahead(*place) && index[*place].time_ms >= time_ms);
+        let mut found = right.unwrap_or(index.len());
+        while found > 0 && ahead(found - 1) && (right.is_some() || time_ms <= end_ms) {
+            found -= 1;
+        }
+        found
+    }
+
+    proptest! {
+        #[test]
+        fn searching_finds_what_looking_through_all_finds(
+            seconds in proptest::collection::vec(prop_oneof![0..50u64, 0..1000u64], 0..60),
+            trimmed in 0..20usize,
+            now in 0..1000u64,
+            end in 0..1000u64,
+            wanted in 0..1000u64,
+        ) {
+            let mut index = index(&seconds);
+            let mut times = TimeIndex::of(&index);
+            index.drain(..trimmed.min(seconds.len()));
+            times.trim(trimmed as Lsn);
+            let [time_ms, now_ms, end_ms] = [wanted, now, end.min(now)].map(|second| DAWN + second * 1000);
+            let found = times.find(&index, time_ms, now_ms, end_ms);
+            prop_assert_eq!(found, looked_through(&index, time_ms, now_ms, end_ms));
+            let written = index.iter().position(|entry| entry.time_ms >= time_ms).unwrap_or(index.len());
+            prop_assert_eq!(times.find_written(&index, time_ms), written);
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Metadata whose calls stop where a test wants them to, so that interleavings are played out and not hoped for.
+
+use super::{Expect, Guard, MetaFeeds, MetaStore, MetaWatch, Result, StoreError, Versioned, Written};
+use crate::background;
+use async_trait::async_trait;
+use bytes::Bytes;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// A call of [`MetaStore`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Call {
+    /// One value.
+    Get,
+    /// All values below a prefix.
+    List,
+    /// One value, if it is as expected.
+    Put,
+    /// Several, by the first key.
+    PutMany,
+    /// Removal of one value.
+    Delete,
+    /// Waiting until watches have everything.
+    Settle,
+}
+
+/// Where a call stops: before it does anything, or before it says what it did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum When {
+    /// Nothing was done.
+    Before,
+    /// All was done.
+    After,
+}
+
+/// One node's view of the metadata, with stops.
+#[derive(Debug)]
+pub struct FailpointStore {
+    inner: Arc<dyn MetaStore>,
+    stops: Mutex<Vec<ArmedFailpoint>>,
+    /// Whether its watches have everything; if not, whoever must know has to list.
+    settles: bool,
+    /// In place of the watches of the engine, if those are to show nothing.
+    silent: Option<MetaFeeds>,
+}
+
+#[derive(Debug)]
+struct ArmedFailpoint {
+    when: When,
+    call: Call,
+    prefix: String,
+    reached: oneshot::Sender<()>,
+    turn: oneshot::Receiver<Resume>,
+}
+
+/// How a call goes on that has stopped.
+#[derive(Debug)]
+enum Resume {
+    On,
+    /// Its caller hears that no answer came.
+    Unanswered,
+    /// What it was to write is written when `land` says so. Its caller hears that no answer came, unless it is written now
+    /// as well.
+    DelayedWrite {
+        now: bool,
+        land: oneshot::Receiver<()>,
+        landed: oneshot::Sender<Result<Written>>,
+    },
+}
+
+/// A call that is to stop.
+#[derive(Debug)]
+pub struct Failpoint {
+    reached: Option<oneshot::Receiver<()>>,
+    turn: oneshot::Sender<Resume>,
+}
+
+/// A write that is under way although its caller has given it up.
+#[derive(Debug)]
+pub struct DelayedWrite {
+    land: oneshot::Sender<()>,
+    landed: oneshot::Receiver<Result<Written>>,
+}
+
+impl DelayedWrite {
+    /// Lets it land, and says what became of it.
+    pub async fn land(self) -> Result<Written> {
+        self.land.send(()).expect("it is under way");
+        self.landed.await.expect("it has landed or was refused")
+    }
+}
+
+impl Failpoint {
+    /// Waits until the call is there.
+    pub async fn reached(&mut self) {
+        if let Some(reached) = self.reached.take() {
+            let waited = tokio::time::timeout(Duration::from_secs(10), reached).await;
+            waited.expect("the call comes").expect("the stop is there");
+        }
+    }
+
+    /// Lets it go on.
+    pub fn go(self) {
+        let _ = self.turn.send(Resume::On);
+    }
+
+    /// Ends it without an answer; what it did before it stopped stays.
+    pub fn lose(self) {
+        let _ = self.turn.send(Resume::Unanswered);
+    }
+
+    /// The same for a [`Call::PutMany`] that stopped before it wrote: that it does later.
+    pub fn delay(self) -> DelayedWrite {
+        self.late(false)
+    }
+
+    /// The same, but it writes now, too: the engine sent it twice and knows one of them.
+    pub fn repeat(self) -> DelayedWrite {
+        self.late(true)
+    }
+
+    fn late(self, now: bool) -> DelayedWrite {
+        let ((land, may_land), (landed, has_landed)) = (oneshot::channel(), oneshot::channel());
+        let _ = self.turn.send(Resume::DelayedWrite { now, land: may_land, landed });
+        DelayedWrite { land, landed: has_landed }
+    }
+}
+
+impl FailpointStore {
+    /// Over an engine whose watches have everything when they say so.
+    pub fn over(inner: Arc<dyn MetaStore>) -> Arc<Self> {
+        Arc::new(FailpointStore { inner, stops: Mutex::default(), settles: true, silent: None })
+    }
+
+    /// The same for an engine that cannot say whether watches have everything.
+    pub fn unsettled(inner: Arc<dyn MetaStore>) -> Arc<Self> {
+        Arc::new(FailpointStore { inner, stops: Mutex::default(), settles: false, silent: None })
+    }
+
+    /// The same for an engine whose watches are so slow that nothing comes through them.
+    pub fn silent(inner: Arc<dyn MetaStore>) -> Arc<Self> {
+        Arc::new(FailpointStore {
+            inner,
+            stops: Mutex::default(),
+            settles: false,
+            silent: Some(MetaFeeds::default()),
+        })
+    }
+
+    /// Stops the next call of this kind on a key that starts with `prefix`.
+    pub fn stop(&self, when: When, call: Call, prefix: &str) -> Failpoint {
+        let ((reached, was_reached), (turn, its_turn)) = (oneshot::channel(), oneshot::channel());
+        let stop = ArmedFailpoint { when, call, prefix: prefix.to_owned(), reached, turn: its_turn };
+        self.stops.lock().unwrap().push(stop);
+        Failpoint { reached: Some(was_reached), turn }
+    }
+
+    async fn at(&self, when: When, call: Call, key: &str) -> Result<()> {
+        match self.turn(when, call, key).await {
+            Resume::On => Ok(()),
+            Resume::Unanswered => Err(unanswered()),
+            Resume::DelayedWrite { .. } => panic!("only `put_many` can be delayed, before it writes"),
+        }
+    }
+
+    async fn turn(&self, when: When, call: Call, key: &str) -> Resume {
+        let stop = {
+            let mut stops = self.stops.lock().unwrap();
+            let at = stops
+                .iter()
+                .position(|stop| stop.when == when && stop.call == call && key.starts_with(&stop.prefix));
+            at.map(|at| stops.remove(at))
+        };
+        let Some(stop) = stop else { return Resume::On };
+        let _ = stop.reached.send(());
+        stop.turn.await.unwrap_or(Resume::On)
+    }
+}
+
+fn unanswered() -> StoreError {
+    StoreError::Unreachable("no answer came".into())
+}
+
+#[async_trait]
+impl MetaStore for FailpointStore {
+    async fn get(&self, key: &str) -> Result<Option<Versioned>> {
+        self.at(When::Before, Call::Get, key).await?;
+        let answer = self.inner.get(key).await;
+        self.at(When::After, Call::Get, key).await?;
+        answer
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<(String, Versioned)>> {
+        self.at(When::Before, Call::List, prefix).await?;
+        let answer = self.inner.list(prefix).await;
+        self.at(When::After, Call::List, prefix).await?;
+        answer
+    }
+
+    async fn put(&self, key: &str, value: Bytes, expect: Expect) -> Result<u64> {
+        self.at(When::Before, Call::Put, key).await?;
+        let answer = self.inner.put(key, value, expect).await;
+        self.at(When::After, Call::Put, key).await?;
+        answer
+    }
+
+    async fn put_many(&self, values: Vec<(String, Bytes)>, guard: Option<Guard>) -> Result<Written> {
+        let first = values.first().map(|(key, _)| key.clone()).unwrap_or_default();
+        match self.turn(When::Before, Call::PutMany, &first).await {
+            Resume::On => {}
+            Resume::Unanswered => return Err(unanswered()),
+            Resume::DelayedWrite { now, land, landed } => {
+                let (inner, again) = (self.inner.clone(), (values.clone(), guard.clone()));
+                background::spawn(async move {
+                    if land.await.is_ok() {
+                        let _ = landed.send(inner.put_many(again.0, again.1).await);
+                    }
+                });
+                if !now {
+                    return Err(unanswered());
+                }
+                return self.inner.put_many(values, guard).await.map(|_| Written::PerhapsAgain);
+            }
+        }
+        let answer = self.inner.put_many(values, guard).await;
+        self.at(When::After, Call::PutMany, &first).await?;
+        answer
+    }
+
+    async fn delete(&self, key: &str, expect: Expect) -> Result<()> {
+        self.at(When::Before, Call::Delete, key).await?;
+        let answer = self.inner.delete(key, expect).await;
+        self.at(When::After, Call::Delete, key).await?;
+        answer
+    }
+
+    fn watch(&self, prefix: &str) -> MetaWatch {
+        self.silent.as_ref().map_or_else(|| self.inner.watch(prefix), |silent| silent.watch(prefix))
+    }
+
+    async fn settle(&self) -> Result<bool> {
+        self.at(When::Before, Call::Settle, "").await?;
+        Ok(self.inner.settle().await? && self.settles)
+    }
+}

@@ -1,0 +1,136 @@
+//! Streams whose records lack copies, in words for operators.
+
+use super::Streams;
+use hstream_store::LogStore;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Streams that a sentence names; the others are counted.
+const MAX_NAMED_STREAMS: usize = 5;
+
+/// Streams whose records lack copies for the same reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaWarning {
+    /// Whether their records can be read, and new ones appended, all the same.
+    pub is_reachable: bool,
+    /// Their names.
+    pub streams: BTreeSet<String>,
+    /// Which streams, why, and what to do.
+    pub text: String,
+}
+
+/// Why copies are missing; the worst first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    /// The only copy is on these servers.
+    Only(Vec<String>),
+    /// Too few of the servers with copies answer.
+    TooFew,
+    /// These servers are away or behind.
+    Some(Vec<String>),
+}
+
+/// Notices about the streams that are seen, the worst first.
+pub fn replica_warnings(
+    log: &dyn LogStore,
+    streams: &Streams,
+    is_seen: impl Fn(&str) -> bool,
+) -> Vec<ReplicaWarning> {
+    let mut found: BTreeMap<Reason, BTreeSet<String>> = BTreeMap::new();
+    for missing in log.missing_copies() {
+        let named = missing.shards.iter().filter_map(|shard| streams.by_shard(*shard));
+        let named = named.filter(|stream| !stream.archived && is_seen(&stream.name));
+        let reason = match (missing.is_reachable, missing.wanted) {
+            (true, _) => Reason::Some(missing.servers),
+            (false, 1) => Reason::Only(missing.servers),
+            (false, _) => Reason::TooFew,
+        };
+        found.entry(reason).or_default().extend(named.map(|stream| stream.name.clone()));
+    }
+    let notice = |(reason, streams): (Reason, BTreeSet<String>)| ReplicaWarning {
+        is_reachable: matches!(reason, Reason::Some(_)),
+        text: text(&reason, &streams),
+        streams,
+    };
+    found.into_iter().filter(|(_, streams)| !streams.is_empty()).map(notice).collect()
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `replica_warnings`")]
+pub fn copy_notices(
+    log: &dyn LogStore,
+    streams: &Streams,
+    is_seen: impl Fn(&str) -> bool,
+) -> Vec<ReplicaWarning> {
+    replica_warnings(log, streams, is_seen)
+}
+
+fn text(reason: &Reason, streams: &BTreeSet<String>) -> String {
+    let of = listed(streams);
+    match reason {
+        Reason::Only(servers) => {
+            let server = match servers.as_slice() {
+                [] => "a NATS server that".to_owned(),
+                servers => format!("NATS server {}, which", servers.join(", ")),
+            };
+            format!(
+                "Records of {of} cannot be reached: their only copy is on {server} does not answer. Start it again; if it is gone \
+                 for good, so are these records."
+            )
+        }
+        Reason::TooFew => format!(
+            "Records of {of} cannot be reached: too few of the NATS servers that have copies of them answer. Start the others again."
+        ),
+        Reason::Some(servers) if servers.is_empty() => {
+            format!("Records of {of} have too few copies, because there are too few NATS servers. Add one.")
+        }
+        Reason::Some(servers) => format!(
+            "Records of {of} lack copies: NATS server {} does not answer, or is behind. Start it again, or replace it.",
+            servers.join(", ")
+        ),
+    }
+}
+
+/// `a`, `a and b`, `a, b and c`, or the first ones and how many more there are.
+fn listed(streams: &BTreeSet<String>) -> String {
+    let mut parts: Vec<String> = streams.iter().take(MAX_NAMED_STREAMS).cloned().collect();
+    match streams.len().saturating_sub(MAX_NAMED_STREAMS) {
+        0 => {}
+        1 => parts.push("1 more stream".to_owned()),
+        more => parts.push(format!("{more} more streams")),
+    }
+    match parts.pop() {
+        Some(last) if parts.is_empty() => last,
+        Some(last) => format!("{} and {last}", parts.join(", ")),
+        None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn said(reason: &Reason, count: usize) -> String {
+        text(
+            reason,
+            &["a", "b", "c", "d", "e", "f", "g"].into_iter().take(count).map(str::to_owned).collect(),
+        )
+    }
+
+    #[test]
+    fn a_notice_says_which_streams_why_and_what_to_do() {
+        let servers = || vec!["nats-2".to_owned()];
+        assert_eq!(
+            said(&Reason::Only(servers()), 2),
+            "Records of a and b cannot be reached: their only copy is on NATS server nats-2, which does not answer. Start it again; \
+             if it is gone for good, so are these records."
+        );
+        assert!(said(&Reason::Only(Vec::new()), 1).contains("is on a NATS server that does not answer"));
+        assert_eq!(
+            said(&Reason::Some(servers()), 7),
+            "Records of a, b, c, d, e and 2 more streams lack copies: NATS server nats-2 does not answer, or is behind. Start it \
+             again, or replace it."
+        );
+        assert!(said(&Reason::Some(Vec::new()), 1).contains("too few NATS servers. Add one."));
+        assert!(said(&Reason::TooFew, 6).starts_with("Records of a, b, c, d, e and 1 more stream cannot"));
+    }
+}

@@ -1,0 +1,98 @@
+//! Batches that are kept taken apart while their records go out a few at a time.
+
+use hstream_records::decoder::Unpacked;
+use hstream_store::{Lsn, ShardId};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Most bytes that are kept for all subscriptions of a node, the newest batch aside.
+const MAX_CACHED_BYTES: usize = 32 << 20;
+/// Most batches that are kept.
+const MAX_CACHED_BATCHES: usize = 256;
+
+/// The batches that were taken apart last. Without them each part of a large batch would cost decompressing all of it.
+#[derive(Debug, Default)]
+pub(super) struct BatchCache {
+    kept: Mutex<CacheState>,
+}
+
+#[derive(Debug, Default)]
+struct CacheState {
+    /// The one used last comes last.
+    batches: VecDeque<(ShardId, Lsn, Arc<Unpacked>)>,
+    bytes: usize,
+}
+
+impl CacheState {
+    fn take(&mut self, shard: ShardId, lsn: Lsn) -> Option<Arc<Unpacked>> {
+        let at = self.batches.iter().position(|(of, batch, _)| (*of, *batch) == (shard, lsn))?;
+        let (_, _, unpacked) = self.batches.remove(at)?;
+        self.bytes -= unpacked.bytes();
+        Some(unpacked)
+    }
+}
+
+impl BatchCache {
+    fn kept(&self) -> MutexGuard<'_, CacheState> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A batch that is kept. Whether it is still stored is for the caller to find out.
+    pub(super) fn get(&self, shard: ShardId, lsn: Lsn) -> Option<Arc<Unpacked>> {
+        let mut kept = self.kept();
+        let unpacked = kept.take(shard, lsn)?;
+        kept.bytes += unpacked.bytes();
+        kept.batches.push_back((shard, lsn, unpacked.clone()));
+        Some(unpacked)
+    }
+
+    /// Keeps a batch, at the cost of those that were not used for longest.
+    pub(super) fn keep(&self, shard: ShardId, lsn: Lsn, unpacked: Arc<Unpacked>) {
+        let mut kept = self.kept();
+        kept.take(shard, lsn);
+        kept.bytes += unpacked.bytes();
+        kept.batches.push_back((shard, lsn, unpacked));
+        while kept.batches.len() > 1
+            && (kept.bytes > MAX_CACHED_BYTES || kept.batches.len() > MAX_CACHED_BATCHES)
+        {
+            let Some((_, _, oldest)) = kept.batches.pop_front() else { return };
+            kept.bytes -= oldest.bytes();
+        }
+    }
+
+    /// Lets a batch go that has been delivered.
+    pub(super) fn forget(&self, shard: ShardId, lsn: Lsn) {
+        self.kept().take(shard, lsn);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unpacked(bytes: usize) -> Arc<Unpacked> {
+        Arc::new(Unpacked::of_size(bytes))
+    }
+
+    #[test]
+    fn the_batches_used_last_are_kept_within_the_bound() {
+        let batches = BatchCache::default();
+        for lsn in 1..=4 {
+            batches.keep(1, lsn, unpacked(MAX_CACHED_BYTES / 4));
+        }
+        assert!(batches.get(1, 1).is_some() && batches.get(2, 1).is_none());
+        batches.keep(1, 5, unpacked(MAX_CACHED_BYTES / 4));
+        let there: Vec<Lsn> = (1..=5).filter(|lsn| batches.get(1, *lsn).is_some()).collect();
+        assert_eq!(there, [1, 3, 4, 5]);
+        batches.keep(1, 6, unpacked(2 * MAX_CACHED_BYTES));
+        assert!(batches.get(1, 6).is_some(), "one may be larger");
+        assert_eq!(batches.kept().batches.len(), 1);
+        batches.forget(1, 6);
+        assert_eq!(batches.kept().bytes, 0);
+        for lsn in 0..2 * MAX_CACHED_BATCHES as Lsn {
+            batches.keep(1, lsn, unpacked(1));
+        }
+        let kept = batches.kept();
+        assert_eq!((kept.batches.len(), kept.bytes), (MAX_CACHED_BATCHES, MAX_CACHED_BATCHES));
+    }
+}

@@ -1,0 +1,174 @@
+//! How subscriptions come about.
+//!
+//! How creating one goes together with the deletion of its stream on another node is told in [`Streams`]'s module.
+
+use super::definition::Definition;
+use super::policy::{Policy, PolicyChange};
+use super::registry::{Subscriptions, in_task};
+use crate::error::{Class, Result, ServerError};
+use crate::stream::Stream;
+#[cfg(doc)]
+use crate::stream::Streams;
+use hstream_store::{Expect, Lsn, ShardId, StoreError, background, now_ms};
+use hstreamdb_proto::api::SpecialOffset;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tonic::Code;
+
+/// Times that a creation begins anew because the stream was made again, or the name became free, at the same time.
+const MAX_ATTEMPTS: usize = 32;
+/// Pause between attempts to find out whether the stream of a new subscription is still there.
+const SETTLE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// What a creator asks for; names and offset already validated.
+#[derive(Debug, Clone)]
+pub struct NewSubscription {
+    /// Name of the subscription.
+    pub id: String,
+    /// Name of the stream to read.
+    pub stream_name: String,
+    /// Seconds until a delivered record is delivered again.
+    pub ack_timeout_secs: i32,
+    /// Most records in flight; 0 delivers nothing.
+    pub max_unacked: i32,
+    /// `SpecialOffset` as sent.
+    pub offset: i32,
+    /// What it asks for beyond the published protocol.
+    pub policy: PolicyChange,
+}
+
+impl Subscriptions {
+    /// Creates a subscription; durable on return. What is appended afterwards is delivered even to LATEST. One of the same name
+    /// that has delivered everything of a deleted stream makes room.
+    ///
+    /// # Errors
+    /// [`Class::NonExistentStream`], [`Class::InvalidSubscriptionOffset`], [`Class::SubscriptionExists`], those of
+    /// a [`PolicyChange`], what the stores report.
+    pub async fn create(self: &Arc<Self>, new: NewSubscription) -> Result<Arc<Definition>> {
+        let this = self.clone();
+        in_task(async move {
+            for _ in 0..MAX_ATTEMPTS {
+                if let Some(created) = this.try_create(&new).await? {
+                    return Ok(created);
+                }
+            }
+            let text = format!(
+                "subscription {} is created and deleted by others at the same time; try again",
+                new.id
+            );
+            Err(ServerError::plain(Code::Aborted, text))
+        })
+        .await
+    }
+
+    /// `None` if it is worth another try at once.
+    async fn try_create(self: &Arc<Self>, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
+        let Some(stream) = self.streams.find(&new.stream_name).await? else {
+            return Err(no_stream(new));
+        };
+        let offset = SpecialOffset::try_from(new.offset)
+            .map_err(|_| ServerError::new(Class::InvalidSubscriptionOffset, Value::Null))?;
+        self.make_room(&new.id).await?;
+        let policy = Policy::default().changed(new.policy.clone(), stream.id, &self.streams)?;
+        let start = match self.first_of(&stream, offset).await {
+            Ok(start) => start,
+            // A deletion takes the data first: what has lost them may be on its way.
+            Err(StoreError::ShardNotFound(_)) if !self.streams.is_named(&stream.name, stream.id).await? => {
+                return self.if_made_again(new);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let definition = Definition {
+            id: new.id.clone(),
+            incarnation: rand::random(),
+            stream: stream.id,
+            stream_name: new.stream_name.clone(),
+            ack_timeout_secs: new.ack_timeout_secs,
+            max_unacked: new.max_unacked,
+            offset: new.offset,
+            created_ms: now_ms(),
+            start,
+            policy,
+        };
+        let key = Definition::key(&definition.id);
+        let written = self.entries.put(&key, definition.encode()?, Expect::Absent).await;
+        let stays = match written {
+            Ok(_) => self.streams.confirm(&definition.stream_name, definition.stream).await,
+            // Another node has created one that this node had not heard of.
+            Err(StoreError::Conflict { .. }) => {
+                self.entries.fetch(&key).await?;
+                return Ok(None);
+            }
+            Err(error @ StoreError::Unreachable(_)) => Err(error.into()),
+            Err(error) => return Err(error.into()),
+        };
+        match stays {
+            Ok(true) => Ok(Some(Arc::new(definition))),
+            Ok(false) => {
+                self.withdraw(&definition).await?;
+                self.if_made_again(new)
+            }
+            Err(error) => {
+                background::spawn(settle(Arc::downgrade(self), definition));
+                Err(error)
+            }
+        }
+    }
+
+    /// The stream that was found is gone. Another one may have its name by now.
+    fn if_made_again(&self, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
+        if self.streams.by_name(&new.stream_name).is_some() { Ok(None) } else { Err(no_stream(new)) }
+    }
+
+    /// The first record of every shard for a subscription that begins now.
+    async fn first_of(
+        &self,
+        stream: &Stream,
+        offset: SpecialOffset,
+    ) -> Result<BTreeMap<ShardId, Lsn>, StoreError> {
+        let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
+        self.log.catch_up(&shards).await?;
+        let first = |shard: ShardId| match offset {
+            SpecialOffset::Earliest => self.log.trim_point(shard),
+            SpecialOffset::Latest => Ok(self.log.tail(shard)?.saturating_add(1)),
+        };
+        shards.into_iter().map(|shard| Ok((shard, first(shard)?))).collect()
+    }
+
+    /// Takes a subscription back whose stream was deleted while it was created, and lets the data go that were kept
+    /// for it.
+    async fn withdraw(&self, definition: &Definition) -> Result<()> {
+        self.remove(definition).await?;
+        self.release(definition.stream).await
+    }
+}
+
+fn no_stream(new: &NewSubscription) -> ServerError {
+    ServerError::new(Class::NonExistentStream, new.stream_name.clone())
+}
+
+/// Finds out whether a stream is still there to which a subscription was written, or may have been, and takes that back
+/// if not.
+async fn settle(subscriptions: Weak<Subscriptions>, definition: Definition) {
+    loop {
+        tokio::time::sleep(SETTLE_RETRY_DELAY).await;
+        let Some(subscriptions) = subscriptions.upgrade() else { return };
+        if subscriptions.is_closed() {
+            return;
+        }
+        let settled = match subscriptions.streams.confirm(&definition.stream_name, definition.stream).await {
+            Ok(true) => Ok(()),
+            Ok(false) => subscriptions.withdraw(&definition).await,
+            Err(error) => Err(error),
+        };
+        match settled {
+            Ok(()) => return,
+            Err(error) => {
+                let subscription = &definition.id;
+                tracing::debug!(subscription, %error, "it is not known whether its stream is still there");
+            }
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Subscriptions of a deleted stream: they deliver the records that are left, and end.
+//!
+//! A stream that is deleted by force lives on without a name until its subscriptions have had everything. The node that serves
+//! a subscription, or would, ends it then, whether consumers are attached or not. It looks
+//!
+//! - when a stream is deleted, by whatever node,
+//! - when the last record of a deleted stream was acknowledged,
+//! - when it may have got the subscription from another node, and
+//! - from time to time, because records expire.
+//!
+//! A node that is to create a subscription looks, too, if one of a deleted stream still has the name. So set-up code that makes
+//! a stream again continues with its subscriptions at once.
+
+use super::ack_window::AckedAhead;
+use super::definition::Definition;
+use super::early_acks::EarlyAcks;
+use super::entries::Entry;
+use super::lag::progress;
+use super::live::{read_acknowledged, read_checkpoints};
+use super::registry::Subscriptions;
+use super::remove::Reason;
+use super::serving::Claiming;
+use super::state::Progress;
+use crate::error::{Class, Result, ServerError};
+use crate::stream::StreamId;
+use hstream_cluster::ownership::Kind;
+use hstream_store::{Gap, GapKind, ReadLimits, StoreError, background};
+use std::collections::HashSet;
+use std::slice;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Pause between looks for records that have expired.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a creator waits for acknowledgements that are on their way, and for the node that serves the old subscription.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pause between two looks of a creator.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// What is read at a time to find a record that is not acknowledged.
+const SCAN_LIMITS: ReadLimits = ReadLimits { max_batches: 16, max_bytes: 64 << 10 };
+
+impl Subscriptions {
+    /// Ends the subscriptions of deleted streams from now on, for as long as this node serves any.
+    pub fn end_with_streams(self: &Arc<Self>) {
+        let news = self.finished.clone();
+        self.streams.on_removal({
+            let news = news.clone();
+            move |_| news.notify_one()
+        });
+        background::spawn(follow(Arc::downgrade(self), news));
+    }
+
+    /// Ends those that this node serves, or would, and that have nothing left to deliver.
+    pub async fn end_finished(self: &Arc<Self>) {
+        let deleted = self.streams.archived();
+        self.end_finished_of(&deleted.iter().map(|stream| stream.id).collect()).await;
+    }
+
+    /// The same for the subscriptions of some deleted streams.
+    pub async fn end_finished_of(self: &Arc<Self>, deleted: &HashSet<StreamId>) {
+        if deleted.is_empty() {
+            return;
+        }
+        for entry in self.entries() {
+            let definition = entry.definition();
+            let subscription = &definition.id;
+            if !deleted.contains(&definition.stream)
+                || !self.ownership.is_here(Kind::Subscription, subscription)
+            {
+                continue;
+            }
+            let _turn = entry.ending.lock().await;
+            if !self.entry(subscription).is_ok_and(|there| Arc::ptr_eq(&there, &entry)) {
+                // Another look has ended it.
+                continue;
+            }
+            match self.end_if_finished(&entry, Claiming::IfPlacedHere).await {
+                Ok(true) => tracing::info!(subscription, "it has ended with its deleted stream"),
+                Ok(false) => {}
+                // The next look may succeed.
+                Err(error) => tracing::debug!(subscription, %error, "whether it has ended is not known"),
+            }
+        }
+    }
+
+    /// Ends a subscription of a deleted stream if it has nothing left to deliver; false if it stays.
+    async fn end_if_finished(self: &Arc<Self>, entry: &Arc<Entry>, how: Claiming) -> Result<bool> {
+        if self.has_left(entry).await? {
+            return Ok(false);
+        }
+        let definition = entry.definition();
+        let claim = self.claim(&definition.id, how).await?;
+        // Another node may have moved or deleted it before.
+        self.ownership.settle(&claim).await?;
+        self.entries.catch_up().await?;
+        match self.entry(&definition.id) {
+            Ok(now) if now.definition().is_same(&definition) => {
+                self.delete_claimed(now, claim, Reason::Finished).await
+            }
+            _ => Ok(true),
+        }
+    }
+
+    /// Whether a subscription has records to deliver, or to hear about, that are still stored.
+    pub(super) async fn has_left(&self, entry: &Entry) -> Result<bool> {
+        let live = entry.live().filter(|live| live.owned());
+        if let Some(live) = &live {
+            live.flush().await?;
+        }
+        let definition = entry.definition();
+        let stored = futures::future::try_join(
+            read_checkpoints(&definition, &*self.meta),
+            read_acknowledged(&definition, &*self.meta),
+        );
+        let (checkpoints, acknowledged) = stored.await?;
+        let progress = match live {
+            Some(live) => live.progress(),
+            None => {
+                progress(&definition, |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard)))
+            }
+        };
+        self.log.catch_up(&definition.start.keys().copied().collect::<Vec<_>>()).await?;
+        for progress in progress {
+            match self.is_open(&progress, acknowledged.get(&progress.shard)).await {
+                Ok(true) => return Ok(true),
+                Ok(false) | Err(StoreError::ShardNotFound(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a record of a shard is stored that is not acknowledged.
+    pub(super) async fn is_open(
+        &self,
+        progress: &Progress,
+        acked: Option<&AckedAhead>,
+    ) -> Result<bool, StoreError> {
+        let &Progress { shard, delivered, open, .. } = progress;
+        // Records expire in order: if this batch has expired, so have those before it. A batch that is lost says nothing of them.
+        if let Some(lsn) = open {
+            let limits = ReadLimits { max_batches: 1, max_bytes: 0 };
+            let gap = self.log.read(shard, lsn, limits).await?.gap;
+            if gap.is_none_or(|gap| gap.kind != GapKind::Trimmed) {
+                return Ok(true);
+            }
+        }
+        let mut early = EarlyAcks::default();
+        for (lsn, records) in acked.into_iter().flatten() {
+            early.restore(shard, *lsn, records.clone());
+        }
+        let tail = self.log.tail(shard)?;
+        let mut next = delivered.saturating_add(1);
+        let mut lost = Vec::new();
+        while next <= tail {
+            let chunk = self.log.read(shard, next, SCAN_LIMITS).await?;
+            lost.extend(chunk.gap.filter(|gap| gap.kind == GapKind::DataLoss));
+            for batch in &chunk.batches {
+                let all = 0..batch.records;
+                if early.among(shard, batch.lsn, &all) != slice::from_ref(&all) {
+                    return Ok(true);
+                }
+            }
+            if chunk.next <= next {
+                // The tail says that there is something, and the read does not find it yet.
+                return Ok(true);
+            }
+            next = chunk.next;
+        }
+        // Only now: as long as records are left, each look would tell it again.
+        for Gap { from, to, .. } in lost {
+            tracing::error!(
+                shard,
+                from,
+                to,
+                "records of a deleted stream are lost before they were delivered"
+            );
+        }
+        Ok(false)
+    }
+
+    /// Sees to it that a name is free for a new subscription, if the one that has it can end.
+    ///
+    /// # Errors
+    /// [`Class::SubscriptionExists`] if the name stays taken.
+    pub(super) async fn make_room(self: &Arc<Self>, id: &str) -> Result<()> {
+        let until = Instant::now() + DRAIN_TIMEOUT;
+        while let Ok(entry) = self.entry(id) {
+            let definition = entry.definition();
+            // What the store cannot tell is as this node knows it: there.
+            let is_named = self.streams.is_named(&definition.stream_name, definition.stream).await;
+            if is_named.unwrap_or(true) {
+                return Err(ServerError::new(Class::SubscriptionExists, id));
+            }
+            let is_served = || {
+                entry.live().is_some_and(|live| live.consumer_count() > 0)
+                    || self.ownership.is_elsewhere(Kind::Subscription, id)
+            };
+            let stays = match self.end_if_finished(&entry, Claiming::Anyhow).await {
+                Ok(true) => continue,
+                // Without a consumer no acknowledgement is on its way.
+                Ok(false) => !is_served(),
+                // It may be on its way out, or at another node.
+                Err(_) => false,
+            };
+            if stays || Instant::now() >= until {
+                return Err(ServerError::new(Class::SubscriptionExists, still_there(&definition)));
+            }
+            sleep(DRAIN_POLL_INTERVAL).await;
+            self.entries.fetch(&Definition::key(id)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Why the name of a subscription is taken although its stream was deleted, and what to do.
+fn still_there(definition: &Definition) -> String {
+    let Definition { id, stream_name, .. } = definition;
+    format!(
+        "subscription {id} still delivers what is left of an earlier stream {stream_name}, which was deleted; \
+         acknowledge those records or delete the subscription, and then create it again"
+    )
+}
+
+async fn follow(subscriptions: Weak<Subscriptions>, news: Arc<Notify>) {
+    loop {
+        match subscriptions.upgrade().filter(|subscriptions| !subscriptions.is_closed()) {
+            Some(subscriptions) => subscriptions.end_finished().await,
+            None => return,
+        }
+        // It is a look at the time, too.
+        let _ = timeout(EXPIRY_CHECK_INTERVAL, news.notified()).await;
+    }
+}

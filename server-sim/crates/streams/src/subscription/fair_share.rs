@@ -1,0 +1,240 @@
+//! How the window of a subscription is shared among its consumers.
+//!
+//! `maxUnackedRecords` holds for all of them together, so a consumer that takes and never acknowledges could
+//! use it up and stall the others. Therefore each consumer can count on half of an even share: if it has less
+//! outstanding than that, the difference is free for it. Large batches go out in steps of a quarter of an even share, so
+//! that several shards, and the consumers that own them, have something to do at the same time.
+
+use super::ConsumerId;
+use std::collections::HashMap;
+
+/// The window and what each attached consumer has of it.
+#[derive(Debug)]
+pub(super) struct FairShares {
+    max: u64,
+    /// Unacknowledged records of all shards, also of consumers that are gone.
+    unacked: u64,
+    held: HashMap<ConsumerId, ConsumerLoad>,
+    /// Half of an even share.
+    part: u64,
+    /// A quarter of an even share, at least one record.
+    step: u64,
+    /// Sum of what consumers that own shards lack to their part.
+    lacking: u64,
+}
+
+#[derive(Debug, Default)]
+struct ConsumerLoad {
+    records: u64,
+    /// Records that it still takes; without a number it takes any.
+    wants: Option<u64>,
+    owns_shards: bool,
+}
+
+impl ConsumerLoad {
+    fn lacks(&self, part: u64) -> u64 {
+        if self.owns_shards { part.saturating_sub(self.records) } else { 0 }
+    }
+
+    fn was_sent(&mut self, records: u64) {
+        self.wants = self.wants.map(|wants| wants.saturating_sub(records));
+    }
+}
+
+impl FairShares {
+    pub(super) fn new(max: u64) -> Self {
+        FairShares { max, unacked: 0, held: HashMap::new(), part: 0, step: 1, lacking: 0 }
+    }
+
+    /// Unacknowledged records.
+    #[cfg(test)]
+    pub(super) fn unacked(&self) -> u64 {
+        self.unacked
+    }
+
+    /// Records that may still go out, to all together.
+    pub(super) fn free(&self) -> u64 {
+        self.max.saturating_sub(self.unacked)
+    }
+
+    /// Adds a consumer.
+    pub(super) fn attach(&mut self, consumer: ConsumerId) {
+        self.held.entry(consumer).or_default();
+    }
+
+    /// A consumer takes so many records from now on, and then no more.
+    pub(super) fn limit(&mut self, consumer: ConsumerId, records: u64) {
+        if let Some(held) = self.held.get_mut(&consumer) {
+            held.wants = Some(records);
+        }
+    }
+
+    /// Records that a consumer still takes, however many may go to it.
+    pub(super) fn wants(&self, consumer: ConsumerId) -> u64 {
+        self.held.get(&consumer).and_then(|held| held.wants).unwrap_or(u64::MAX)
+    }
+
+    /// Removes a consumer; what it has stays unacknowledged.
+    pub(super) fn detach(&mut self, consumer: ConsumerId) {
+        self.held.remove(&consumer);
+    }
+
+    /// Notes who owns shards now. Follows every [`FairShares::attach`] and [`FairShares::detach`].
+    pub(super) fn share_among(&mut self, owns_shards: impl Fn(ConsumerId) -> bool) {
+        let mut owners = 0;
+        for (id, held) in &mut self.held {
+            held.owns_shards = owns_shards(*id);
+            owners += u64::from(held.owns_shards);
+        }
+        self.part = self.max.checked_div(2 * owners).unwrap_or(0);
+        self.step = self.max.checked_div(4 * owners).unwrap_or(0).max(1);
+        self.lacking = self.held.values().map(|held| held.lacks(self.part)).sum();
+    }
+
+    /// Counts records on their way to a consumer for the first time.
+    pub(super) fn take(&mut self, consumer: ConsumerId, records: u64) {
+        self.unacked += records;
+        self.change(consumer, |held| held + records);
+        self.held.entry(consumer).and_modify(|held| held.was_sent(records));
+    }
+
+    /// Counts records that are acknowledged or gone.
+    pub(super) fn give_back(&mut self, consumer: ConsumerId, records: u64) {
+        self.unacked -= records;
+        self.change(consumer, |held| held - records);
+    }
+
+    /// Counts unacknowledged records that went from one consumer to another.
+    pub(super) fn hand_over(&mut self, from: ConsumerId, to: ConsumerId, records: u64) {
+        self.change(from, |held| held - records);
+        self.change(to, |held| held + records);
+        self.held.entry(to).and_modify(|held| held.was_sent(records));
+    }
+
+    fn change(&mut self, consumer: ConsumerId, change: impl FnOnce(u64) -> u64) {
+        if let Some(held) = self.held.get_mut(&consumer) {
+            self.lacking -= held.lacks(self.part);
+            held.records = change(held.records);
+            self.lacking += held.lacks(self.part);
+        }
+    }
+
+    /// Records that may go to a consumer now.
+    pub(super) fn room(&self, consumer: ConsumerId) -> u64 {
+        let Some(held) = self.held.get(&consumer) else { return 0 };
+        let free = self.free();
+        let of_others = self.lacking - held.lacks(self.part);
+        // One that has nothing to do gets something, although others can count on it.
+        let least = if held.records == 0 { free.min(self.step) } else { 0 };
+        free.saturating_sub(of_others).max(least).min(held.wants.unwrap_or(u64::MAX))
+    }
+
+    /// Records of a large batch that go out together, and of a shard before the next one has its turn.
+    pub(super) fn step(&self) -> u64 {
+        self.step
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: ConsumerId = ConsumerId(1);
+    const B: ConsumerId = ConsumerId(2);
+
+    fn shares(max: u64, consumers: &[ConsumerId]) -> FairShares {
+        let mut shares = FairShares::new(max);
+        consumers.iter().for_each(|consumer| shares.attach(*consumer));
+        shares.share_among(|_| true);
+        shares
+    }
+
+    #[test]
+    fn alone_a_consumer_may_have_everything() {
+        let mut shares = shares(10, &[A]);
+        shares.take(A, 9);
+        assert_eq!(shares.room(A), 1);
+        shares.attach(B);
+        shares.share_among(|consumer| consumer == A);
+        assert_eq!(shares.room(A), 1, "one that owns nothing needs nothing");
+        shares.take(A, 1);
+        assert_eq!((shares.room(A), shares.room(B)), (0, 0));
+    }
+
+    #[test]
+    fn a_silent_consumer_leaves_the_others_their_part() {
+        let mut shares = shares(100, &[A, B]);
+        assert_eq!((shares.room(A), shares.step()), (75, 12));
+        shares.take(A, 75);
+        assert_eq!((shares.room(A), shares.room(B)), (0, 25));
+        shares.take(B, 25);
+        assert_eq!((shares.room(A), shares.room(B)), (0, 0));
+        shares.give_back(B, 5);
+        assert_eq!((shares.room(A), shares.room(B)), (0, 5));
+        shares.detach(B);
+        shares.share_among(|_| true);
+        assert_eq!(shares.room(A), 5);
+    }
+
+    #[test]
+    fn one_with_nothing_to_do_gets_something_of_what_others_could_count_on() {
+        let mut shares = shares(100, &[A]);
+        shares.take(A, 90);
+        for consumer in 2..6 {
+            shares.attach(ConsumerId(consumer));
+        }
+        shares.share_among(|_| true);
+        assert_eq!((shares.room(A), shares.room(B)), (0, 5));
+        shares.take(B, 5);
+        assert_eq!(shares.room(B), 0);
+    }
+
+    #[test]
+    fn a_consumer_that_takes_so_many_records_gets_no_more_although_it_acknowledges() {
+        let mut shares = shares(100, &[A, B]);
+        shares.limit(A, 5);
+        assert_eq!((shares.room(A), shares.wants(A), shares.wants(B)), (5, 5, u64::MAX));
+        shares.take(A, 3);
+        shares.give_back(A, 3);
+        assert_eq!(shares.room(A), 2);
+        shares.take(B, 4);
+        shares.hand_over(B, A, 4);
+        assert_eq!((shares.room(A), shares.wants(A)), (0, 0), "what comes again counts, too");
+    }
+
+    #[test]
+    fn a_window_of_zero_has_room_for_nothing() {
+        assert_eq!(shares(0, &[A]).room(A), 0);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn the_sum_of_what_is_lacking_is_kept(
+            max in 0u64..50,
+            steps in proptest::collection::vec((0u8..5, 0u64..4, 0u64..4, 0u64..9), 0..80)
+        ) {
+            let mut shares = FairShares::new(max);
+            for (step, one, other, records) in steps {
+                let (one, other) = (ConsumerId(one), ConsumerId(other));
+                let held = shares.held.get(&one).map(|held| held.records);
+                match (step, held) {
+                    (0, None) => {
+                        shares.attach(one);
+                        shares.share_among(|consumer| consumer != other);
+                    }
+                    (1, Some(_)) => {
+                        shares.detach(one);
+                        shares.share_among(|consumer| consumer != other);
+                    }
+                    (2, Some(_)) => shares.take(one, records.min(shares.room(one))),
+                    (3, Some(held)) => shares.give_back(one, held.min(records)),
+                    (4, Some(held)) => shares.hand_over(one, other, held.min(records)),
+                    _ => {}
+                }
+                let lacking: u64 = shares.held.values().map(|held| held.lacks(shares.part)).sum();
+                proptest::prop_assert_eq!(shares.lacking, lacking);
+                proptest::prop_assert!(shares.unacked <= max);
+            }
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! How subscriptions go: deleted by a call, or ended with their stream.
+
+use super::definition::Definition;
+use super::entries::{Entry, Phase};
+use super::live::LiveSubscription;
+use super::registry::{Subscriptions, in_task};
+use super::serving::Claiming;
+use crate::error::{Class, Result, ServerError};
+use crate::stream::StreamId;
+use hstream_cluster::ownership::Claim;
+use hstream_store::{Expect, ShardId, StoreError};
+use std::sync::Arc;
+use tonic::Code;
+
+/// Times that the removal of a definition is begun anew because it was changed.
+const MAX_REMOVAL_ATTEMPTS: usize = 32;
+
+/// Why a subscription goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// A call deletes it; with `force` although consumers are attached.
+    Deleted { force: bool },
+    /// Its stream was deleted, and everything that was left is acknowledged. It stays if that is not so.
+    Finished,
+}
+
+impl Subscriptions {
+    /// Takes back what a node that stopped could not. What still has data is left alone: its stream may be what is lost.
+    pub(super) async fn withdraw_orphans(&self) -> Result<()> {
+        self.streams.catch_up().await?;
+        for entry in self.entries() {
+            let definition = entry.definition();
+            let gone = |shard: &ShardId| matches!(self.log.tail(*shard), Err(StoreError::ShardNotFound(_)));
+            if self.streams.by_id(definition.stream).is_none() && definition.start.keys().all(gone) {
+                let subscription = &definition.id;
+                tracing::warn!(subscription, "its stream was deleted while it was created; it is removed");
+                self.remove(&definition).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a definition, unless another subscription has its name by now.
+    pub(super) async fn remove(&self, definition: &Definition) -> Result<()> {
+        let key = Definition::key(&definition.id);
+        for _ in 0..MAX_REMOVAL_ATTEMPTS {
+            let Some(found) = self.entries.fetch(&key).await? else { return Ok(()) };
+            // One that was moved is still the same, also if no node has heard of the move.
+            let there = Definition::decode(&key, &found.value)?;
+            if !there.is_same(definition) {
+                return Ok(());
+            }
+            match self.entries.delete(&key, Expect::Version(found.version)).await {
+                Ok(()) => return Ok(()),
+                // Its policy was changed.
+                Err(StoreError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let text = format!("subscription {} is changed by others at the same time; try again", definition.id);
+        Err(ServerError::plain(Code::Aborted, text))
+    }
+
+    /// Deletes a subscription with its checkpoints, and the data of its stream if that was deleted before and
+    /// this was its last reader. With `force` attached consumers are sent away, otherwise they are a reason
+    /// to refuse.
+    ///
+    /// # Errors
+    /// [`Class::SubscriptionNotFound`], [`Class::FoundActiveConsumers`], [`Class::SubscriptionIsDeleting`],
+    /// [`Class::WrongServer`], what the stores report; in the last case the subscription may be gone after a restart.
+    pub async fn delete(self: &Arc<Self>, id: &str, force: bool) -> Result<()> {
+        let entry = self.find(id).await?;
+        let claim = self.claim(id, Claiming::Anyhow).await?;
+        self.delete_claimed(entry, claim, Reason::Deleted { force }).await.map(|_| ())
+    }
+
+    /// The same for one that this node has claimed; false if it stays.
+    pub(super) async fn delete_claimed(
+        self: &Arc<Self>,
+        entry: Arc<Entry>,
+        claim: Claim,
+        reason: Reason,
+    ) -> Result<bool> {
+        let this = self.clone();
+        in_task(async move {
+            let is_gone = this.delete_now(&entry, &claim, reason).await?;
+            if is_gone && let Err(error) = this.ownership.forget(&claim).await {
+                let subscription = &entry.definition().id;
+                tracing::warn!(subscription, %error, "who owned a deleted subscription is still written");
+            }
+            Ok(is_gone)
+        })
+        .await
+    }
+
+    async fn delete_now(&self, entry: &Entry, claim: &Claim, reason: Reason) -> Result<bool> {
+        let id = &entry.definition().id;
+        let deleting = || ServerError::new(Class::SubscriptionIsDeleting, id.clone());
+        let deleted = || match self.entry(id) {
+            Ok(there) if std::ptr::eq(&*there, entry) => deleting(),
+            _ => ServerError::new(Class::SubscriptionNotFound, id.clone()),
+        };
+        if matches!(*entry.phase(), Phase::Deleting) {
+            return Err(deleted());
+        }
+        let _turn = entry.turn.lock().await;
+        if reason == Reason::Finished && self.has_left(entry).await? {
+            return Ok(false);
+        }
+        let live = {
+            let mut phase = entry.phase();
+            let live = match &*phase {
+                Phase::Deleting => return Err(deleted()),
+                Phase::Running(live) => Some(live.clone()),
+                Phase::Idle => None,
+            };
+            if let Some(live) = &live {
+                match reason {
+                    Reason::Deleted { force: true } => live.end(deleting()),
+                    Reason::Deleted { force: false } if !live.end_if_idle(deleting()) => {
+                        return Err(ServerError::new(Class::FoundActiveConsumers, id.clone()));
+                    }
+                    Reason::Deleted { force: false } => {}
+                    Reason::Finished => live.end(finished(&entry.definition())),
+                }
+            }
+            // Other calls about one that ends by itself wait for that.
+            if reason != Reason::Finished {
+                *phase = Phase::Deleting;
+            }
+            live
+        };
+        if let Some(live) = live {
+            // Until it is certain that the subscription goes, its checkpoints are worth keeping.
+            if let Err(error) = live.flush().await {
+                tracing::warn!(subscription = id, %error, "last checkpoint not written");
+            }
+            live.seal().await;
+        }
+        let definition = entry.definition();
+        let removed = async {
+            // Another node that has it by now may have given it to consumers; and nothing written before may bring it back.
+            self.ownership.settle(claim).await?;
+            self.remove(&definition).await
+        };
+        if let Err(error) = removed.await {
+            *entry.phase() = Phase::Idle;
+            return Err(error);
+        }
+        *entry.phase() = Phase::Deleting;
+        LiveSubscription::forget_checkpoints(&definition, &*self.meta).await;
+        if let Err(error) = self.release(definition.stream).await {
+            tracing::warn!(subscription = id, %error, "data of its deleted stream remains until the next start");
+        }
+        Ok(true)
+    }
+
+    /// Lets the data of an archived stream go if nothing reads it.
+    pub async fn release(&self, stream: StreamId) -> Result<()> {
+        if self.is_read(stream).await? { Ok(()) } else { self.streams.drop_archived(stream).await }
+    }
+}
+
+/// What consumers are told when nothing is left of a deleted stream.
+fn finished(definition: &Definition) -> ServerError {
+    let Definition { id, stream_name, .. } = definition;
+    let text = format!(
+        "stream {stream_name} was deleted, and subscription {id} has delivered all that was left of it"
+    );
+    ServerError::new(Class::StreamNotFound, text)
+}
