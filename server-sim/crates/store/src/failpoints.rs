@@ -4,7 +4,8 @@ use super::{Expect, Guard, MetaFeeds, MetaStore, MetaWatch, Result, StoreError, 
 use crate::background;
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -152,7 +153,7 @@ impl FailpointStore {
     pub fn stop(&self, when: When, call: Call, prefix: &str) -> Failpoint {
         let ((reached, was_reached), (turn, its_turn)) = (oneshot::channel(), oneshot::channel());
         let stop = ArmedFailpoint { when, call, prefix: prefix.to_owned(), reached, turn: its_turn };
-        self.stops.lock().unwrap().push(stop);
+        self.stops.lock().push(stop);
         Failpoint { reached: Some(was_reached), turn }
     }
 
@@ -166,7 +167,7 @@ impl FailpointStore {
 
     async fn turn(&self, when: When, call: Call, key: &str) -> Resume {
         let stop = {
-            let mut stops = self.stops.lock().unwrap();
+            let mut stops = self.stops.lock();
             let at = stops
                 .iter()
                 .position(|stop| stop.when == when && stop.call == call && key.starts_with(&stop.prefix));

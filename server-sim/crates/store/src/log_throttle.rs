@@ -1,7 +1,7 @@
 //! A log line that peers can provoke must not fill the log.
 
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,7 +37,7 @@ impl fmt::Display for Occurrences {
 impl LogThrottle {
     /// Notes that it happened; how often since the last line if one is due.
     pub fn due(&self) -> Option<Occurrences> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.suppressed += 1;
         let now = Instant::now();
         if state.last.is_some_and(|last| now < last + INTERVAL) {

@@ -5,8 +5,9 @@
 
 use super::gate::GateWatch;
 use bytes::Bytes;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
 
 /// Changes a watch may be behind before it has to list again.
@@ -56,7 +57,7 @@ impl Default for MetaFeeds {
 impl MetaFeeds {
     /// Changes of the keys that start with `prefix`, beginning with those told after this call.
     pub fn watch(&self, prefix: &str) -> MetaWatch {
-        let mut feeds = self.feeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feeds = self.feeds.lock();
         let Some(feeds) = &mut *feeds else {
             return MetaWatch::new(broadcast::channel(1).1, Arc::default());
         };
@@ -71,7 +72,7 @@ impl MetaFeeds {
 
     /// Shows changes to those who watch. An engine calls this before it answers the write that made them.
     pub fn publish(&self, changes: &[MetaChange]) {
-        let mut feeds = self.feeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feeds = self.feeds.lock();
         let Some(feeds) = &mut *feeds else { return };
         feeds.retain(|feed| feed.changes.receiver_count() > 0);
         for feed in feeds {
@@ -97,7 +98,7 @@ impl MetaFeeds {
 
     /// Ends every watch.
     pub fn close(&self) {
-        self.feeds.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.feeds.lock().take();
     }
 }
 

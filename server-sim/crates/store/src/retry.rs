@@ -1,5 +1,6 @@
 //! How long a call of a store that fails is made again.
 
+use crate::Backoff;
 use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -10,18 +11,23 @@ const FIRST_DELAY: Duration = Duration::from_millis(50);
 const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// The tries of one call.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Retry {
     first_failure: Option<Instant>,
-    wait: Option<Duration>,
+    backoff: Backoff,
+}
+
+impl Default for Retry {
+    fn default() -> Self {
+        Retry { first_failure: None, backoff: Backoff::new(FIRST_DELAY, MAX_DELAY) }
+    }
 }
 
 impl Retry {
     /// To be called after a failure: waits for the next try, or says that there is none.
     pub async fn again(&mut self) -> bool {
         let first = *self.first_failure.get_or_insert_with(Instant::now);
-        let wait = self.wait.map_or(FIRST_DELAY, |last| (last * 2).min(MAX_DELAY));
-        self.wait = Some(wait);
+        let wait = self.backoff.next_delay();
         if first.elapsed() + wait > RETRY_TIMEOUT {
             return false;
         }

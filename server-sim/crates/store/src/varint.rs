@@ -1,30 +1,18 @@
 //! Numbers in as few bytes as they need, seven bits to a byte, the lowest first.
 
+use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
+
 /// Appends `value` to `out`.
-pub fn put(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+pub fn put(out: &mut Vec<u8>, value: u64) {
+    encode_varint(value, out);
 }
 
 /// Reads a number and moves `input` behind it; `None` if there is none or it is longer than it needs to be.
 pub fn take(input: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = input.split_first()?;
-        *input = rest;
-        let bits = u64::from(byte & 0x7f);
-        if bits << shift >> shift != bits {
-            return None;
-        }
-        value |= bits << shift;
-        if byte & 0x80 == 0 {
-            return (*byte != 0 || shift == 0).then_some(value);
-        }
-    }
-    None
+    let before = input.len();
+    let value = decode_varint(input).ok()?;
+    // prost accepts padded encodings. The store never writes them, so they indicate damage.
+    (before - input.len() == encoded_len_varint(value)).then_some(value)
 }
 
 /// Like [`take`], for a number of 32 bits.

@@ -1,9 +1,10 @@
 //! A disk in memory that fails on command, for tests.
 
 use super::{Disk, DiskFile};
+use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// A disk in memory that forgets what was not synced when it crashes, and fails when told to.
 ///
@@ -109,10 +110,6 @@ impl FaultDisk {
         FaultDisk::default()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Power loss: returns the disk with only what was synced; this one is dead.
     pub fn crash(&self) -> FaultDisk {
         self.crash_keeping(|_, _| Some(0))
@@ -121,20 +118,20 @@ impl FaultDisk {
     /// Power loss before the `n`-th change from now (0 is the next): it and all calls after it fail. What is
     /// left is what [`FaultDisk::crash`] and its like return.
     pub fn cut_at(&self, n: u64) {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.cut_at = Some(state.changes + n);
     }
 
     /// True once [`FaultDisk::cut_at`] has happened, or any other crash.
     pub fn has_crashed(&self) -> bool {
-        self.state().crashed
+        self.shared.state.lock().crashed
     }
 
     /// Power loss after which files have the names the running process saw, synced or not, and with them
     /// everything that was written or only what was synced.
     pub fn crash_keeping_names(&self, writes: bool) -> FaultDisk {
         {
-            let mut state = self.state();
+            let mut state = self.shared.state.lock();
             state.durable_names = state.names.clone();
         }
         self.crash_keeping(|_, len| Some(if writes { len } else { 0 }))
@@ -143,7 +140,7 @@ impl FaultDisk {
     /// Power loss that spares some unsynced writes. `kept` is asked for each (number, length) in the order in
     /// which they were made and answers how many bytes reached the disk; `None` means all of them.
     pub fn crash_keeping(&self, mut kept: impl FnMut(usize, usize) -> Option<usize>) -> FaultDisk {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.crashed = true;
         self.shared.changed.notify_all();
         let mut after = State::default();
@@ -174,7 +171,7 @@ impl FaultDisk {
 
     /// A copy of what the running process sees, as if everything had been synced.
     pub fn copy(&self) -> FaultDisk {
-        let state = self.state();
+        let state = self.shared.state.lock();
         let mut copy = State::default();
         for (name, &inode) in &state.names {
             let content = state.files[inode].current.clone();
@@ -188,7 +185,7 @@ impl FaultDisk {
     /// Lets the `n`-th sync of file content from now fail (0 is the next); what it should have synced stays
     /// unsynced.
     pub fn fail_sync(&self, n: u64) {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.fail_sync = Some(state.syncs + n);
     }
 
@@ -196,78 +193,78 @@ impl FaultDisk {
     /// and no later sync writes it.
     pub fn fail_sync_and_forget(&self, n: u64) {
         self.fail_sync(n);
-        self.state().forgets = true;
+        self.shared.state.lock().forgets = true;
     }
 
     /// Lets the `n`-th write from now fail (0 is the next) after its first `bytes` bytes.
     pub fn fail_write(&self, n: u64, bytes: usize) {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.fail_write = Some((state.writes + n, bytes, io::ErrorKind::Other));
     }
 
     /// Like [`FaultDisk::fail_write`], as if the disk had become full.
     pub fn fail_write_as_full(&self, n: u64, bytes: usize) {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.fail_write = Some((state.writes + n, bytes, io::ErrorKind::StorageFull));
     }
 
     /// Limits the bytes in all files; `None` lifts the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        self.state().capacity = bytes;
+        self.shared.state.lock().capacity = bytes;
     }
 
     /// Whether no file can be created or opened, as in a process that has too many open.
     pub fn set_out_of_files(&self, out_of_files: bool) {
-        self.state().out_of_files = out_of_files;
+        self.shared.state.lock().out_of_files = out_of_files;
     }
 
     /// Bytes in all files.
     pub fn used(&self) -> u64 {
-        self.state().used()
+        self.shared.state.lock().used()
     }
 
     /// Syncs of file content that returned or are being held.
     pub fn syncs(&self) -> u64 {
-        self.state().syncs
+        self.shared.state.lock().syncs
     }
 
     /// Keeps every sync of file content from returning until [`FaultDisk::release_syncs`] or a crash.
     pub fn hold_syncs(&self) {
-        self.state().hold_syncs = true;
+        self.shared.state.lock().hold_syncs = true;
     }
 
     /// Ends [`FaultDisk::hold_syncs`].
     pub fn release_syncs(&self) {
-        self.state().hold_syncs = false;
+        self.shared.state.lock().hold_syncs = false;
         self.shared.changed.notify_all();
     }
 
     /// Keeps every removal of a file from returning until [`FaultDisk::release_removals`] or a crash.
     pub fn hold_removals(&self) {
-        self.state().hold_removals = true;
+        self.shared.state.lock().hold_removals = true;
     }
 
     /// Ends [`FaultDisk::hold_removals`].
     pub fn release_removals(&self) {
-        self.state().hold_removals = false;
+        self.shared.state.lock().hold_removals = false;
         self.shared.changed.notify_all();
     }
 
     /// Syncs being held.
     pub fn waiting_syncs(&self) -> usize {
-        self.state().waiting_syncs
+        self.shared.state.lock().waiting_syncs
     }
 
     /// Content of a file as the running process sees it.
     pub fn content(&self, name: &str) -> Option<Vec<u8>> {
-        let state = self.state();
+        let state = self.shared.state.lock();
         let inode = state.inode(name).ok()?;
         state.files.get(inode).map(|file| file.current.clone())
     }
 
     /// Replaces the content of an existing file, durably: decay of the medium.
     pub fn replace(&self, name: &str, content: Vec<u8>) {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         if let Ok(inode) = state.inode(name)
             && let Some(file) = state.files.get_mut(inode)
         {
@@ -282,7 +279,7 @@ impl FaultDisk {
 
 impl Disk for FaultDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.change()?;
         state.may_open()?;
         if state.names.contains_key(name) {
@@ -295,20 +292,20 @@ impl Disk for FaultDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let state = self.state();
+        let state = self.shared.state.lock();
         state.alive()?;
         state.may_open()?;
         Ok(self.handle(state.inode(name)?))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let state = self.state();
+        let state = self.shared.state.lock();
         state.alive()?;
         Ok(state.names.keys().cloned().collect())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.change()?;
         let inode = state.names.remove(from).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         state.names.insert(to.to_owned(), inode);
@@ -316,23 +313,23 @@ impl Disk for FaultDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         while state.hold_removals && !state.crashed {
-            state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.shared.changed.wait(&mut state);
         }
         state.change()?;
         state.names.remove(name).map(|_| ()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.change()?;
         state.durable_names = state.names.clone();
         Ok(())
     }
 
     fn free_space(&self) -> io::Result<u64> {
-        let state = self.state();
+        let state = self.shared.state.lock();
         state.alive()?;
         Ok(state.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(state.used())))
     }
@@ -348,13 +345,13 @@ struct FaultFile {
 
 impl DiskFile for FaultFile {
     fn len(&self) -> io::Result<u64> {
-        let state = self.disk.state();
+        let state = self.disk.shared.state.lock();
         state.alive()?;
         Ok(state.files[self.inode].current.len() as u64)
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let state = self.disk.state();
+        let state = self.disk.shared.state.lock();
         state.alive()?;
         let content = &state.files[self.inode].current;
         let from = usize::try_from(offset).map_err(io::Error::other)?;
@@ -364,7 +361,7 @@ impl DiskFile for FaultFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.shared.state.lock();
         state.change()?;
         let number = state.writes;
         state.writes += 1;
@@ -394,7 +391,7 @@ impl DiskFile for FaultFile {
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.shared.state.lock();
         state.change()?;
         let file = &mut state.files[self.inode];
         let change = Change::Truncate(len);
@@ -404,7 +401,7 @@ impl DiskFile for FaultFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.shared.state.lock();
         state.change()?;
         let number = state.syncs;
         state.syncs += 1;
@@ -412,7 +409,7 @@ impl DiskFile for FaultFile {
         let pending = state.files[self.inode].unsynced.len();
         state.waiting_syncs += 1;
         while state.hold_syncs && !state.crashed {
-            state = self.disk.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.disk.shared.changed.wait(&mut state);
         }
         state.waiting_syncs -= 1;
         state.alive()?;

@@ -2,12 +2,13 @@
 
 use super::{Disk, DiskFile, access};
 use crate::{Result, StoreError};
+use parking_lot::Mutex;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 #[cfg(target_os = "linux")]
 use {rustix::io::ReadWriteFlags, std::io::IoSliceMut};
 
@@ -118,7 +119,7 @@ impl LocalDisk {
     /// Gives the directory back. Closing the file alone does not if this process is starting a program right now: until that
     /// runs it holds a copy of every open file, and the lock with it.
     fn release_lock(&self) {
-        if let Some(lock) = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take()
+        if let Some(lock) = self.lock.lock().take()
             && let Err(error) = lock.unlock()
         {
             tracing::debug!(%error, "a store directory is free a moment later");
@@ -353,7 +354,7 @@ mod tests {
         for close in [true, false] {
             let disk = LocalDisk::open(dir.path()).unwrap();
             // As a program has it that this process starts, until it runs.
-            let _inherited = disk.lock.lock().unwrap().as_ref().unwrap().try_clone().unwrap();
+            let _inherited = disk.lock.lock().as_ref().unwrap().try_clone().unwrap();
             if close {
                 disk.close();
             }

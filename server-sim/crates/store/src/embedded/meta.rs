@@ -9,12 +9,13 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, Table, TableDefinition};
 use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -68,7 +69,7 @@ impl MetaFile {
     }
 
     fn database(&self) -> Result<Arc<Database>> {
-        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = self.opened.lock();
         if opened.lacked_room.load(Ordering::Acquire) {
             *opened = open_database(Arc::clone(&self.file), self.cache_bytes)?;
         }
@@ -136,7 +137,7 @@ impl RedbMeta {
 
     /// Ends after all changes accepted so far are durable.
     pub async fn close(&self) {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let open = self.open.lock().take();
         let Some(Open { file, changes, committer }) = open else { return };
         drop(changes);
         let ended = super::blocking(move || {
@@ -151,13 +152,13 @@ impl RedbMeta {
     }
 
     fn file(&self) -> Result<Arc<MetaFile>> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         open.as_ref().map(|open| Arc::clone(&open.file)).ok_or(StoreError::Closed)
     }
 
     async fn change(&self, kind: ChangeKind) -> Result<u64> {
         let changes = {
-            let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+            let open = self.open.lock();
             open.as_ref().map(|open| open.changes.clone()).ok_or(StoreError::Closed)?
         };
         let (done, reply) = oneshot::channel();

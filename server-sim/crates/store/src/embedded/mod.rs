@@ -45,6 +45,7 @@ use crate::{background, now_ms};
 use entry::Entry;
 use log::SegmentLog;
 use meta::RedbMeta;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prometheus_client::metrics::histogram::Histogram;
 use queue::Queue;
 use retention_clock::RetentionClock;
@@ -53,8 +54,8 @@ use shard::Shard;
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
@@ -264,11 +265,11 @@ struct Shared {
 
 impl Shared {
     fn shards(&self) -> RwLockReadGuard<'_, HashMap<ShardId, Arc<Shard>>> {
-        self.shards.read().unwrap_or_else(PoisonError::into_inner)
+        self.shards.read()
     }
 
     fn shards_mut(&self) -> RwLockWriteGuard<'_, HashMap<ShardId, Arc<Shard>>> {
-        self.shards.write().unwrap_or_else(PoisonError::into_inner)
+        self.shards.write()
     }
 
     fn find(&self, id: ShardId) -> Option<Arc<Shard>> {
@@ -318,7 +319,7 @@ impl Shared {
 
     /// Leave to touch files until it is dropped; `None` once the store is closed.
     fn open(&self) -> Option<MutexGuard<'_, ()>> {
-        let file_access = self.file_access.lock().unwrap_or_else(PoisonError::into_inner);
+        let file_access = self.file_access.lock();
         (!self.closing.load(Ordering::Relaxed)).then_some(file_access)
     }
 

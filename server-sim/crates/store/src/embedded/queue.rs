@@ -3,8 +3,9 @@
 use super::shard::Shard;
 use crate::{Lsn, ProducerStamp, Result, ShardId, ShardSpec, StoreError};
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, oneshot};
 
 /// One thing to write.
@@ -80,13 +81,9 @@ struct QueueState {
 }
 
 impl Queue {
-    fn state(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds an item, unless the queue has ended.
     pub fn push(&self, item: Item) -> Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(error) = &state.stopped {
             return Err(error.clone());
         }
@@ -100,18 +97,18 @@ impl Queue {
 
     /// Why nothing is taken any more, if so.
     pub fn stopped(&self) -> Option<StoreError> {
-        self.state().stopped.clone()
+        self.state.lock().stopped.clone()
     }
 
     /// Takes nothing new; what is in the queue is still written.
     pub fn close(&self) {
-        self.state().closing = true;
+        self.state.lock().closing = true;
         self.wake.notify_all();
     }
 
     /// Ends the queue at once; the first reason stays. Returns what was in it.
     pub fn stop(&self, error: StoreError) -> VecDeque<Item> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.stopped.get_or_insert(error);
         std::mem::take(&mut state.items)
     }
@@ -119,12 +116,12 @@ impl Queue {
     /// Waits for items and takes some, at most `max_bytes` unless the first one alone is larger; `None` when
     /// closed and empty.
     pub fn take(&self, max_bytes: usize) -> Option<Vec<Item>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         while state.items.is_empty() {
             if state.closing || state.stopped.is_some() {
                 return None;
             }
-            state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.wake.wait(&mut state);
         }
         let mut taken = Vec::new();
         let mut bytes = 0;

@@ -6,9 +6,10 @@ use super::segment_id::SegmentId;
 use super::segment_index;
 use crate::disk::{Disk, DiskFile};
 use crate::{Lsn, ShardId};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Ending of a file that is not whole yet; what a crash leaves of it is removed at the next start.
 pub const TEMP_SUFFIX: &str = ".tmp";
@@ -121,19 +122,15 @@ impl SegmentTable {
 }
 
 impl Segments {
-    fn held(&self) -> MutexGuard<'_, SegmentTable> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn with(&self, slot: u32, change: impl FnOnce(&mut TrackedSegment)) {
-        if let Some(segment) = self.held().segments.get_mut(&slot) {
+        if let Some(segment) = self.held.lock().segments.get_mut(&slot) {
             change(segment);
         }
     }
 
     /// Adds a segment holding nothing yet. The file is closed until it is read, if it is not given.
     pub fn add(&self, id: SegmentId, file: Option<Arc<dyn DiskFile>>, len: u64) -> u32 {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let slot = held.next_slot;
         held.next_slot += 1;
         let segment = TrackedSegment {
@@ -158,7 +155,7 @@ impl Segments {
 
     /// A segment, unless it has been removed.
     pub fn get(&self, disk: &dyn Disk, slot: u32) -> io::Result<Option<Segment>> {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let Some(found) = held.segments.get(&slot) else { return Ok(None) };
         let id = found.id;
         let file = match &found.file {
@@ -175,7 +172,7 @@ impl Segments {
 
     /// A segment whose file is open.
     pub fn get_open(&self, slot: u32) -> Option<Segment> {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         held.uses += 1;
         let uses = held.uses;
         let found = held.segments.get_mut(&slot)?;
@@ -186,7 +183,7 @@ impl Segments {
 
     /// Counts batches that can be read.
     pub fn hold<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         for entry in entries {
             if let Some(segment) = held.segments.get_mut(&entry.segment) {
                 segment.count(entry);
@@ -196,7 +193,7 @@ impl Segments {
 
     /// Counts batches that are not wanted any more.
     pub fn release<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         for entry in entries {
             if let Some(segment) = held.segments.get_mut(&entry.segment) {
                 segment.discount(entry);
@@ -250,7 +247,7 @@ impl Segments {
 
     /// Whether the segment is still part of the log.
     pub fn has(&self, segment: &SegmentUse) -> bool {
-        self.held().segments.get(&segment.slot).is_some_and(|held| held.id == segment.id)
+        self.held.lock().segments.get(&segment.slot).is_some_and(|held| held.id == segment.id)
     }
 
     /// Sealed segments of which nobody has compared all checksums since the start.
@@ -259,7 +256,7 @@ impl Segments {
     }
 
     fn ordered(&self, wanted: impl Fn(&TrackedSegment) -> bool) -> Vec<SegmentUse> {
-        let held = self.held();
+        let held = self.held.lock();
         let mut found: Vec<SegmentUse> = held
             .segments
             .iter()
@@ -279,12 +276,12 @@ impl Segments {
 
     /// Number of each segment by its slot.
     pub fn numbers(&self) -> HashMap<u32, u32> {
-        self.held().segments.iter().map(|(&slot, segment)| (slot, segment.id.number)).collect()
+        self.held.lock().segments.iter().map(|(&slot, segment)| (slot, segment.id.number)).collect()
     }
 
     /// True if nothing in the segment can be read any more.
     pub fn is_dead(&self, slot: u32) -> bool {
-        self.held().segments.get(&slot).is_none_or(|segment| segment.batches == 0)
+        self.held.lock().segments.get(&slot).is_none_or(|segment| segment.batches == 0)
     }
 
     /// Removes the files of sealed segments without batches that are wanted; `wanted` tells that of lost ones.
@@ -295,7 +292,7 @@ impl Segments {
         wanted: impl Fn(ShardId, Lsn) -> bool,
         goes_on: impl Fn() -> bool,
     ) -> io::Result<()> {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         for segment in held.segments.values_mut().filter(|segment| !segment.lost.is_empty()) {
             segment.lost.retain(|(shard, lsn)| wanted(*shard, *lsn));
         }
@@ -314,7 +311,7 @@ impl Segments {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
-            let mut held = self.held();
+            let mut held = self.held.lock();
             if held.segments.remove(&slot).is_some_and(|segment| segment.file.is_some()) {
                 held.open -= 1;
             }
@@ -341,14 +338,14 @@ mod tests {
             segments.hold([&entry(slot)]);
             segments.seal(slot, 4);
         }
-        assert_eq!(segments.held().open, MAX_OPEN_FILES);
+        assert_eq!(segments.held.lock().open, MAX_OPEN_FILES);
         for slot in 0..MAX_OPEN_FILES as u32 + 10 {
             let segment = segments.get(&disk, slot).unwrap().unwrap();
             let mut content = [0; 4];
             segment.file.read_at(0, &mut content).unwrap();
             assert_eq!(u32::from_le_bytes(content), segment.id.number);
         }
-        assert_eq!(segments.held().open, MAX_OPEN_FILES);
+        assert_eq!(segments.held.lock().open, MAX_OPEN_FILES);
         segments.release([&entry(3)]);
         segments.remove_dead(&disk, |_, _| true, || true).unwrap();
         assert!(segments.get(&disk, 3).unwrap().is_none() && segments.get(&disk, 4).unwrap().is_some());

@@ -10,9 +10,9 @@ use crate::{
     Appended, FIRST_LSN, Gap, GapKind, Lag, Lsn, ProducerStamp, ReadLimits, Result, ShardSpec, StampError,
     StoreError,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -138,7 +138,7 @@ impl Shard {
 
     /// The state. Held for memory operations only.
     pub fn state(&self) -> MutexGuard<'_, ShardState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Gives a batch its place, or says that it has one. `enqueue` is called under the shard's lock, so that

@@ -26,10 +26,11 @@
 use super::{Expect, MetaStore, MetaWatch, Result, StoreError, Versioned, WatchEvent};
 use crate::background;
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -161,13 +162,13 @@ impl<M: MirrorState> MetaMirror<M> {
 
     /// The copy, with everything that has come.
     pub fn read(&self) -> MirrorGuard<'_, M> {
-        let state = self.state();
+        let state = self.state.read();
         if !state.has_pending() {
             return MirrorGuard(state);
         }
         drop(state);
         self.look();
-        MirrorGuard(self.state())
+        MirrorGuard(self.state.read())
     }
 
     /// Makes sure that the copy has everything that was written before this call, by whomever.
@@ -194,7 +195,7 @@ impl<M: MirrorState> MetaMirror<M> {
     pub async fn resync_if_stale(&self) -> Result<(), M::Error> {
         self.look();
         let good = {
-            let state = self.state();
+            let state = self.state.read();
             state.missed == state.made_good
         };
         if good { Ok(()) } else { self.list(false).await }
@@ -214,7 +215,7 @@ impl<M: MirrorState> MetaMirror<M> {
         let asked = self.ask();
         let found = self.meta.get(key).await?;
         self.look();
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         match &found {
             Some(found) => state.take(key, Some(&found.value), found.version),
             None => state.take_absent(key, asked.time),
@@ -231,7 +232,7 @@ impl<M: MirrorState> MetaMirror<M> {
         let _asked = self.ask();
         let version = self.meta.put(key, value.clone(), expect).await?;
         self.look();
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         state.take(key, Some(&value), version);
         self.notify(state);
         Ok(version)
@@ -247,7 +248,7 @@ impl<M: MirrorState> MetaMirror<M> {
         self.meta.delete(key, expect).await?;
         self.look();
         if let Expect::Version(version) = expect {
-            let mut state = self.state_mut();
+            let mut state = self.state.write();
             state.take(key, None, version);
             self.notify(state);
         }
@@ -256,7 +257,7 @@ impl<M: MirrorState> MetaMirror<M> {
 
     /// Changes the mirror itself, besides what it follows.
     pub fn change(&self, change: impl FnOnce(&mut M)) {
-        change(&mut self.state_mut().mirror);
+        change(&mut self.state.write().mirror);
     }
 
     /// The store it follows.
@@ -269,23 +270,15 @@ impl<M: MirrorState> MetaMirror<M> {
         self.changes.subscribe()
     }
 
-    fn state(&self) -> RwLockReadGuard<'_, State<M>> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn state_mut(&self) -> RwLockWriteGuard<'_, State<M>> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes what the watches have; true if they had everything.
     fn look(&self) -> bool {
         {
-            let state = self.state();
+            let state = self.state.read();
             if !state.has_pending() {
                 return state.is_complete();
             }
         }
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         state.drain();
         let complete = state.is_complete();
         self.notify(state);
@@ -304,7 +297,7 @@ impl<M: MirrorState> MetaMirror<M> {
     }
 
     fn ask(&self) -> PendingRequest<'_, M> {
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         let time = state.time;
         *state.asked.entry(time).or_default() += 1;
         PendingRequest { follower: self, time }
@@ -313,13 +306,13 @@ impl<M: MirrorState> MetaMirror<M> {
     /// Lists everything, even if nothing was missed.
     async fn list(&self, strict: bool) -> Result<(), M::Error> {
         let _turn = self.listing.lock().await;
-        let (asked, missed) = (self.ask(), self.state().missed);
+        let (asked, missed) = (self.ask(), self.state.read().missed);
         let mut listed = Vec::new();
         for prefix in &self.prefixes {
             listed.extend(self.meta.list(prefix).await?);
         }
         self.look();
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         let keys: HashSet<&str> = listed.iter().map(|(key, _)| key.as_str()).collect();
         let unlisted =
             state.known.iter().filter(|(key, known)| known.present && !keys.contains(key.as_str()));
@@ -429,7 +422,7 @@ struct PendingRequest<'a, M: MirrorState> {
 
 impl<M: MirrorState> Drop for PendingRequest<'_, M> {
     fn drop(&mut self) {
-        let mut state = self.follower.state_mut();
+        let mut state = self.follower.state.write();
         if let Some(count) = state.asked.get_mut(&self.time) {
             *count -= 1;
             if *count == 0 {
@@ -451,7 +444,7 @@ async fn keep<M: MirrorState>(
             let Some(follower) = follower.upgrade() else { return };
             follower.look();
             let missed = {
-                let state = follower.state();
+                let state = follower.state.read();
                 state.missed != state.made_good
             };
             if missed && let Err(error) = follower.list(false).await {

@@ -33,7 +33,7 @@ fn texts(follower: &MetaMirror<Plain>) -> Vec<String> {
 
 /// What is remembered besides what is there.
 fn remembered<M: MirrorState>(follower: &MetaMirror<M>) -> usize {
-    let state = follower.state();
+    let state = follower.state.read();
     state.known.values().filter(|known| !known.present).count() + state.removed.len() + state.asked.len()
 }
 

@@ -1,8 +1,9 @@
 //! Bytes that all calls of a node share.
 
 use super::{LogThrottle, Usage};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -58,10 +59,6 @@ impl Budget {
         })
     }
 
-    fn unread(&self) -> MutexGuard<'_, UnreadResponses> {
-        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn permits(&self, bytes: usize) -> u32 {
         // Whoever asks for more than there is gets all of it, once.
         u32::try_from(bytes.min(self.total)).unwrap_or(u32::MAX)
@@ -109,7 +106,7 @@ impl Budget {
     /// Closes the connections of those who have not taken what lies there for them.
     fn close_stalled(&self) {
         let now = Instant::now();
-        let unread = self.unread();
+        let unread = self.unread.lock();
         let old = unread.entries.values().take_while(|(since, _)| now >= *since + self.stall);
         let stalled: Vec<CancellationToken> = old.map(|(_, connection)| connection.clone()).collect();
         drop(unread);
@@ -148,7 +145,7 @@ impl Charge {
     }
 
     pub(super) fn in_transport(self, connection: CancellationToken) -> InTransport {
-        let mut unread = self.budget.unread();
+        let mut unread = self.budget.unread.lock();
         let number = unread.next;
         unread.next += 1;
         unread.entries.insert(number, (Instant::now(), connection));
@@ -159,7 +156,7 @@ impl Charge {
 
 impl Drop for InTransport {
     fn drop(&mut self) {
-        self.charge.budget.unread().entries.remove(&self.number);
+        self.charge.budget.unread.lock().entries.remove(&self.number);
     }
 }
 

@@ -5,9 +5,10 @@ use super::budget::{Budget, Charge};
 use crate::error::{Class, ServerError};
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame};
+use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Sleep;
@@ -90,7 +91,7 @@ impl Message {
 
 impl RequestBody {
     fn keep(&self, charge: Option<Charge>) {
-        *self.charges.lock().unwrap_or_else(PoisonError::into_inner) = charge;
+        *self.charges.lock() = charge;
     }
 
     fn too_large(&self, size: usize) -> Status {

@@ -4,9 +4,10 @@ use super::budget::{Charge, InTransport};
 use super::request::Charges;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
@@ -45,7 +46,7 @@ pub fn charge_answer<T>(response: &mut tonic::Response<T>, charge: Charge) {
 /// Takes the charge that [`charge_response`] left.
 pub(super) fn take_response_charge<T>(response: &mut http::Response<T>) -> Option<Charge> {
     let ResponseCharge(charge) = response.extensions_mut().remove()?;
-    charge.lock().unwrap_or_else(PoisonError::into_inner).take()
+    charge.lock().take()
 }
 
 fn handed_over() -> Vec<Charge> {

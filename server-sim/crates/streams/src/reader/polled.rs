@@ -13,9 +13,10 @@ use hstream_store::{
     Expect, FIRST_LSN, LogStore, Lsn, MetaStore, ReadLimits, ShardId, StoreError, StoredBatch, background,
 };
 use hstreamdb_proto::api::ReceivedRecord;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -85,13 +86,9 @@ struct ReaderState {
 }
 
 impl SaveState {
-    fn open(&self) -> MutexGuard<'_, HashMap<String, Arc<Reader>>> {
-        self.open.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-
     /// Two first polls at once must share one position; a reader deleted meanwhile has to give way.
     fn share(&self, id: &str, opened: Arc<Reader>) -> Arc<Reader> {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         match open.get(id) {
             Some(there)
                 if there.position.reader() == opened.position.reader()
@@ -107,7 +104,7 @@ impl SaveState {
     }
 
     fn close(&self, id: &str, reader: u64) {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         if open.get(id).is_some_and(|there| there.position.reader() == reader) {
             open.remove(id);
         }
@@ -115,11 +112,11 @@ impl SaveState {
 
     async fn save(&self) -> Result<()> {
         let open: Vec<(String, Arc<Reader>)> =
-            self.open().iter().map(|(id, reader)| (id.clone(), reader.clone())).collect();
+            self.open.lock().iter().map(|(id, reader)| (id.clone(), reader.clone())).collect();
         let positions = open.iter().map(|(id, reader)| (id.as_str(), &reader.position));
         let saved = Position::save(&*self.meta, &self.ownership, positions).await;
         // What is polled elsewhere now is opened anew should it come back.
-        self.open().retain(|_, reader| reader.position.claim().is_valid());
+        self.open.lock().retain(|_, reader| reader.position.claim().is_valid());
         saved
     }
 
@@ -149,7 +146,7 @@ impl Keeper for SaveState {
     }
 
     async fn let_go(&self, id: &str) {
-        let Some(reader) = self.open().remove(id) else { return };
+        let Some(reader) = self.open.lock().remove(id) else { return };
         let position = std::iter::once((id, &reader.position));
         if let Err(error) = Position::save(&*self.meta, &self.ownership, position).await {
             tracing::warn!(reader = id, %error, "moves before its position was saved");
@@ -190,7 +187,7 @@ impl PolledReaders {
 
     /// Saves where every reader is. Called when no poll runs any more: every answer counts as received.
     pub async fn close(&self) {
-        for reader in self.saved.open().values() {
+        for reader in self.saved.open.lock().values() {
             reader.position.receive();
         }
         if let Err(error) = self.saved.save().await {
@@ -249,7 +246,7 @@ impl PolledReaders {
     /// # Errors
     /// [`Class::EmptyShardReader`] when there is no such reader; what the store reports.
     pub async fn shard_of(&self, id: &str) -> Result<ShardId> {
-        if let Some(reader) = self.saved.open().get(id) {
+        if let Some(reader) = self.saved.open.lock().get(id) {
             return Ok(reader.shard);
         }
         let found = self.saved.meta.get(&key(id)).await?.ok_or_else(no_reader)?;
@@ -303,7 +300,9 @@ impl PolledReaders {
     }
 
     async fn reader(&self, id: &str) -> Result<Arc<Reader>> {
-        if let Some(reader) = self.saved.open().get(id).filter(|reader| reader.position.claim().is_valid()) {
+        if let Some(reader) =
+            self.saved.open.lock().get(id).filter(|reader| reader.position.claim().is_valid())
+        {
             return Ok(reader.clone());
         }
         if self.saved.meta.get(&key(id)).await?.is_none() {

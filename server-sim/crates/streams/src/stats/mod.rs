@@ -23,8 +23,9 @@ pub use subscription::SubscriptionStats;
 
 use crate::stream::{StreamId, Streams};
 use hstream_store::{ShardId, StoredBatch};
+use parking_lot::RwLock;
 use std::collections::HashMap;
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -82,31 +83,23 @@ impl Stats {
         stats
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, HashMap<StreamId, Arc<StreamStats>>> {
-        self.streams.read().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, HashMap<StreamId, Arc<StreamStats>>> {
-        self.streams.write().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-
     /// The counters of a stream. Of one that is deleted or archived they lead nowhere.
     pub fn stream(&self, id: StreamId) -> Arc<StreamStats> {
         if let Some(found) = self.find_stream(id) {
             return found;
         }
-        let stats = self.write().entry(id).or_default().clone();
+        let stats = self.streams.write().entry(id).or_default().clone();
         // The catalog tells that a stream is gone when it takes that in, which this look waits for: either it or
         // that call removes what was inserted too late.
         if self.catalog.by_id(id).is_none_or(|stream| stream.archived) {
-            self.write().remove(&id);
+            self.streams.write().remove(&id);
         }
         stats
     }
 
     /// The counters of a stream, if anything was counted.
     pub fn find_stream(&self, id: StreamId) -> Option<Arc<StreamStats>> {
-        self.read().get(&id).cloned()
+        self.streams.read().get(&id).cloned()
     }
 
     /// How long the node has been counting, whatever was reset since.
@@ -116,12 +109,12 @@ impl Stats {
 
     /// Every stream that anything was counted about.
     pub fn streams(&self) -> Vec<(StreamId, Arc<StreamStats>)> {
-        self.read().iter().map(|(id, stats)| (*id, stats.clone())).collect()
+        self.streams.read().iter().map(|(id, stats)| (*id, stats.clone())).collect()
     }
 
     /// Forgets a stream that the catalog has no more, or has archived.
     fn forget_stream(&self, id: StreamId) {
-        self.write().remove(&id);
+        self.streams.write().remove(&id);
     }
 
     /// The counters of the stream that takes records into a shard, if there is one.
@@ -175,7 +168,7 @@ impl Stats {
 
     /// Sets everything to 0, as at the start of the process; subscriptions keep their own.
     pub fn reset(&self) {
-        self.read().values().for_each(|stats| stats.reset());
+        self.streams.read().values().for_each(|stats| stats.reset());
         self.append_calls.reset();
         for histogram in [&self.append_request_latency, &self.append_latency, &self.read_latency] {
             histogram.reset();

@@ -4,9 +4,9 @@
 //! what the totals were before it. A rate is then a difference of totals over a time. Marks thin out with age, so
 //! the memory is bounded whatever is counted, and what counts nothing keeps no marks at all.
 
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -57,10 +57,6 @@ impl<const N: usize> Series<N> {
         }
     }
 
-    fn history(&self) -> MutexGuard<'_, History<N>> {
-        self.history.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-
     /// Adds to every total; 0 leaves one as it is.
     pub fn add(&self, amounts: [u64; N]) {
         self.add_at(Instant::now(), amounts);
@@ -69,7 +65,7 @@ impl<const N: usize> Series<N> {
     fn add_at(&self, now: Instant, amounts: [u64; N]) {
         let tick = ticks(now.saturating_duration_since(self.started));
         if self.marked.load(Relaxed) <= tick {
-            let mut history = self.history();
+            let mut history = self.history.lock();
             // Others may have come first.
             if self.marked.load(Relaxed) <= tick {
                 history.push(Sample { tick, totals: self.totals() });
@@ -100,7 +96,7 @@ impl<const N: usize> Series<N> {
     }
 
     fn rates_at(&self, now: Instant, which: usize, intervals: &[Duration]) -> Vec<f64> {
-        let history = self.history();
+        let history = self.history.lock();
         let total = self.total(which) as f64;
         let now = now.saturating_duration_since(self.started);
         let age = now.saturating_sub(history.since).max(MIN_AGE);
@@ -114,13 +110,13 @@ impl<const N: usize> Series<N> {
 
     /// Memory it takes now, its past included.
     pub fn bytes(&self) -> usize {
-        let marks: usize = self.history().levels.iter().map(VecDeque::capacity).sum();
+        let marks: usize = self.history.lock().levels.iter().map(VecDeque::capacity).sum();
         size_of::<Self>() + marks * size_of::<Sample<N>>()
     }
 
     /// Everything at 0, as if it began now.
     pub fn reset(&self) {
-        let mut history = self.history();
+        let mut history = self.history.lock();
         *history =
             History { since: Instant::now().saturating_duration_since(self.started), ..History::default() };
         self.marked.store(0, Relaxed);
@@ -330,7 +326,7 @@ mod tests {
         }
         assert!(series.bytes() <= 5 * 1024, "{}", series.bytes());
         assert!(Series::<5>::new().bytes() < 512);
-        let history = series.history();
+        let history = series.history.lock();
         assert!(history.levels.iter().zip(&LEVELS).all(|(marks, level)| marks.len() == level.marks));
     }
 

@@ -2,8 +2,9 @@
 
 use hstream_records::decoder::Unpacked;
 use hstream_store::{Lsn, ShardId};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Most bytes that are kept for all subscriptions of a node, the newest batch aside.
 const MAX_CACHED_BYTES: usize = 32 << 20;
@@ -33,13 +34,9 @@ impl CacheState {
 }
 
 impl BatchCache {
-    fn kept(&self) -> MutexGuard<'_, CacheState> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A batch that is kept. Whether it is still stored is for the caller to find out.
     pub(super) fn get(&self, shard: ShardId, lsn: Lsn) -> Option<Arc<Unpacked>> {
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         let unpacked = kept.take(shard, lsn)?;
         kept.bytes += unpacked.bytes();
         kept.batches.push_back((shard, lsn, unpacked.clone()));
@@ -48,7 +45,7 @@ impl BatchCache {
 
     /// Keeps a batch, at the cost of those that were not used for longest.
     pub(super) fn keep(&self, shard: ShardId, lsn: Lsn, unpacked: Arc<Unpacked>) {
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         kept.take(shard, lsn);
         kept.bytes += unpacked.bytes();
         kept.batches.push_back((shard, lsn, unpacked));
@@ -62,7 +59,7 @@ impl BatchCache {
 
     /// Lets a batch go that has been delivered.
     pub(super) fn forget(&self, shard: ShardId, lsn: Lsn) {
-        self.kept().take(shard, lsn);
+        self.kept.lock().take(shard, lsn);
     }
 }
 
@@ -86,13 +83,13 @@ mod tests {
         assert_eq!(there, [1, 3, 4, 5]);
         batches.keep(1, 6, unpacked(2 * MAX_CACHED_BYTES));
         assert!(batches.get(1, 6).is_some(), "one may be larger");
-        assert_eq!(batches.kept().batches.len(), 1);
+        assert_eq!(batches.kept.lock().batches.len(), 1);
         batches.forget(1, 6);
-        assert_eq!(batches.kept().bytes, 0);
+        assert_eq!(batches.kept.lock().bytes, 0);
         for lsn in 0..2 * MAX_CACHED_BATCHES as Lsn {
             batches.keep(1, lsn, unpacked(1));
         }
-        let kept = batches.kept();
+        let kept = batches.kept.lock();
         assert_eq!((kept.batches.len(), kept.bytes), (MAX_CACHED_BATCHES, MAX_CACHED_BATCHES));
     }
 }

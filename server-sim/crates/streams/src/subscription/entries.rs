@@ -8,9 +8,10 @@ use crate::stats::SubscriptionStats;
 use crate::stream::StreamId;
 use hstream_cluster::ownership::{Claim, Ownership};
 use hstream_store::{MetaStore, MirrorState, ShardId, StoreError, Versioned};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// All subscriptions, by name.
 #[derive(Debug, Default)]
@@ -120,7 +121,7 @@ impl Entry {
     }
 
     pub(super) fn definition(&self) -> Arc<Definition> {
-        self.definition.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.definition.read().clone()
     }
 
     /// Replaces the definition once it is durable, with what is `acked` behind a new start; the caller holds the entry's turn and
@@ -146,7 +147,7 @@ impl Entry {
             }
             Err(error) => return Err(error.into()),
         }
-        let mut known = self.definition.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.definition.write();
         // What has been followed meanwhile is this one, or a later one of another owner.
         if Arc::ptr_eq(&known, &before) {
             *known = Arc::new(definition);
@@ -166,11 +167,11 @@ impl Entry {
                 live.end(ServerError::new(Class::SubscriptionInvalidError, text));
             }
         }
-        *self.definition.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(definition);
+        *self.definition.write() = Arc::new(definition);
     }
 
     pub(super) fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        self.phase.lock()
     }
 
     /// Delivery has begun.

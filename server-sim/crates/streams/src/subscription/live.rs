@@ -21,8 +21,9 @@ use hstream_cluster::ownership::{Claim, Ownership};
 use hstream_store::{Expect, LogStore, Lsn, MetaStore, ShardId, StoreError, background};
 use hstreamdb_proto::api::{Consumer, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::id_runs;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -142,7 +143,7 @@ impl LiveSubscription {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Adds a consumer.
@@ -241,7 +242,7 @@ impl LiveSubscription {
 
     /// Follows another policy from now on.
     pub(super) fn set_policy(&self, policy: &Policy) {
-        *self.dead_letter.lock().unwrap_or_else(PoisonError::into_inner) = policy.dead_letter.clone();
+        *self.dead_letter.lock() = policy.dead_letter.clone();
         self.state().set_policy(policy.redeliver_on_disconnect, policy.max_deliveries);
         self.wake.notify_one();
     }
@@ -249,7 +250,7 @@ impl LiveSubscription {
     /// The stream for records that were delivered too often: the one that was chosen, or the one that was made again under its
     /// name. `None` while there is neither.
     pub(super) fn dead_letter(&self) -> Option<Arc<Stream>> {
-        let chosen = self.dead_letter.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let chosen = self.dead_letter.lock().clone()?;
         let there = self.streams.by_id(chosen.stream).filter(|stream| !stream.archived);
         there
             .or_else(|| self.streams.by_name(&chosen.name))

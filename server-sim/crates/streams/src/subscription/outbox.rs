@@ -10,8 +10,9 @@ use crate::limits::{Budget, Charge, hand_over};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::{ReceivedRecord, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::directives::Directive;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// Most messages waiting for one consumer.
@@ -66,14 +67,10 @@ impl Outbox {
         Outbox { inner: Mutex::new(inner), memory, credited: credit.is_some() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-
     /// Messages and bytes that still fit; nothing fits into a closed one. Once full it takes more only when
     /// half empty, so that reads stay large.
     pub(super) fn room(&self) -> Option<(usize, usize)> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let full = inner.queue.len() >= MAX_MESSAGES || inner.bytes >= MAX_BYTES;
         inner.wanted = full || inner.wanted && !inner.half_empty();
         // The first message may be larger than that; the next one then waits longer.
@@ -100,7 +97,7 @@ impl Outbox {
     /// The consumer takes so many messages altogether, counted from its first one; fewer than before change nothing. True if
     /// there may be room now that was missing.
     pub(super) fn allow(&self, messages: u64) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let was_out = self.allowed(&inner) == 0;
         inner.allowed = inner.allowed.max(messages);
         was_out && self.allowed(&inner) > 0
@@ -108,12 +105,12 @@ impl Outbox {
 
     /// True if memory was the reason why there was no room.
     pub(super) fn short_of_memory(&self) -> bool {
-        self.lock().short
+        self.inner.lock().short
     }
 
     /// Adds a message of about `bytes` bytes and returns its number; the caller has checked [`Outbox::room`].
     pub(super) fn push(&self, message: StreamingFetchResponse, bytes: usize) -> Option<u64> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.closed {
             return None;
         }
@@ -128,7 +125,7 @@ impl Outbox {
     /// Tells the consumer, before anything else, that everything of a shard up to `checkpoint` is durably
     /// acknowledged.
     pub(super) fn confirm(&self, shard: ShardId, checkpoint: Lsn) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if !inner.closed {
             inner.confirmed.insert(shard, checkpoint);
             wake(inner);
@@ -137,31 +134,31 @@ impl Outbox {
 
     /// Tells the consumer, before any batch, that its reports up to the request of this number are applied.
     pub(super) fn receipt(&self, number: u64) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.receipt = Some(number);
         wake(inner);
     }
 
     /// Tells the consumer, before any batch, to drop the records of a shard that it has not started.
     pub(super) fn revoke(&self, shard: ShardId) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.revoked.insert(shard);
         wake(inner);
     }
 
     /// Records that wait.
     pub(super) fn records(&self) -> usize {
-        self.lock().queue.iter().map(|(message, ..)| records(message)).sum()
+        self.inner.lock().queue.iter().map(|(message, ..)| records(message)).sum()
     }
 
     /// True once the response stream has taken the message of this number.
     pub(super) fn took(&self, number: u64) -> bool {
-        number < self.lock().taken
+        number < self.inner.lock().taken
     }
 
     /// Discards what waits and takes no more; returns the number of the first message that never left.
     pub(super) fn close(&self) -> u64 {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.closed = true;
         inner.queue.clear();
         inner.bytes = 0;
@@ -171,7 +168,7 @@ impl Outbox {
     /// Ends the response stream; only the first end counts.
     pub(super) fn end(&self, end: Result<(), ServerError>) {
         self.close();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.end.get_or_insert(end);
         wake(inner);
     }
@@ -181,7 +178,7 @@ impl Outbox {
         &self,
         context: &mut Context<'_>,
     ) -> Poll<Result<(StreamingFetchResponse, bool), End>> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if !inner.confirmed.is_empty() || inner.receipt.is_some() || !inner.revoked.is_empty() {
             return Poll::Ready(Ok((notice(&mut inner), false)));
         }
