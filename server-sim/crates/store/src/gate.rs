@@ -1,6 +1,6 @@
 //! The switch between a node and its store.
 
-use super::{Result, StoreError};
+use super::error::{Result, StoreError};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,6 +1,6 @@
 //! Copies of records that are missing.
 
-use super::ShardId;
+use crate::shard::ShardId;
 
 /// Shards that lie on the same servers, and lack copies of their records.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Following the tail of a shard.
 
-use super::Lsn;
 use super::gate::GateWatch;
+use super::shard::Lsn;
 use tokio::sync::watch;
 
 /// The tail of a shard as it moves.

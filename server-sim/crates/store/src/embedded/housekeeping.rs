@@ -6,7 +6,7 @@ use super::log::SegmentLog;
 use super::scrub::Scrub;
 use super::segment_index::{self, ShardEntries};
 use super::segments::SegmentUse;
-use super::{Shared, blocking};
+use super::shared::{Shared, blocking};
 use crate::{ShardId, background};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};

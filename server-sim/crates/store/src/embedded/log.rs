@@ -5,7 +5,7 @@ use super::frame::{HEADER_LEN, Header};
 use super::queue::{BatchItem, Control, ControlItem, Item};
 use super::segments::{Segment, frame_len};
 use super::shard::{Accepted, Shard};
-use super::{Shared, blocking};
+use super::shared::{Shared, blocking};
 use crate::{
     Appended, Lag, LogStats, LogStore, Lsn, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits, Result,
     ShardId, ShardSpec, StoreError, StoredBatch, TailWatch,

@@ -135,3 +135,21 @@ impl Queue {
         Some(taken)
     }
 }
+
+/// Answers everybody in `items` with `error`, and returns it.
+pub fn fail(items: impl IntoIterator<Item = Item>, error: StoreError) -> StoreError {
+    for item in items {
+        match item {
+            Item::Batch(batch) => batch.shard.fail_generation(batch.generation, &error),
+            Item::Control(item) => refuse_control(item, &error),
+        }
+    }
+    error
+}
+
+fn refuse_control(item: ControlItem, error: &StoreError) {
+    if let Control::Delete(shards) = &item.control {
+        shards.iter().for_each(|shard| shard.state().deleting = false);
+    }
+    let _ = item.done.send(Err(error.clone()));
+}

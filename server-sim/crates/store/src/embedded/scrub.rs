@@ -3,11 +3,11 @@
 //! Opening the log does not read older segments; this does, once and slowly. What does not match is a gap from
 //! then on and is logged as an error, while a backup may still have it.
 
-use super::Shared;
 use super::entry::Entry;
 use super::frame::Header;
 use super::log::end_of;
 use super::segments::{SegmentUse, frame_len};
+use super::shared::Shared;
 use crate::ShardId;
 use std::io;
 

@@ -1,12 +1,12 @@
 //! The one thread that writes: takes what has gathered, writes it at once, syncs, then tells everybody.
 
-use super::Shared;
 use super::entry::Entry;
 use super::frame::{FramePosition, HEADER_LEN, Header, Kind};
-use super::queue::{BatchItem, Control, ControlItem, Item};
+use super::queue::{BatchItem, Control, Item, fail};
 use super::segment_id::SegmentId;
 use super::segments::{Segment, Segments};
 use super::shard::Shard;
+use super::shared::Shared;
 use super::snapshot::{encode_ids, encode_snapshot, encode_specs, encode_trims};
 use super::write_buffer::WriteBuffer;
 use crate::disk::{Disk, is_full};
@@ -445,24 +445,6 @@ fn control_frame(control: &Control, group_start: u32) -> (Header, Vec<u8>) {
         header.lsn = *up_to;
     }
     (header, body)
-}
-
-/// Answers everybody in `items` with `error`, and returns it.
-pub fn fail(items: impl IntoIterator<Item = Item>, error: StoreError) -> StoreError {
-    for item in items {
-        match item {
-            Item::Batch(batch) => batch.shard.fail_generation(batch.generation, &error),
-            Item::Control(item) => refuse_control(item, &error),
-        }
-    }
-    error
-}
-
-fn refuse_control(item: ControlItem, error: &StoreError) {
-    if let Control::Delete(shards) = &item.control {
-        shards.iter().for_each(|shard| shard.state().deleting = false);
-    }
-    let _ = item.done.send(Err(error.clone()));
 }
 
 /// Ends the queue when the writer ends, also when it panics.

@@ -10,12 +10,14 @@
 //! Counters belong to objects that exist: names a client invents create none, and what is deleted is forgotten.
 
 mod counted_log;
+mod counter;
 mod histogram;
 mod series;
 mod stream;
 mod subscription;
 
 pub use counted_log::CountedLog;
+pub use counter::Counter;
 pub use histogram::Histogram;
 pub use series::{MAX_INTERVAL, Series};
 pub use stream::StreamStats;
@@ -42,9 +44,6 @@ pub const HISTOGRAMS: &[&str] = &[
     "check_store_cluster_healthy_latency",
     "check_meta_cluster_healthy_latency",
 ];
-
-/// A counter of `T` as it is read.
-pub type Counter<T> = fn(&T) -> u64;
 
 /// What one node counts about itself and its streams. A subscription's counters are kept with the subscription.
 #[derive(Debug)]

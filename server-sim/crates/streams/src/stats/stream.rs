@@ -1,6 +1,6 @@
 //! What is counted about one stream.
 
-use super::Counter;
+use super::counter::Counter;
 use super::series::Series;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! What is counted about one subscription.
 
-use super::Counter;
+use super::counter::Counter;
 use super::series::Series;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

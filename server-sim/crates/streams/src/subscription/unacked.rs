@@ -104,6 +104,11 @@ fn ranges_of(words: &[u64]) -> Vec<(u32, u32)> {
     ranges
 }
 
+/// The number of indexes in these ranges.
+pub(super) fn count(ranges: &[Range<u32>]) -> u32 {
+    ranges.iter().map(|range| range.end - range.start).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

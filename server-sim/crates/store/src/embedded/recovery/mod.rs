@@ -8,7 +8,7 @@
 mod scan;
 mod state;
 
-use super::EmbeddedOptions;
+use super::options::EmbeddedOptions;
 use super::segment_id::SegmentId;
 use super::segment_index;
 use super::segments::{Segment, SegmentUse, Segments, TEMP_SUFFIX};

@@ -8,8 +8,6 @@
 
 mod reports;
 
-pub(super) use reports::count;
-
 use super::ConsumerId;
 use super::attempt::{Attempts, Stage};
 use super::unacked::UnackedRecords;

@@ -3,7 +3,7 @@
 use super::{AckWindow, Part, Slot};
 use crate::subscription::ConsumerId;
 use crate::subscription::attempt::{Attempts, Departure, Stage};
-use crate::subscription::unacked::UnackedRecords;
+use crate::subscription::unacked::{UnackedRecords, count};
 use hstreamdb_proto::id_runs::Run;
 use std::ops::Range;
 use tokio::time::Instant;
@@ -177,9 +177,4 @@ fn pieces(open: Vec<Range<u32>>, cuts: &[u32]) -> Vec<Vec<Range<u32>>> {
     pieces.push(piece);
     pieces.retain(|piece| !piece.is_empty());
     pieces
-}
-
-/// The number of indexes in these ranges.
-pub(in crate::subscription) fn count(ranges: &[Range<u32>]) -> u32 {
-    ranges.iter().map(|range| range.end - range.start).sum()
 }

@@ -1,13 +1,14 @@
 //! The live state of one subscription and every decision about it, without waiting or I/O.
 
+mod attached;
 mod consumers;
 mod new_records;
 mod reports;
 
-pub(super) use consumers::ConsumerSettings;
+pub(super) use attached::ConsumerSettings;
 
 use super::ConsumerId;
-use super::ack_window::{AckedAhead, Delivery, Part, count};
+use super::ack_window::{AckedAhead, Delivery, Part};
 use super::assignment::Assignment;
 use super::attempt::Stage;
 use super::delivery::Outgoing;
@@ -15,9 +16,10 @@ use super::early_acks::EarlyAcks;
 use super::fair_share::FairShares;
 use super::ready_shards::ReadyShards;
 use super::shard::{NewRecords, Shard};
+use super::unacked::count;
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
-use consumers::Attached;
+use attached::Attached;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::id_runs::{self, Run};
