@@ -18,6 +18,7 @@ use crate::stream::Streams;
 use crate::stream::{NewStream, Stream, StreamId, check_name, check_shard_count};
 use crate::task::{DesiredState, Status, TaskHandle as _};
 use hstream_query::engine::{Options, SqlError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a stream that is made for a query keeps records, unless the statement says otherwise.

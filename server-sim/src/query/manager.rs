@@ -232,7 +232,7 @@ impl Queries {
         }
     }
 
-    /// Ends all runs in order, within `patience`, and then all the same. None starts any more.
+    /// Ends all runs in order, within `grace`, and then all the same. None starts any more.
     pub async fn close(&self, grace: Duration) {
         self.manager.close(grace).await;
     }

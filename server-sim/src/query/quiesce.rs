@@ -105,7 +105,7 @@ mod tests {
         tokio::spawn(follow(feeds.watch(REQUEST), quiesce.clone(), CancellationToken::new()));
         let publish_capabilities = |value: Option<&'static str>, version| {
             let value = value.map(|value| Bytes::from_static(value.as_bytes()));
-            feeds.publish_capabilities(&[MetaChange { key: REQUEST.to_owned(), value, version }]);
+            feeds.tell(&[MetaChange { key: REQUEST.to_owned(), value, version }]);
         };
         let moment = Duration::from_millis(1);
         publish_capabilities(Some("1"), 1);

@@ -163,7 +163,7 @@ impl Connector {
         *self.runner.lock() = Some(Arc::new(runner));
     }
 
-    /// Tells its runs to end in order and returns when they have, or after `patience`. The program of a sink may go on then, as long
+    /// Tells its runs to end in order and returns when they have, or after `grace`. The program of a sink may go on then, as long
     /// as the registry allows: it writes what it has.
     pub async fn wind_down(&self, grace: Duration) {
         let Some(runner) = self.runner() else { return };

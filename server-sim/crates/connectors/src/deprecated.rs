@@ -2,11 +2,11 @@
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ConnectorInfo`")]
-pub type Shown = crate::ConnectorInfo;
+pub type Shown = crate::manager::ConnectorInfo;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ConnectorCounters`")]
-pub type Counted = crate::ConnectorCounters;
+pub type Counted = crate::manager::ConnectorCounters;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `units`")]

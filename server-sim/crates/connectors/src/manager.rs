@@ -350,7 +350,7 @@ impl Connectors {
         self.manager.all().iter().for_each(|connector| connector.reset_counters());
     }
 
-    /// Ends all programs in order, within `patience`, and then all the same. None starts any more.
+    /// Ends all programs in order, within `grace`, and then all the same. None starts any more.
     pub async fn close(&self, grace: Duration) {
         self.manager.close(grace).await;
     }

@@ -22,7 +22,7 @@ type CachedSpec = Arc<OnceCell<Arc<Spec>>>;
 struct Version(PathBuf, Option<SystemTime>);
 
 impl Specs {
-    /// The specification of a program, which is started at `bench`. Several callers at once start it once.
+    /// The specification of a program, which is started at `scratch_dir`. Several callers at once start it once.
     ///
     /// # Errors
     /// It could not be run, or gave no answer; the next call asks again.

@@ -40,7 +40,7 @@ pub trait Operator: Send {
 
     /// Takes rows in, and says what comes of them. A row that fails is counted, and fails alone.
     ///
-    /// `clock_ms` is a time in milliseconds since 1970 that never goes back, also from run to run. All rows that were appended before
+    /// `watermark_ms` is a time in milliseconds since 1970 that never goes back, also from run to run. All rows that were appended before
     /// have been given, those of this call included; only a few may come late.
     ///
     /// # Errors

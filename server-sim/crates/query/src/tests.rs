@@ -77,24 +77,24 @@ impl Layer for FaultyLog {
 struct Harness {
     _store: EmbeddedStore,
     log: Arc<dyn LogStore>,
-    watermark: Arc<AtomicU64>,
+    clock: Arc<AtomicU64>,
 }
 
 impl Harness {
     async fn new(producers: ProducerLimits) -> Harness {
         let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
-        let watermark = Arc::new(AtomicU64::new(1_000_000));
-        let now = watermark.clone();
+        let clock = Arc::new(AtomicU64::new(1_000_000));
+        let now = clock.clone();
         let options = EmbeddedOptions {
             reserve_bytes: 0,
             producers,
-            watermark: Arc::new(move || now.load(Ordering::Relaxed)),
+            clock: Arc::new(move || now.load(Ordering::Relaxed)),
             ..EmbeddedOptions::default()
         };
         let store = EmbeddedStore::open(disk, options).await.unwrap();
         let shards = [1, 2, 3, 4, 5].map(|shard| ShardSpec { shard, retention_secs: 0, replicas: 1 });
         store.log().create_shards(&shards).await.unwrap();
-        Harness { log: store.log(), _store: store, watermark }
+        Harness { log: store.log(), _store: store, clock }
     }
 
     fn start(&self, number: u32, log: &Arc<dyn LogStore>) -> RunStart {
@@ -114,12 +114,12 @@ impl Harness {
 
     /// Time passes, and others write into the result stream until it has forgotten the query.
     async fn forget(&self, chance: &mut StdRng) {
-        self.watermark.fetch_add(50_000, Ordering::Relaxed);
+        self.clock.fetch_add(50_000, Ordering::Relaxed);
         for _ in 0..4 {
             let stamp = ProducerStamp { id: chance.random_range(1000..u128::MAX), epoch: 1, sequence: 0 };
             let noise = NewBatch { producer: Some(stamp), ..batch_of(&["noise".into()]) };
             self.log.append(RESULTS, noise).await.unwrap();
-            self.watermark.fetch_add(50_000, Ordering::Relaxed);
+            self.clock.fetch_add(50_000, Ordering::Relaxed);
         }
     }
 

@@ -4,23 +4,23 @@ use std::time::Duration;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `DesiredState`")]
-pub type Wanted = crate::DesiredState;
+pub type Wanted = crate::desired_state::DesiredState;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `StopSignal`")]
-pub type Halt = crate::StopSignal;
+pub type Halt = crate::runner::StopSignal;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `CheckpointStore`")]
-pub type Saved = crate::CheckpointStore;
+pub type Saved = crate::checkpoint::CheckpointStore;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `TaskRegistry`")]
-pub type Served<T> = crate::TaskRegistry<T>;
+pub type Served<T> = crate::registry::TaskRegistry<T>;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `TaskHandle`")]
-pub use crate::TaskHandle as ServedTask;
+pub use crate::registry::TaskHandle as ServedTask;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `checkpoint`")]
@@ -31,5 +31,5 @@ pub mod saved {
 #[doc(hidden)]
 #[deprecated(note = "renamed to `backoff_delay`")]
 pub fn growing_pause(failures: u32, longest: Duration, chance: f64) -> Duration {
-    crate::backoff_delay(failures, longest, chance)
+    crate::backoff::backoff_delay(failures, longest, chance)
 }

@@ -27,7 +27,7 @@ pub trait TaskHandle: Sync {
         self.runner().is_some_and(|runner| runner.is_active() && runner.is_current())
     }
 
-    /// Ends its runs in order, within `patience`, and then all the same. What it was doing is still known afterwards.
+    /// Ends its runs in order, within `grace`, and then all the same. What it was doing is still known afterwards.
     fn end(&self, grace: Duration) -> impl Future<Output = ()> + Send {
         async move {
             if let Some(runner) = self.runner() {
@@ -76,7 +76,7 @@ impl<T: TaskHandle> TaskRegistry<T> {
         }
     }
 
-    /// Ends the runs of all in order, within `patience`, and then all the same.
+    /// Ends the runs of all in order, within `grace`, and then all the same.
     pub async fn end(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
         let all = self.all();

@@ -86,7 +86,7 @@ impl Runner {
         self.ended.cancelled().await;
     }
 
-    /// Tells the present run to end in order and returns at once. It is cut off after `patience`.
+    /// Tells the present run to end in order and returns at once. It is cut off after `grace`.
     pub fn wind_down(&self, grace: Duration) {
         self.stop_signal.stop.cancel();
         // Only these: the runs end with the node, and so with the last holder of this.
@@ -98,7 +98,7 @@ impl Runner {
         });
     }
 
-    /// Ends the present run in order, within `patience`, and then all the same. Nothing of it is left on return.
+    /// Ends the present run in order, within `grace`, and then all the same. Nothing of it is left on return.
     pub async fn end(&self, grace: Duration) {
         self.stop_signal.stop.cancel();
         if timeout(grace, self.ended()).await.is_err() {

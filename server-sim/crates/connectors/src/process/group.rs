@@ -150,7 +150,7 @@ impl Group {
         self.state.stderr.borrow().clone().flatten()
     }
 
-    /// Ends the program and its children: SIGTERM, and SIGKILL for all that still run after `patience`. Returns when nothing is
+    /// Ends the program and its children: SIGTERM, and SIGKILL for all that still run after `grace`. Returns when nothing is
     /// left, or 10 seconds after SIGKILL if the system holds a process; the log says so then.
     ///
     /// Dropped before it returns, it has sent SIGTERM and nothing else.

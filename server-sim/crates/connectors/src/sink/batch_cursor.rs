@@ -13,7 +13,7 @@ pub(super) struct BatchCursor {
     pub time_ms: u64,
     /// The highest append time of the shard up to this batch.
     pub latest_ms: u64,
-    batch: decoder::BatchCursor,
+    batch: decoder::Unpacked,
     next: u32,
 }
 
@@ -24,7 +24,7 @@ impl BatchCursor {
     /// Why that is not possible, now or ever.
     pub async fn open(shard: ShardId, batch: StoredBatch, skip: u32) -> Result<BatchCursor, String> {
         let (lsn, time_ms) = (batch.lsn, batch.time_ms);
-        let batch = decoder::BatchCursor::open_aside(batch).await?;
+        let batch = decoder::Unpacked::open_aside(batch).await?;
         Ok(BatchCursor { shard, lsn, time_ms, latest_ms: time_ms, batch, next: skip })
     }
 

@@ -2,7 +2,7 @@
 //! waits for a quota.
 
 use hstream_store::now_ms;
-use hstream_task::{PendingStates, Progress};
+use hstream_task::{Progress, Waiting};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -69,7 +69,7 @@ impl IdleTimer {
         }
     }
 
-    fn excuse(&mut self, excuse: Exemption, waiting: Option<PendingStates>) {
+    fn excuse(&mut self, excuse: Exemption, waiting: Option<Waiting>) {
         if self.excuse != excuse {
             self.excuse = excuse;
             self.progress.waits(waiting);

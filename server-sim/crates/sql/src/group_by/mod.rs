@@ -191,7 +191,7 @@ impl GroupBy {
 impl Operator for GroupBy {
     fn restore(&mut self, stored: &[u8], state: &[u8]) -> Result<bool, SqlError> {
         let is_taken = match stored {
-            [state_schema::LAYOUT] => self.schema.restore(state).map(|()| {
+            [state_schema::SCHEMA] => self.schema.restore(state).map(|()| {
                 self.table.begin_keys(self.schema.key(GROUP));
                 true
             }),
@@ -232,7 +232,7 @@ impl Operator for GroupBy {
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
         let mut states = Changes::default();
-        states.set(|out| out.push(state_schema::LAYOUT), |out| self.schema.write(out));
+        states.set(|out| out.push(state_schema::SCHEMA), |out| self.schema.write(out));
         self.write_time(&mut states);
         let is_here = |(key, _): &(Bytes, _)| part_of(key) == part;
         let of_all = states.finish().into_iter().filter(is_here);

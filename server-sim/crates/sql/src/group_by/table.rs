@@ -323,7 +323,7 @@ impl Table {
     }
 }
 
-/// How groups are stored. The module `layout` lists keys and states.
+/// How groups are stored. The module `state_schema` lists keys and states.
 impl Table {
     /// Sets what the keys begin with. There are no groups yet.
     pub(super) fn begin_keys(&mut self, first: Vec<u8>) {
