@@ -1,21 +1,23 @@
 //! What the packages of other languages need and programs in Rust do not: the tables of calls and options, threads of their own, records
 //! as they lie in memory, and batches whose caller may have left.
 
+#[doc(hidden)]
+pub use crate::deprecated::*;
 pub use crate::{
     admin::plain_row,
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
+    cancel_safe::{CancelSafe, PendingDelivery},
     consumer::ConsumerSink,
     field_path::FieldPath,
-    handout::{Handed, Handout},
     options::{OptionKind, OptionScope, OptionSpec, option_table},
     producer::AppendOptions,
     push_query::{PushQuery, rows_of},
-    record::{BatchContent, RecordPlace, RecordView},
+    record::{BatchContent, RecordLocation, RecordView},
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
     spelling::{Spelling, spell_options},
     value::{FieldSpec, Shape, StructSpec, Value},
 };
-pub use hstreamdb_proto::written::number::key as number_key;
+pub use hstreamdb_proto::parse::number::key as number_key;
 
 use crate::{
     client::Client,

@@ -4,13 +4,14 @@
 mod admin;
 pub mod bindings;
 mod calls;
+mod cancel_safe;
 mod client;
 mod cluster;
 pub mod compat;
 mod consumer;
+mod deprecated;
 mod error;
 mod field_path;
-mod handout;
 mod lock;
 mod metrics;
 mod named_enum;
@@ -60,10 +61,12 @@ pub use routing::ShardMap;
 #[doc(hidden)]
 pub use bindings::{
     AppendOptions, ArgumentKind, ArgumentSpec, BatchContent, CallGroup, CallSpec, CancelToken, ConsumerSink,
-    FieldSpec, Handed, Handout, LogLevel, LogLine, LogQueue, OptionKind, OptionScope, OptionSpec,
-    RecordPlace, RecordView, Runtime, RuntimeOptions, Shape, StructSpec, Value, call_table, option_table,
-    plain_row,
+    FieldSpec, LogLevel, LogLine, LogQueue, OptionKind, OptionScope, OptionSpec, RecordView, Runtime,
+    RuntimeOptions, Shape, StructSpec, Value, call_table, option_table, plain_row,
 };
+
+#[doc(hidden)]
+pub use deprecated::*;
 
 /// Version of this crate, as it appears in the user agent.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

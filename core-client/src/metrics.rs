@@ -73,12 +73,12 @@ pub trait MetricsRecorder: Send + Sync + 'static {
 }
 
 /// The recorder of a client, called until it panics.
-struct Outlet {
+struct GuardedRecorder {
     recorder: Arc<dyn MetricsRecorder>,
     broken: AtomicBool,
 }
 
-impl Outlet {
+impl GuardedRecorder {
     fn call(&self, record: impl FnOnce(&dyn MetricsRecorder)) {
         if self.broken.load(Ordering::Relaxed) {
             return;
@@ -92,20 +92,20 @@ impl Outlet {
     }
 }
 
-type SharedOutlet = Option<Arc<Outlet>>;
+type SharedRecorder = Option<Arc<GuardedRecorder>>;
 
 /// A number that only grows.
 pub(crate) struct Counter {
     value: AtomicU64,
     spec: &'static MetricSpec,
-    outlet: SharedOutlet,
+    sink: SharedRecorder,
 }
 
 impl Counter {
     pub(crate) fn add(&self, count: u64) {
         self.value.fetch_add(count, Ordering::Relaxed);
-        if let Some(outlet) = &self.outlet {
-            outlet.call(|recorder| recorder.count(self.spec, count));
+        if let Some(sink) = &self.sink {
+            sink.call(|recorder| recorder.count(self.spec, count));
         }
     }
 }
@@ -114,7 +114,7 @@ impl Counter {
 pub(crate) struct Gauge {
     value: AtomicI64,
     spec: &'static MetricSpec,
-    outlet: SharedOutlet,
+    sink: SharedRecorder,
 }
 
 impl Gauge {
@@ -123,8 +123,8 @@ impl Gauge {
             return;
         }
         self.value.fetch_add(by, Ordering::Relaxed);
-        if let Some(outlet) = &self.outlet {
-            outlet.call(|recorder| recorder.change(self.spec, by));
+        if let Some(sink) = &self.sink {
+            sink.call(|recorder| recorder.change(self.spec, by));
         }
     }
 }
@@ -135,7 +135,7 @@ pub(crate) struct Timing {
     total_micros: AtomicU64,
     longest_micros: AtomicU64,
     spec: &'static MetricSpec,
-    outlet: SharedOutlet,
+    sink: SharedRecorder,
 }
 
 impl Timing {
@@ -144,8 +144,8 @@ impl Timing {
         self.count.fetch_add(1, Ordering::Relaxed);
         self.total_micros.fetch_add(micros, Ordering::Relaxed);
         self.longest_micros.fetch_max(micros, Ordering::Relaxed);
-        if let Some(outlet) = &self.outlet {
-            outlet.call(|recorder| recorder.observe(self.spec, took));
+        if let Some(sink) = &self.sink {
+            sink.call(|recorder| recorder.observe(self.spec, took));
         }
     }
 
@@ -189,21 +189,21 @@ macro_rules! metrics {
 
         impl Metrics {
             pub(crate) fn new(recorder: Option<Arc<dyn MetricsRecorder>>) -> Self {
-                let outlet: SharedOutlet =
-                    recorder.map(|recorder| Arc::new(Outlet { recorder, broken: AtomicBool::new(false) }));
+                let sink: SharedRecorder =
+                    recorder.map(|recorder| Arc::new(GuardedRecorder { recorder, broken: AtomicBool::new(false) }));
                 Metrics {
                     $($counter: Counter {
-                        value: AtomicU64::new(0), spec: &specs::$counter, outlet: outlet.clone(),
+                        value: AtomicU64::new(0), spec: &specs::$counter, sink: sink.clone(),
                     },)*
                     $($gauge: Gauge {
-                        value: AtomicI64::new(0), spec: &specs::$gauge, outlet: outlet.clone(),
+                        value: AtomicI64::new(0), spec: &specs::$gauge, sink: sink.clone(),
                     },)*
                     $($timing: Timing {
                         count: AtomicU64::new(0),
                         total_micros: AtomicU64::new(0),
                         longest_micros: AtomicU64::new(0),
                         spec: &specs::$timing,
-                        outlet: outlet.clone(),
+                        sink: sink.clone(),
                     },)*
                 }
             }

@@ -89,25 +89,25 @@ pub(crate) struct Operation {
     pub name: &'static str,
     pub effect: Effect,
     /// A try is given this long where the request timeout is shorter.
-    pub patience: Duration,
+    pub min_timeout: Duration,
 }
 
 impl Operation {
     pub(crate) const fn read(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Read, patience: Duration::ZERO }
+        Operation { name, effect: Effect::Read, min_timeout: Duration::ZERO }
     }
 
     pub(crate) const fn repeatable(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Repeatable, patience: Duration::ZERO }
+        Operation { name, effect: Effect::Repeatable, min_timeout: Duration::ZERO }
     }
 
     pub(crate) const fn once(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Once, patience: Duration::ZERO }
+        Operation { name, effect: Effect::Once, min_timeout: Duration::ZERO }
     }
 
     /// For calls behind which the server runs something that takes its time.
-    pub(crate) const fn patient(self, patience: Duration) -> Self {
-        Operation { patience, ..self }
+    pub(crate) const fn with_min_timeout(self, min_timeout: Duration) -> Self {
+        Operation { min_timeout, ..self }
     }
 }
 

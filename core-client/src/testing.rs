@@ -28,7 +28,7 @@ const BINARY: &str = "HSTREAM_SERVER_BINARY";
 #[derive(Debug)]
 pub struct Server {
     supervisor: Arc<Mutex<Supervisor>>,
-    place: Place,
+    place: ServerInfo,
 }
 
 /// How a server differs from the one that [`Server::start`] starts.
@@ -42,7 +42,7 @@ pub struct ServerBuilder {
 
 /// What the server has said of itself.
 #[derive(Debug, Default)]
-struct Place {
+struct ServerInfo {
     url: String,
     port: u16,
     http_url: Option<String>,
@@ -111,7 +111,7 @@ impl ServerBuilder {
         let (input, output) =
             (process.stdin.take(), process.stdout.take().ok_or_else(|| Error::other("no stdout"))?);
         let mut supervisor = Supervisor { process, input, output: BufReader::new(output) };
-        let place = Place::of(supervisor.answer()?);
+        let place = ServerInfo::of(supervisor.answer()?);
         Ok(Server { supervisor: Arc::new(Mutex::new(supervisor)), place })
     }
 }
@@ -168,7 +168,7 @@ impl Server {
     /// # Errors
     /// Why it cannot be killed.
     pub async fn kill(&self) -> Result<()> {
-        self.tell("kill").await.map(drop)
+        self.send_command("kill").await.map(drop)
     }
 
     /// Stops the server's threads (SIGSTOP): its connections stay open and nothing is answered until [`Server::resume`].
@@ -176,7 +176,7 @@ impl Server {
     /// # Errors
     /// When the server does not run.
     pub async fn pause(&self) -> Result<()> {
-        self.tell("pause").await.map(drop)
+        self.send_command("pause").await.map(drop)
     }
 
     /// Lets a paused server go on.
@@ -184,7 +184,7 @@ impl Server {
     /// # Errors
     /// When the server does not run.
     pub async fn resume(&self) -> Result<()> {
-        self.tell("resume").await.map(drop)
+        self.send_command("resume").await.map(drop)
     }
 
     /// Starts the server again on the same port and data; one that runs is stopped in order first.
@@ -192,7 +192,7 @@ impl Server {
     /// # Errors
     /// As [`ServerBuilder::start`].
     pub async fn restart(&mut self) -> Result<()> {
-        self.place = Place::of(self.tell("restart").await?);
+        self.place = ServerInfo::of(self.send_command("restart").await?);
         Ok(())
     }
 
@@ -201,21 +201,21 @@ impl Server {
     /// # Errors
     /// Why that was not possible.
     pub async fn stop(self) -> Result<()> {
-        self.tell("stop").await.map(drop)
+        self.send_command("stop").await.map(drop)
     }
 
     /// On another thread: a client in the same test may have to answer before a server can stop.
-    async fn tell(&self, command: &'static str) -> Result<Vec<String>> {
+    async fn send_command(&self, command: &'static str) -> Result<Vec<String>> {
         let supervisor = self.supervisor.clone();
-        let telling = tokio::task::spawn_blocking(move || supervisor.lock().tell(command));
+        let telling = tokio::task::spawn_blocking(move || supervisor.lock().send_command(command));
         telling.await.map_err(Error::other)?
     }
 }
 
-impl Place {
+impl ServerInfo {
     /// From lines with a name and a value each.
-    fn of(lines: Vec<String>) -> Place {
-        let mut place = Place::default();
+    fn of(lines: Vec<String>) -> ServerInfo {
+        let mut place = ServerInfo::default();
         for (name, value) in lines.iter().filter_map(|line| line.split_once(' ')) {
             match name {
                 "url" => place.url = value.to_owned(),
@@ -232,7 +232,7 @@ impl Place {
 }
 
 impl Supervisor {
-    fn tell(&mut self, command: &str) -> Result<Vec<String>> {
+    fn send_command(&mut self, command: &str) -> Result<Vec<String>> {
         let input = self.input.as_mut().ok_or_else(|| Error::other("the server was stopped"))?;
         input.write_all(format!("{command}\n").as_bytes())?;
         self.answer()

@@ -1,6 +1,6 @@
 //! The published Rust API over this client: a program written for it runs, and what was wrong underneath is not.
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
@@ -259,12 +259,12 @@ async fn dropping_the_stream_ends_the_consumer_once_its_responders_are_gone() {
         responder.ack().unwrap();
     }
     let gone = async || client.list_consumers("sub").await.unwrap().is_empty().then_some(());
-    eventually("leaving", PATIENCE, gone).await;
+    eventually("leaving", WAIT_TIMEOUT, gone).await;
     let acknowledged = async || {
         let offsets = client.inner().subscription_offsets("sub").await.unwrap();
         offsets.iter().find(|(_, batch)| *batch == ids[2].batch_id).copied()
     };
-    eventually("the acknowledgement", PATIENCE, acknowledged).await;
+    eventually("the acknowledgement", WAIT_TIMEOUT, acknowledged).await;
 }
 
 /// R4: a reason that is only logged.

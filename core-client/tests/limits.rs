@@ -2,10 +2,10 @@
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstreamdb::{
     Client, Error, ErrorKind, Record, Result, StartFrom, StreamOptions, SubscriptionOptions,
-    bindings::{AppendOptions, CancelToken, Handout, Runtime, RuntimeOptions},
+    bindings::{AppendOptions, CancelSafe, CancelToken, Runtime, RuntimeOptions},
 };
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -21,7 +21,7 @@ async fn failure<T: Send + 'static>(
     let began = Instant::now();
     runtime.spawn_within(Some(LIMIT), &CancelToken::new(), call, |outcome| drop(tell.send(outcome.err())));
     let error = soon(told).await.unwrap().expect("it cannot succeed");
-    assert!(began.elapsed() < PATIENCE / 2, "{error}");
+    assert!(began.elapsed() < WAIT_TIMEOUT / 2, "{error}");
     error
 }
 
@@ -71,7 +71,7 @@ async fn a_call_that_runs_out_of_time_names_its_subject_and_the_reason() {
     check(&failure(&runtime, async move { calling.consumer("sub").start().await }).await, "sub");
     let calling = client.clone();
     check(&failure(&runtime, async move { calling.stream_reader("s").open().await }).await, "s");
-    let consumer = Handout::new(consumer);
+    let consumer = CancelSafe::new(consumer);
     let waiting = consumer.clone();
     let error = failure(&runtime, async move { waiting.next().await.take() }).await;
     check(&error, "sub");

@@ -1,7 +1,7 @@
 //! What a client logs, in a process of its own: a test beside it that has no subscriber can make `tracing` take an event for
 //! one that is not wanted.
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::eventually;
 use hstreamdb::ConsumerState;
 use std::{
@@ -50,7 +50,7 @@ async fn a_lost_server_is_a_line_for_the_client_and_one_for_all_its_consumers() 
     assert_eq!(written.lines(), [""; 0]);
 
     node.stop().await;
-    eventually("many failures", PATIENCE, || async {
+    eventually("many failures", WAIT_TIMEOUT, || async {
         let metrics = client.metrics();
         let (refreshes, sessions) = (metrics.get("discovery_failures"), metrics.get("consumer_reconnects"));
         (refreshes >= Some(5) && sessions >= Some(20)).then_some(())
@@ -60,7 +60,7 @@ async fn a_lost_server_is_a_line_for_the_client_and_one_for_all_its_consumers() 
     assert!(lines.len() == 2 && lines.iter().all(|line| line.contains(" WARN ")), "{lines:#?}");
 
     node.start_again().await;
-    eventually("the return", PATIENCE, || async {
+    eventually("the return", WAIT_TIMEOUT, || async {
         let attached = consumers.iter().all(|consumer| consumer.state() == ConsumerState::Connected);
         (attached && written.lines().len() >= 4).then_some(())
     })

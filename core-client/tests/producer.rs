@@ -22,10 +22,10 @@ use std::{
 };
 
 /// Nothing in these tests takes longer than this unless it hangs.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(PATIENCE, future).await.expect("nothing happened for 30 seconds")
+    tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("nothing happened for 30 seconds")
 }
 
 async fn start(directory: &tempfile::TempDir) -> Node {
@@ -99,7 +99,7 @@ async fn order_is_kept_with_many_batches_in_flight() {
     let producer = producer.batch_max_age(Duration::ZERO).build().await.unwrap();
     let ids = append_numbered(&producer, 0, 1500).await;
     check(&stored(&client, "s").await, &ids);
-    let report = soon(producer.close(PATIENCE)).await.unwrap();
+    let report = soon(producer.close(WAIT_TIMEOUT)).await.unwrap();
     assert_eq!((report.acknowledged, report.failed, report.unresolved), (1500, 0, 0));
     node.shutdown(Duration::from_secs(2)).await;
 }
@@ -259,7 +259,7 @@ async fn closing_the_client_sends_what_its_producers_hold() {
     let to = told.clone();
     let done = Box::new(move |outcome: hstreamdb::AppendOutcome| to.lock().unwrap().push(outcome));
     assert!(producer.try_append_many(batch, done).is_ok());
-    soon(client.close(PATIENCE)).await.unwrap();
+    soon(client.close(WAIT_TIMEOUT)).await.unwrap();
     let outcomes = std::mem::take(&mut *told.lock().unwrap());
     assert_eq!(outcomes.len(), 1, "the completion is called once");
     let ids = outcomes.into_iter().next().unwrap().into_result().unwrap();

@@ -18,7 +18,7 @@ type Shape = (usize, Vec<(usize, usize)>);
 
 /// Where reading starts or ends, by the number of a stored record.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum ReadBound {
     Default,
     Record(prop::sample::Index),
     Time(prop::sample::Index),
@@ -37,7 +37,7 @@ enum Kind {
 
 /// What happens after so many batches were read.
 #[derive(Debug, Clone, Copy)]
-enum Trouble {
+enum Disruption {
     Cut,
     Restart,
     LoseReplies(u32),
@@ -50,10 +50,10 @@ struct Case {
     shards: usize,
     batches: Vec<Shape>,
     kind: Kind,
-    from: Place,
-    until: Place,
+    from: ReadBound,
+    until: ReadBound,
     prefetch: u32,
-    troubles: BTreeMap<u8, Trouble>,
+    troubles: BTreeMap<u8, Disruption>,
 }
 
 fn cases() -> impl Strategy<Value = Case> {
@@ -66,17 +66,17 @@ fn cases() -> impl Strategy<Value = Case> {
     ];
     let place = |behind: u32| {
         prop_oneof![
-            2 => Just(Place::Default),
-            2 => any::<prop::sample::Index>().prop_map(Place::Record),
-            2 => any::<prop::sample::Index>().prop_map(Place::Time),
-            behind => any::<prop::sample::Index>().prop_map(Place::Behind),
+            2 => Just(ReadBound::Default),
+            2 => any::<prop::sample::Index>().prop_map(ReadBound::Record),
+            2 => any::<prop::sample::Index>().prop_map(ReadBound::Time),
+            behind => any::<prop::sample::Index>().prop_map(ReadBound::Behind),
         ]
     };
     let trouble = prop_oneof![
-        4 => Just(Trouble::Cut),
-        1 => Just(Trouble::Restart),
-        2 => (1..4u32).prop_map(Trouble::LoseReplies),
-        2 => Just(Trouble::HandOver),
+        4 => Just(Disruption::Cut),
+        1 => Just(Disruption::Restart),
+        2 => (1..4u32).prop_map(Disruption::LoseReplies),
+        2 => Just(Disruption::HandOver),
     ];
     let size = prop_oneof![6 => 0..200usize, 1 => Just(70_000)];
     let records = prop::collection::vec((0..KEYS.len(), size), 1..6);
@@ -185,15 +185,15 @@ impl World {
         Open::Streamed(soon(reader.open()).await.unwrap())
     }
 
-    async fn befall(&mut self, trouble: Trouble) {
+    async fn befall(&mut self, trouble: Disruption) {
         match trouble {
-            Trouble::Cut => self.proxy.cut_connections(),
-            Trouble::Restart => {
+            Disruption::Cut => self.proxy.cut_connections(),
+            Disruption::Restart => {
                 self.node.stop().await;
                 self.node.start_again().await;
             }
-            Trouble::LoseReplies(count) => self.proxy.set(Fault::LoseReaderReplies(count)),
-            Trouble::HandOver => {}
+            Disruption::LoseReplies(count) => self.proxy.set(Fault::LoseReaderReplies(count)),
+            Disruption::HandOver => {}
         }
     }
 
@@ -209,9 +209,9 @@ impl World {
         let one_shard = !matches!(case.kind, Kind::Stream);
         let pick = |index: prop::sample::Index| (!read.is_empty()).then(|| read[index.index(read.len())]);
         let (from, starts): (ReadFrom, Choice) = match case.from {
-            Place::Record(index) | Place::Behind(index) if one_shard && pick(index).is_some() => {
+            ReadBound::Record(index) | ReadBound::Behind(index) if one_shard && pick(index).is_some() => {
                 let first = pick(index).unwrap().id;
-                if matches!(case.from, Place::Record(_)) {
+                if matches!(case.from, ReadBound::Record(_)) {
                     (Offset::Record(first).into(), Box::new(move |r| r.id >= first))
                 } else {
                     let mut position = StreamPosition::new();
@@ -219,13 +219,13 @@ impl World {
                     (position.into(), Box::new(move |r| r.id > first))
                 }
             }
-            Place::Behind(index) if pick(index).is_some() => {
+            ReadBound::Behind(index) if pick(index).is_some() => {
                 let last = pick(index).unwrap().id;
                 let mut position = StreamPosition::new();
                 position.advance(last);
                 (position.into(), Box::new(move |r| r.id.shard_id != last.shard_id || r.id > last))
             }
-            Place::Time(index) if pick(index).is_some() => {
+            ReadBound::Time(index) if pick(index).is_some() => {
                 let time = pick(index).unwrap().time;
                 (Offset::Timestamp(time).into(), Box::new(move |r| r.time >= time))
             }
@@ -233,11 +233,11 @@ impl World {
         };
         let polled = matches!(case.kind, Kind::Polled(_));
         let (until, ends): (Offset, Choice) = match case.until {
-            Place::Record(index) if one_shard && !polled && pick(index).is_some() => {
+            ReadBound::Record(index) if one_shard && !polled && pick(index).is_some() => {
                 let last = pick(index).unwrap().id;
                 (Offset::Record(last), Box::new(move |r| r.id <= last))
             }
-            Place::Time(index) if !polled && pick(index).is_some() => {
+            ReadBound::Time(index) if !polled && pick(index).is_some() => {
                 let time = pick(index).unwrap().time;
                 (Offset::Timestamp(time), Box::new(move |r| r.time <= time))
             }
@@ -259,7 +259,7 @@ impl World {
         loop {
             if let Some(trouble) = case.troubles.get(&turn).copied() {
                 self.befall(trouble).await;
-                if matches!(trouble, Trouble::HandOver) {
+                if matches!(trouble, Disruption::HandOver) {
                     let position = match &reader {
                         Open::Streamed(reader) => reader.position(),
                         Open::Polled(reader, _) => reader.position(),

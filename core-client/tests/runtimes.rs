@@ -1,6 +1,6 @@
 //! A client that is used by several runtimes, or by none.
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use futures::{executor::block_on, future::try_join_all};
 use hstreamdb::{Client, ConsumerState, Record, StartFrom, StreamOptions, SubscriptionOptions, WhenFull};
 use std::{
@@ -17,9 +17,9 @@ fn runtime() -> Runtime {
 
 /// Waits without a runtime.
 fn until(what: &str, is_so: impl Fn() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + WAIT_TIMEOUT;
     while !is_so() {
-        assert!(Instant::now() < end, "{what}: not within {PATIENCE:?}");
+        assert!(Instant::now() < end, "{what}: not within {WAIT_TIMEOUT:?}");
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -66,7 +66,7 @@ fn a_shared_client_outlives_the_runtime_that_it_was_made_in() {
             });
             try_join_all(work).await
         });
-        is_ready.recv_timeout(PATIENCE).unwrap();
+        is_ready.recv_timeout(WAIT_TIMEOUT).unwrap();
         first.shutdown_timeout(Duration::ZERO);
         second.block_on(soon(calls)).unwrap().unwrap();
         let refreshes = || client.metrics().get("discovery_refreshes").unwrap();
@@ -94,7 +94,7 @@ async fn use_everything(url: &str) {
     client.append("s", Record::raw("x")).await.unwrap();
     let producer = client
         .producer("s")
-        .when_full(WhenFull::WaitTimeout(PATIENCE))
+        .when_full(WhenFull::WaitTimeout(WAIT_TIMEOUT))
         .flow_control_records(1)
         .build()
         .await
@@ -103,9 +103,9 @@ async fn use_everything(url: &str) {
         let _receipt = producer.append(Record::raw("x")).await.unwrap();
     }
     producer.flush().await.unwrap();
-    producer.close(PATIENCE).await.unwrap();
+    producer.close(WAIT_TIMEOUT).await.unwrap();
 
-    let reader = client.stream_reader("s").timeout(PATIENCE).open().await.unwrap();
+    let reader = client.stream_reader("s").timeout(WAIT_TIMEOUT).open().await.unwrap();
     assert!(reader.next_batch().await.unwrap().is_some());
     reader.close();
     let shard = client.list_shards("s").await.unwrap()[0].id;
@@ -125,7 +125,7 @@ async fn use_everything(url: &str) {
         async { Ok::<_, Infallible>(()) }
     });
     running.await.unwrap();
-    consumer.stop(PATIENCE).await.unwrap();
+    consumer.stop(WAIT_TIMEOUT).await.unwrap();
     assert_eq!(consumer.state(), ConsumerState::Closed);
-    client.close(PATIENCE).await.unwrap();
+    client.close(WAIT_TIMEOUT).await.unwrap();
 }

@@ -1,7 +1,7 @@
 //! Spans, in a process of their own: a test beside them that has no subscriber can make `tracing` take a span for one
 //! that nobody wants. So each test here begins by listening.
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually};
 use hstreamdb::{Client, Offset, Record, RecordBatch};
 use std::{
@@ -47,7 +47,7 @@ impl Written {
     /// Waits until as many spans of this name and these fields are closed; more are an error.
     async fn closed(&self, span: &str, count: usize) {
         let span = format!("{span}: hstreamdb");
-        eventually("the spans are closed", PATIENCE, || async {
+        eventually("the spans are closed", WAIT_TIMEOUT, || async {
             let text = self.text();
             let closed = text.lines().filter(|line| line.contains(&span) && line.contains(": close")).count();
             assert!(closed <= count, "more than {count} {span}: {text}");

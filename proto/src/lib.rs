@@ -8,16 +8,18 @@
 
 pub mod batch;
 pub mod compression;
+mod deprecated;
 pub mod directives;
 pub mod error_body;
 pub mod id_runs;
 pub mod metadata;
+pub mod parse;
 pub mod partition;
 mod record_id;
 pub mod structure;
 mod unary;
-pub mod written;
 
+pub use deprecated::*;
 pub use record_id::ParseRecordIdError;
 
 /// Generated messages, the client stub and the server trait of `hstream.server.HStreamApi`.

@@ -1,6 +1,6 @@
 //! JSON objects as `google.protobuf.Struct`, the payload of a record under the JSON flag, and back.
 
-use crate::written::number::{self, Rounded};
+use crate::parse::number::{self, Rounded};
 use prost_types::{ListValue, Struct, Value, value::Kind};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value as Json};

@@ -10,7 +10,7 @@ use crate::{
     cluster::{Resource, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
-    value::{Answer, Shape, Value, described},
+    value::{IntoValue, Shape, Value, described},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
 use std::{fmt, time::Duration};
@@ -18,7 +18,7 @@ use std::{fmt, time::Duration};
 /// Longest wait for a server that has a connector's program do something: describe itself, check its configuration, end in order. The
 /// server limits the time of the program, as its operator says (`answer-within`), and answers then. So this is only for one that does
 /// not: a shorter wait would end before the answer, and lose the reason of a refusal. If the connection breaks, the call ends at once.
-const PROGRAM_PATIENCE: Duration = Duration::from_hours(1);
+const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Which way a connector moves records.
 #[non_exhaustive]
@@ -106,7 +106,7 @@ impl ConnectorState {
     }
 }
 
-impl Answer for ConnectorKind {
+impl IntoValue for ConnectorKind {
     const SHAPE: Shape = Shape::Text;
 
     fn into_value(self) -> Value {
@@ -114,7 +114,7 @@ impl Answer for ConnectorKind {
     }
 }
 
-impl Answer for ConnectorState {
+impl IntoValue for ConnectorState {
     const SHAPE: Shape = Shape::Text;
 
     fn into_value(self) -> Value {
@@ -220,7 +220,7 @@ impl Client {
             target: target.to_owned(),
             config: config.to_owned(),
         };
-        let operation = Operation::once("create connector").patient(PROGRAM_PATIENCE);
+        let operation = Operation::once("create connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         let connector =
             unary!(self.cluster, create_connector(request), operation, Some(name), owner(name)).await?;
         Ok(connector.into())
@@ -260,7 +260,7 @@ impl Client {
     pub async fn connector_spec(&self, kind: ConnectorKind, target: &str) -> Result<String> {
         let request =
             api::GetConnectorSpecRequest { r#type: kind.name().to_owned(), target: target.to_owned() };
-        let operation = Operation::read("get connector spec").patient(PROGRAM_PATIENCE);
+        let operation = Operation::read("get connector spec").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         let response = unary!(self.cluster, get_connector_spec(request), operation, Some(target)).await?;
         Ok(response.spec)
     }
@@ -295,7 +295,7 @@ impl Client {
     pub async fn alter_connector_config(&self, name: &str, config: &str) -> Result<()> {
         check("alter connector config", name)?;
         let request = api::AlterConnectorConfigRequest { name: name.to_owned(), config: config.to_owned() };
-        let operation = Operation::once("alter connector config").patient(PROGRAM_PATIENCE);
+        let operation = Operation::once("alter connector config").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         unary!(self.cluster, alter_connector_config(request), operation, Some(name), owner(name)).await
     }
 
@@ -307,7 +307,7 @@ impl Client {
     pub async fn pause_connector(&self, name: &str) -> Result<()> {
         check("pause connector", name)?;
         let request = api::PauseConnectorRequest { name: name.to_owned() };
-        let operation = Operation::once("pause connector").patient(PROGRAM_PATIENCE);
+        let operation = Operation::once("pause connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         unary!(self.cluster, pause_connector(request), operation, Some(name), owner(name)).await
     }
 
@@ -318,7 +318,7 @@ impl Client {
     pub async fn resume_connector(&self, name: &str) -> Result<()> {
         check("resume connector", name)?;
         let request = api::ResumeConnectorRequest { name: name.to_owned() };
-        let operation = Operation::once("resume connector").patient(PROGRAM_PATIENCE);
+        let operation = Operation::once("resume connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         unary!(self.cluster, resume_connector(request), operation, Some(name), owner(name)).await
     }
 
@@ -329,7 +329,7 @@ impl Client {
     pub async fn delete_connector(&self, name: &str) -> Result<()> {
         check("delete connector", name)?;
         let request = api::DeleteConnectorRequest { name: name.to_owned() };
-        let operation = Operation::once("delete connector").patient(PROGRAM_PATIENCE);
+        let operation = Operation::once("delete connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         unary!(self.cluster, delete_connector(request), operation, Some(name), owner(name)).await
     }
 

@@ -16,7 +16,7 @@ use hstreamdb_proto::metadata::TRIM_BEFORE;
 use tonic::Request;
 
 /// Shards that are asked about at a time, where the server does not find the records of a time by itself.
-const LOOKUPS_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 fn shard_offset(offset: Offset) -> ShardOffset {
     use shard_offset::Offset as Wire;
@@ -117,7 +117,7 @@ impl Client {
         };
         let first = futures::stream::iter(shards)
             .map(|shard| first_since(self, stream, shard, ms))
-            .buffer_unordered(LOOKUPS_AT_ONCE)
+            .buffer_unordered(MAX_CONCURRENT_LOOKUPS)
             .try_filter_map(|first| std::future::ready(Ok(first)));
         let first: Vec<RecordId> = first.try_collect().await?;
         if !first.is_empty() {

@@ -6,7 +6,7 @@
 //! spelled by each language in its own way.
 
 mod argument;
-mod given;
+mod named_arguments;
 #[cfg(test)]
 mod tests;
 
@@ -24,11 +24,11 @@ use crate::{
     error::{Error, ErrorKind, Result},
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
-    value::{Answer as _, Shape, Value},
+    value::{IntoValue as _, Shape, Value},
 };
 use argument::JsonText;
 use futures::future::BoxFuture;
-use given::Given;
+use named_arguments::NamedArguments;
 use std::{collections::BTreeMap, pin::Pin, time::Duration};
 
 /// What calls are about.
@@ -88,11 +88,11 @@ pub struct CallSpec {
     /// `Closed`.
     pub errors: &'static [(ErrorKind, &'static str)],
     /// Checks the arguments; the future makes the call.
-    run: fn(Client, Option<Duration>, Given) -> Result<Prepared>,
+    run: fn(Client, Option<Duration>, NamedArguments) -> Result<PreparedCall>,
 }
 
 /// A call whose arguments are checked.
-type Prepared = BoxFuture<'static, Result<Value>>;
+type PreparedCall = BoxFuture<'static, Result<Value>>;
 
 /// One argument.
 #[derive(Debug)]
@@ -168,7 +168,7 @@ impl Client {
                 .with_resource(shown)
                 .with_message("there is no such call in the table of calls"));
         };
-        (call.run)(self.clone(), timeout, Given::new(call.name, arguments))
+        (call.run)(self.clone(), timeout, NamedArguments::new(call.name, arguments))
     }
 
     /// The same for calls that take no longer than `timeout` from now on, all of them together.
@@ -196,7 +196,7 @@ macro_rules! calls {
                 $(argument_spec!($argument, $type, false $(, $default)?),)*
                 $($(argument_spec!($named, $named_type, true $(, $named_default)?),)+)?
             ],
-            answer: <$answer as $crate::value::Answer>::SHAPE,
+            answer: <$answer as $crate::value::IntoValue>::SHAPE,
             errors: &[$($((ErrorKind::$error, concat!("" $(, $when)?))),+)?],
             // Without arguments it does not change.
             #[allow(unused_mut)]

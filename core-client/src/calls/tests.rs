@@ -105,7 +105,7 @@ fn what_calls_give_is_described() {
 /// What is refused before anything is sent needs no server, but a client; each value is tried on its argument alone.
 fn refusal<T: argument::Argument>(value: impl Into<Value>) -> String {
     let arguments = [("x".to_owned(), value.into())];
-    match Given::new("try_it", arguments).take::<T>("x", None) {
+    match NamedArguments::new("try_it", arguments).take::<T>("x", None) {
         Ok(_) => String::new(),
         Err(error) => error.to_string(),
     }
@@ -128,9 +128,9 @@ fn arguments_of_another_kind_are_refused_by_name() {
         refusal::<StreamOptions>(Value::Map(vec![("shards".into(), 1.into())])).contains("the options are")
     );
     assert!(refusal::<Schema>(Value::Map(Vec::new())).contains("owner is missing"));
-    let missing = Given::new("try_it", []).take::<String>("x", None).unwrap_err();
+    let missing = NamedArguments::new("try_it", []).take::<String>("x", None).unwrap_err();
     assert!(missing.to_string().ends_with("x: it is missing"), "{missing}");
-    let unknown = Given::new("try_it", [("y".to_owned(), 1.into())]).end().unwrap_err();
+    let unknown = NamedArguments::new("try_it", [("y".to_owned(), 1.into())]).end().unwrap_err();
     assert!(unknown.to_string().ends_with("it takes no argument \"y\""), "{unknown}");
 }
 
@@ -146,9 +146,10 @@ fn arguments_are_taken_in_every_form_that_languages_have() {
     assert_eq!(refusal::<ConnectorKind>("Source"), "");
     assert_eq!(refusal::<Vec<Duration>>(vec![Value::from(0.5), Value::from(60)]), "");
     assert_eq!(refusal::<Option<String>>(Value::Null), "");
-    let camel = Given::new("try_it", [("shardId".to_owned(), 7.into())]).take::<u64>("shard_id", None);
+    let camel =
+        NamedArguments::new("try_it", [("shardId".to_owned(), 7.into())]).take::<u64>("shard_id", None);
     assert_eq!(camel.unwrap(), 7);
-    let given = Given::new("try_it", [("x".to_owned(), Value::Null)]).take("x", Some(false));
+    let given = NamedArguments::new("try_it", [("x".to_owned(), Value::Null)]).take("x", Some(false));
     assert!(!given.unwrap());
     let options =
         Value::Map(vec![("shardCount".into(), 3.into()), ("replication_factor".into(), Value::Null)]);
@@ -158,11 +159,13 @@ fn arguments_are_taken_in_every_form_that_languages_have() {
 #[test]
 fn json_is_taken_as_text_and_as_a_value() {
     let config = vec![(Value::from("a"), Value::from(vec![Value::from(i64::MAX), Value::from(0.5)]))];
-    let given = Given::new("try_it", [("x".to_owned(), Value::Map(config))]).take::<JsonText>("x", None);
+    let given =
+        NamedArguments::new("try_it", [("x".to_owned(), Value::Map(config))]).take::<JsonText>("x", None);
     assert_eq!(given.unwrap().0, r#"{"a":[9223372036854775807,0.5]}"#);
 
     let config = serde_json::json!({ "a": [u64::MAX, 9_007_199_254_740_993_i64] });
-    let given = Given::new("try_it", [("x".to_owned(), config.clone().into())]).take::<JsonText>("x", None);
+    let given =
+        NamedArguments::new("try_it", [("x".to_owned(), config.clone().into())]).take::<JsonText>("x", None);
     assert_eq!(given.unwrap().0, config.to_string());
     assert!(refusal::<u64>(serde_json::json!(9_007_199_254_740_993_i64)).contains("a number was given"));
 }

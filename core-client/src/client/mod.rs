@@ -3,7 +3,7 @@
 mod writing;
 
 use crate::{
-    cluster::{AtHome, AuthToken, Cluster, Events, Names, Node, RawSettings, TokenProvider},
+    cluster::{AuthToken, BoundCall, Cluster, Events, Node, RawSettings, Resolver, TokenProvider},
     error::Result,
     metrics::{MetricsRecorder, MetricsSnapshot},
     options::OptionValue,
@@ -62,7 +62,7 @@ impl Client {
     /// # Errors
     /// `Unavailable` or `Timeout` when no node answers (the old list stays), `Closed`.
     pub async fn refresh_nodes(&self) -> Result<Vec<Node>> {
-        self.cluster.at_home(self.cluster.refresh_nodes()).await?;
+        self.cluster.on_client_runtime(self.cluster.refresh_nodes()).await?;
         Ok(self.nodes())
     }
 
@@ -73,7 +73,7 @@ impl Client {
     /// # Errors
     /// As [`refresh_nodes`](Client::refresh_nodes).
     pub async fn reconnect(&self) -> Result<()> {
-        self.cluster.at_home(self.cluster.reconnect()).await
+        self.cluster.on_client_runtime(self.cluster.reconnect()).await
     }
 
     /// Membership and connection events from now on, one by one or as a stream.
@@ -123,8 +123,8 @@ impl Client {
         async move { client.closing(timeout).await }
     }
 
-    fn closing(&self, timeout: Duration) -> AtHome<'_, Result<()>> {
-        self.cluster.at_home(self.cluster.close(timeout))
+    fn closing(&self, timeout: Duration) -> BoundCall<'_, Result<()>> {
+        self.cluster.on_client_runtime(self.cluster.close(timeout))
     }
 }
 
@@ -376,7 +376,7 @@ impl ClientBuilder {
         F: Fn(String) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,
     {
-        self.settings.names = Names::new(resolver);
+        self.settings.names = Resolver::new(resolver);
         self
     }
 

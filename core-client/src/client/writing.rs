@@ -2,7 +2,7 @@
 
 use super::Client;
 use crate::{
-    cluster::AtHome,
+    cluster::BoundCall,
     error::Result,
     producer::{self, AppendOptions, AppendOutcome, ProducerBuilder},
     record::{Record, RecordBatch, RecordId},
@@ -36,8 +36,8 @@ impl Client {
         self.appending(stream, record).await
     }
 
-    fn appending<'a>(&'a self, stream: &'a str, record: Record) -> AtHome<'a, Result<RecordId>> {
-        self.cluster.at_home(self.direct.append(&self.cluster, stream, record))
+    fn appending<'a>(&'a self, stream: &'a str, record: Record) -> BoundCall<'a, Result<RecordId>> {
+        self.cluster.on_client_runtime(self.direct.append(&self.cluster, stream, record))
     }
 
     /// Appends many records in order and waits until all are stored or have failed; otherwise like
@@ -55,8 +55,8 @@ impl Client {
         stream: &'a str,
         batch: RecordBatch,
         options: AppendOptions,
-    ) -> AtHome<'a, Result<AppendOutcome>> {
-        self.cluster.at_home(self.direct.append_batch(&self.cluster, stream, batch, options))
+    ) -> BoundCall<'a, Result<AppendOutcome>> {
+        self.cluster.on_client_runtime(self.direct.append_batch(&self.cluster, stream, batch, options))
     }
 
     /// As [`append_batch`](Self::append_batch), with compression.

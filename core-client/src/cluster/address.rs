@@ -3,7 +3,7 @@
 use crate::{
     error::{Error, ErrorKind, Result},
     spelling::typed,
-    value::{Answer, Shape, Value},
+    value::{IntoValue, Shape, Value},
 };
 use hstreamdb_proto::{DEFAULT_PORT, api::ServerNode};
 use std::{collections::HashMap, fmt, str::FromStr, sync::Arc};
@@ -61,7 +61,7 @@ impl fmt::Display for NodeAddress {
     }
 }
 
-impl Answer for NodeAddress {
+impl IntoValue for NodeAddress {
     const SHAPE: Shape = Shape::Text;
 
     fn into_value(self) -> Value {

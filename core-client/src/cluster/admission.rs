@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// What waits for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Admitted {
+pub(crate) enum AdmissionKind {
     /// A call that manages something.
     Call,
     /// A batch of records. A node takes 8192 short calls from all its clients together, and one client may have batches for more
@@ -24,39 +24,43 @@ pub(crate) enum Admitted {
     Session,
 }
 
-impl Admitted {
+impl AdmissionKind {
     /// How many are under way at a node at the same time.
-    fn places(self) -> usize {
+    fn permits(self) -> usize {
         match self {
-            Admitted::Call => 32,
-            Admitted::Append => 4096,
-            Admitted::Session => 16,
+            AdmissionKind::Call => 32,
+            AdmissionKind::Append => 4096,
+            AdmissionKind::Session => 16,
         }
     }
 }
 
 /// The turns at each node, in the order in which they were asked for.
 #[derive(Debug, Default)]
-pub(super) struct Admission(Mutex<HashMap<(NodeAddress, Admitted), Weak<Semaphore>>>);
+pub(super) struct Admission(Mutex<HashMap<(NodeAddress, AdmissionKind), Weak<Semaphore>>>);
 
 impl Admission {
     /// Waits for a turn at the node, which lasts until what is returned is dropped.
-    pub(super) async fn turn(&self, address: &NodeAddress, what: Admitted) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn turn(
+        &self,
+        address: &NodeAddress,
+        what: AdmissionKind,
+    ) -> Option<OwnedSemaphorePermit> {
         // Never closed, so there is always a permit.
-        self.places(address, what).acquire_owned().await.ok()
+        self.permits(address, what).acquire_owned().await.ok()
     }
 
-    fn places(&self, address: &NodeAddress, what: Admitted) -> Arc<Semaphore> {
+    fn permits(&self, address: &NodeAddress, what: AdmissionKind) -> Arc<Semaphore> {
         let mut nodes = self.0.lock();
         let key = (address.clone(), what);
         if let Some(known) = nodes.get(&key).and_then(Weak::upgrade) {
             return known;
         }
         // Where nothing is under way nothing need be remembered.
-        nodes.retain(|_, places| places.strong_count() > 0);
-        let places = Arc::new(Semaphore::new(what.places()));
-        nodes.insert(key, Arc::downgrade(&places));
-        places
+        nodes.retain(|_, permits| permits.strong_count() > 0);
+        let permits = Arc::new(Semaphore::new(what.permits()));
+        nodes.insert(key, Arc::downgrade(&permits));
+        permits
     }
 }
 
@@ -67,17 +71,17 @@ mod tests {
 
     #[tokio::test]
     async fn each_node_has_its_own_turns_and_forgets_them() {
-        let (admission, what) = (Admission::default(), Admitted::Session);
+        let (admission, what) = (Admission::default(), AdmissionKind::Session);
         let (a, b) = (NodeAddress::new("a", 1), NodeAddress::new("b", 1));
         let mut turns = Vec::new();
-        for _ in 0..what.places() {
+        for _ in 0..what.permits() {
             turns.push(admission.turn(&a, what).now_or_never().unwrap());
         }
         let next = admission.turn(&a, what);
         tokio::pin!(next);
         assert!(next.as_mut().now_or_never().is_none());
         assert!(admission.turn(&b, what).now_or_never().is_some());
-        assert!(admission.turn(&a, Admitted::Call).now_or_never().is_some());
+        assert!(admission.turn(&a, AdmissionKind::Call).now_or_never().is_some());
         turns.pop();
         let last = next.now_or_never().unwrap();
         drop((turns, last));

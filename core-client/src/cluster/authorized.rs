@@ -2,8 +2,8 @@
 
 use super::{
     headers::CallHeaders,
-    own_body::OwnBody,
     token::{Token, TokenSource},
+    zero_copy_body::ZeroCopyBody,
 };
 use crate::error::{Error, ErrorKind};
 use futures::future::{BoxFuture, Either, OrElse, TryFutureExt as _};
@@ -26,7 +26,7 @@ type Answered = BoxFuture<'static, Result<Response, BoxError>>;
 type Failed = fn(tonic::transport::Error) -> Answered;
 
 /// By how much the timer of the caller, which says how long it waited and for what, goes before the channel's of the same length.
-const CALLER_FIRST: Duration = Duration::from_secs(1);
+const CALLER_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// Adds headers to every call. A call whose token was refused fails as unavailable when another token may do better, so
 /// that whoever retries does so with that one; only a second refusal is final.
@@ -58,7 +58,7 @@ impl Service<Request> for Authorized {
 
     fn call(&mut self, mut request: Request) -> Self::Future {
         self.headers.put(request.headers_mut());
-        if let Some(body) = request.extensions_mut().remove::<OwnBody>() {
+        if let Some(body) = request.extensions_mut().remove::<ZeroCopyBody>() {
             *request.body_mut() = Body::new(body);
         }
         let Some(tokens) = self.headers.tokens() else {
@@ -72,20 +72,20 @@ impl Service<Request> for Authorized {
             let token = tokens.token().await.map_err(no_token)?;
             request.headers_mut().insert(AUTHORIZATION, token.header.clone());
             let response = channel.call(request).or_else(fail).await?;
-            Ok(judge(&tokens, &token, response))
+            Ok(check_token_status(&tokens, &token, response))
         }))
     }
 }
 
 async fn fail(error: tonic::transport::Error) -> Result<Response, BoxError> {
     if error.source().is_some_and(|source| source.is::<TimeoutExpired>()) {
-        tokio::time::sleep(CALLER_FIRST).await;
+        tokio::time::sleep(CALLER_TIMEOUT_MARGIN).await;
     }
     Err(error.into())
 }
 
 /// Looks at the status that comes in place of an answer, as refusals do.
-fn judge(tokens: &TokenSource, token: &Token, response: Response) -> Response {
+fn check_token_status(tokens: &TokenSource, token: &Token, response: Response) -> Response {
     let status = response.headers().get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
     if status != Some(Code::Unauthenticated) {
         tokens.accepted(token);

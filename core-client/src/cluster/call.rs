@@ -1,13 +1,13 @@
 //! One unary call: finds its node, keeps its deadline, and is tried again where that is safe.
 
 use super::{
-    Admitted, ApiClient, AtHome, Cluster, Contact, NodeAddress, Patience,
+    AdmissionKind, ApiClient, BoundCall, Cluster, NodeAddress, NodeClient, SilencePolicy,
     route::{Progress, Stage, Target},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
     retry::{self, Decision, Effect, Operation},
-    runtime::Changes,
+    runtime::SideEffects,
 };
 use parking_lot::Mutex;
 use std::{pin::Pin, time::Duration};
@@ -15,14 +15,14 @@ use tokio::time::Instant;
 use tracing::{Instrument as _, Span, field};
 
 /// One try. Only the caller knows the type of its answer, so that the code for tries is compiled once and not for each type.
-type Try<'a> = Pin<Box<dyn Future<Output = Result<(), tonic::Status>> + Send + 'a>>;
+type Attempt<'a> = Pin<Box<dyn Future<Output = Result<(), tonic::Status>> + Send + 'a>>;
 
 /// Longest pause before the owner of something is looked up again because the one that was named is silent.
-const OWNER_PAUSE: Duration = Duration::from_millis(300);
+const MAX_OWNER_LOOKUP_DELAY: Duration = Duration::from_millis(300);
 
 /// Nothing that a call is about has so many bytes. Servers refuse a message with a longer name as too large, which looks as if they
 /// would take it later.
-const LONGEST_NAME: usize = 1 << 20;
+const MAX_RESOURCE_BYTES: usize = 1 << 20;
 
 /// Makes a unary call whose request is sent as it is in every try, see [`Cluster::call`]:
 /// `unary!(cluster, get_query(request), operation, resource, target)`. Without a target any node is asked.
@@ -107,11 +107,11 @@ impl Cluster {
     ) -> Result<(NodeAddress, tonic::Response<T>)>
     where
         T: Send,
-        F: Fn(&Contact) -> Fut + Sync,
+        F: Fn(&NodeClient) -> Fut + Sync,
         Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         let answer = Mutex::new(None);
-        let try_it = |contact: &Contact| -> Try<'_> {
+        let try_it = |contact: &NodeClient| -> Attempt<'_> {
             let (call, answer) = (f(contact), &answer);
             Box::pin(async move {
                 *answer.lock() = Some(call.await?);
@@ -128,10 +128,10 @@ impl Cluster {
         operation: Operation,
         resource: Option<&str>,
         target: Target<'_>,
-        f: &(dyn Fn(&Contact) -> Try<'a> + Sync),
+        f: &(dyn Fn(&NodeClient) -> Attempt<'a> + Sync),
     ) -> Result<NodeAddress> {
         if let Some(resource) = resource
-            && resource.len() > LONGEST_NAME
+            && resource.len() > MAX_RESOURCE_BYTES
         {
             return Err(Error::new(ErrorKind::InvalidArgument, operation.name)
                 .with_resource(resource)
@@ -161,17 +161,17 @@ impl Cluster {
         &'a self,
         operation: Operation,
         target: &'a Target<'_>,
-        f: &'a (dyn Fn(&Contact) -> Try<'b> + Sync),
+        f: &'a (dyn Fn(&NodeClient) -> Attempt<'b> + Sync),
         span: &'a Span,
-    ) -> AtHome<'a, Result<NodeAddress>> {
-        self.at_home(self.try_until_done(operation, target, f, span).instrument(span.clone()))
+    ) -> BoundCall<'a, Result<NodeAddress>> {
+        self.on_client_runtime(self.try_until_done(operation, target, f, span).instrument(span.clone()))
     }
 
     /// The longest time of a call with all its tries, if it begins now.
     fn total_timeout(&self, operation: Operation) -> Duration {
         match self.end() {
             Some(end) => end.saturating_duration_since(Instant::now()),
-            None => self.settings().total_timeout.of(operation.patience),
+            None => self.settings().total_timeout.of(operation.min_timeout),
         }
     }
 
@@ -180,7 +180,7 @@ impl Cluster {
         match self.end() {
             // There is no second try that could use what the first leaves.
             Some(_) if operation.effect == Effect::Once => total,
-            _ => self.request_timeout().max(operation.patience),
+            _ => self.request_timeout().max(operation.min_timeout),
         }
     }
 
@@ -188,7 +188,7 @@ impl Cluster {
         &self,
         operation: Operation,
         target: &Target<'_>,
-        f: &(dyn Fn(&Contact) -> Try<'a> + Sync),
+        f: &(dyn Fn(&NodeClient) -> Attempt<'a> + Sync),
         span: &Span,
     ) -> Result<NodeAddress> {
         let started = Instant::now();
@@ -208,14 +208,14 @@ impl Cluster {
             // What nobody else may or can answer is waited for.
             let repeatable = operation.effect != Effect::Once
                 && (target.has_owner() || !matches!(target, Target::Node(_)) && tries - looks < most);
-            let patience = match (operation.patience.is_zero(), repeatable) {
-                (true, true) => Patience::Brief,
-                (true, false) => Patience::Stays,
-                (false, repeatable) => Patience::Program { repeatable },
+            let policy = match (operation.min_timeout.is_zero(), repeatable) {
+                (true, true) => SilencePolicy::Brief,
+                (true, false) => SilencePolicy::Stays,
+                (false, repeatable) => SilencePolicy::Program { repeatable },
             };
             let limit = self.try_timeout(operation, total).min(total.saturating_sub(started.elapsed()));
             let progress = Progress::default();
-            let attempt = self.try_once(operation, target, &tried, &progress, f, (limit, patience));
+            let attempt = self.try_once(operation, target, &tried, &progress, f, (limit, policy));
             let result = tokio::select! {
                 biased;
                 () = self.closed() => Err(self.closed_in(operation, &progress)),
@@ -303,14 +303,14 @@ impl Cluster {
         if let Some(owned) = target.resource() {
             self.forget_owner(&owned);
         }
-        let pause = OWNER_PAUSE.mul_f64(0.5 + 0.5 * self.random_unit());
+        let pause = MAX_OWNER_LOOKUP_DELAY.mul_f64(0.5 + 0.5 * self.random_unit());
         if pause >= left {
             return false;
         }
         tokio::select! {
             biased;
             () = self.closed() => {}
-            () = self.standing_changes(owner) => {}
+            () = self.status_changed(owner) => {}
             () = tokio::time::sleep(pause) => {}
         }
         true
@@ -322,29 +322,29 @@ impl Cluster {
         target: &Target<'_>,
         tried: &[NodeAddress],
         progress: &Progress,
-        f: &(dyn Fn(&Contact) -> Try<'a> + Sync),
-        (limit, patience): (Duration, Patience),
+        f: &(dyn Fn(&NodeClient) -> Attempt<'a> + Sync),
+        (limit, policy): (Duration, SilencePolicy),
     ) -> Result<NodeAddress> {
         let mut node = self.route(target, tried, progress).await?;
         // The owner, when it is only this client that cannot reach it.
         let mut behind = None;
         if target.has_owner() {
-            if let Some(stand_in) = self.stand_in(&node) {
+            if let Some(forwarding_node) = self.forwarding_node(&node) {
                 // It may be the owner itself under the address that the user gave.
-                behind = Some(std::mem::replace(&mut node, stand_in));
+                behind = Some(std::mem::replace(&mut node, forwarding_node));
             } else if self.is_newly_suspect(&node) && self.has_other(&node) {
                 progress.at(&node, Stage::Silent);
-                return Err(unheard(&node));
+                return Err(unresponsive_error(&node));
             }
         }
         // What the server takes long over must not keep others waiting.
         let mut turn = None;
-        if operation.patience.is_zero() {
+        if operation.min_timeout.is_zero() {
             progress.at(&node, Stage::Queued);
             turn = match target {
                 // There is nowhere else to go.
-                Target::Node(_) => self.0.admission.turn(&node, Admitted::Call).await,
-                _ => Some(self.turn(&node, Admitted::Call).await.inspect_err(|_| {
+                Target::Node(_) => self.0.admission.turn(&node, AdmissionKind::Call).await,
+                _ => Some(self.turn(&node, AdmissionKind::Call).await.inspect_err(|_| {
                     progress.at(&node, Stage::Silent);
                 })?),
             };
@@ -354,9 +354,9 @@ impl Cluster {
         progress.at(&node, Stage::Sent);
         let changes = operation.effect != Effect::Read;
         if changes {
-            Changes::begin();
+            SideEffects::begin();
         }
-        let answer = self.answered(&node, &contact, patience, f(&contact)).await;
+        let answer = self.answered(&node, &contact, policy, f(&contact)).await;
         drop(turn);
         let answer = answer.inspect_err(|_| progress.at(&node, Stage::Silent));
         match answer.map_err(|error| error.with_operation(operation.name))? {
@@ -371,7 +371,7 @@ impl Cluster {
             Err(status) => {
                 let error = Error::from_status(operation.name, &status).with_node(&node);
                 if changes && !error.may_have_been_applied() {
-                    Changes::fail();
+                    SideEffects::fail();
                 }
                 if let Some(owner) = behind
                     && error.kind() == ErrorKind::Routing
@@ -379,7 +379,7 @@ impl Cluster {
                 {
                     // The cluster may be about to notice that the owner is gone.
                     progress.at(&owner, Stage::Silent);
-                    return Err(unheard(&owner));
+                    return Err(unresponsive_error(&owner));
                 }
                 Err(error)
             }
@@ -420,7 +420,7 @@ impl Cluster {
 }
 
 /// The error of what was not even sent, as its node is known to be silent.
-pub(crate) fn unheard(owner: &NodeAddress) -> Error {
+pub(crate) fn unresponsive_error(owner: &NodeAddress) -> Error {
     Error::new(ErrorKind::Unavailable, "call")
         .with_node(owner)
         .with_message("the owner does not answer, and the cluster has not named another one yet")

@@ -1,7 +1,7 @@
 //! The TLS configuration of a client's connections, which follows the files that it was made of: certificates are renewed while a
 //! client lives.
 
-use super::tls::{Texts, TlsSettings};
+use super::tls::{PemContents, TlsSettings};
 use crate::error::{Error, Result};
 use crate::lock::Mutex;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub(crate) struct Certificates {
 struct State {
     config: ClientTlsConfig,
     /// What the files held when they were read last.
-    texts: Option<Texts>,
+    texts: Option<PemContents>,
     /// Why `config` is of an earlier time than that.
     refused: Option<Error>,
 }

@@ -2,7 +2,7 @@
 //!
 //! A few calls are under way at a node at a time. Batches that come meanwhile gather until one of those calls has ended, and go in one.
 
-use super::{Admitted, Cluster, NodeAddress, Patience};
+use super::{AdmissionKind, Cluster, NodeAddress, SilencePolicy};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use hstreamdb_proto::extension::{
@@ -22,30 +22,30 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 /// Calls under way at a node while batches gather for the next one.
-const CALLS: usize = 4;
+const MAX_CALLS_IN_FLIGHT: usize = 4;
 /// Batches gather no longer than this, however long the way to the node is.
-const MOMENT: Duration = Duration::from_millis(2);
+const MAX_LINGER: Duration = Duration::from_millis(2);
 /// Nor do they gather beyond this many bytes.
 const MAX_BYTES: usize = 1 << 20;
 /// A node that did not take the call is asked again after this time: another version may serve there.
-const REFUSED: Duration = Duration::from_secs(60);
+const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Larger batches have a call of their own, which sends them from where they lie.
-pub(crate) const SMALL: usize = 32 << 10;
+pub(crate) const MAX_COALESCED_BATCH_BYTES: usize = 32 << 10;
 
 /// How a small batch went.
 #[derive(Debug)]
-pub(crate) enum Passage {
+pub(crate) enum CoalesceOutcome {
     /// Not at all: the caller sends it in a call of its own, and drops this when that has ended.
-    Alone(Option<Place>),
+    Alone(Option<CallPermit>),
     /// Together with others.
     Together(Result<AppendOutcome>),
 }
 
 /// Of a call that is under way; what gathers meanwhile may go when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Place(Arc<Gathering>);
+pub(crate) struct CallPermit(Arc<NodeQueue>);
 
-impl Drop for Place {
+impl Drop for CallPermit {
     fn drop(&mut self) {
         self.0.gathered.lock().calls -= 1;
         self.0.ended.notify_one();
@@ -54,7 +54,7 @@ impl Drop for Place {
 
 /// A batch that waits for its call or for its outcome.
 #[derive(Debug)]
-struct Waiting {
+struct PendingBatch {
     batch: ShardBatch,
     /// Told nothing when the node did not take the call.
     told: oneshot::Sender<Option<Result<AppendOutcome>>>,
@@ -62,16 +62,16 @@ struct Waiting {
 
 /// The batches for one node.
 #[derive(Debug, Default)]
-struct Gathering {
-    gathered: Mutex<Gathered>,
+struct NodeQueue {
+    gathered: Mutex<PendingBatches>,
     /// A call has ended.
     ended: Notify,
 }
 
 /// What goes in the next call.
 #[derive(Debug, Default)]
-struct Gathered {
-    waiting: Vec<Waiting>,
+struct PendingBatches {
+    waiting: Vec<PendingBatch>,
     bytes: usize,
     /// Calls under way.
     calls: usize,
@@ -80,47 +80,47 @@ struct Gathered {
 }
 
 /// Batches and the place of the call that they go in.
-type Departure = (Vec<Waiting>, Place);
+type ReadyCall = (Vec<PendingBatch>, CallPermit);
 
-impl Gathering {
+impl NodeQueue {
     /// A place for a batch that need not wait for others.
-    fn enter(self: &Arc<Self>) -> Option<Place> {
+    fn enter(self: &Arc<Self>) -> Option<CallPermit> {
         let mut gathered = self.gathered.lock();
-        let is_free = gathered.calls < CALLS && gathered.waiting.is_empty();
+        let is_free = gathered.calls < MAX_CALLS_IN_FLIGHT && gathered.waiting.is_empty();
         is_free.then(|| self.begin(&mut gathered))
     }
 
-    fn begin(self: &Arc<Self>, gathered: &mut Gathered) -> Place {
+    fn begin(self: &Arc<Self>, gathered: &mut PendingBatches) -> CallPermit {
         gathered.calls += 1;
-        Place(self.clone())
+        CallPermit(self.clone())
     }
 
     /// Adds a batch. Returns what leaves with it if that is enough for a call, and whether somebody has to attend to the rest.
-    fn add(self: &Arc<Self>, waiting: Waiting) -> (Option<Departure>, bool) {
+    fn add(self: &Arc<Self>, waiting: PendingBatch) -> (Option<ReadyCall>, bool) {
         let mut gathered = self.gathered.lock();
         gathered.bytes += waiting.batch.records.len();
         gathered.waiting.push(waiting);
         if gathered.waiting.len() == MAX_BATCHES || gathered.bytes >= MAX_BYTES {
-            return (Some(self.depart(&mut gathered)), false);
+            return (Some(self.take_call(&mut gathered)), false);
         }
         (None, !std::mem::replace(&mut gathered.is_attended, true))
     }
 
-    fn depart(self: &Arc<Self>, gathered: &mut Gathered) -> Departure {
+    fn take_call(self: &Arc<Self>, gathered: &mut PendingBatches) -> ReadyCall {
         gathered.bytes = 0;
         (std::mem::take(&mut gathered.waiting), self.begin(gathered))
     }
 
     /// What has gathered, once few calls are under way or a moment has passed.
-    async fn attend(self: &Arc<Self>) -> Option<Departure> {
-        let until = Instant::now() + MOMENT;
+    async fn next_call(self: &Arc<Self>) -> Option<ReadyCall> {
+        let until = Instant::now() + MAX_LINGER;
         loop {
             let ended = timeout_at(until, self.ended.notified()).await;
             let mut gathered = self.gathered.lock();
-            if gathered.calls < CALLS || ended.is_err() {
+            if gathered.calls < MAX_CALLS_IN_FLIGHT || ended.is_err() {
                 gathered.is_attended = false;
                 // Enough may have come for a call before.
-                return (!gathered.waiting.is_empty()).then(|| self.depart(&mut gathered));
+                return (!gathered.waiting.is_empty()).then(|| self.take_call(&mut gathered));
             }
         }
     }
@@ -129,20 +129,20 @@ impl Gathering {
 /// What gathers for each node, apart for each time that a call may take.
 #[derive(Default)]
 pub(super) struct Coalescing {
-    nodes: Mutex<HashMap<(NodeAddress, Duration), Weak<Gathering>>>,
+    nodes: Mutex<HashMap<(NodeAddress, Duration), Weak<NodeQueue>>>,
     /// Nodes that did not take the call, and when.
     refused: Mutex<HashMap<NodeAddress, Instant>>,
 }
 
 impl Coalescing {
-    fn of(&self, node: &NodeAddress, limit: Duration) -> Arc<Gathering> {
+    fn of(&self, node: &NodeAddress, limit: Duration) -> Arc<NodeQueue> {
         let mut nodes = self.nodes.lock();
         let key = (node.clone(), limit);
         if let Some(known) = nodes.get(&key).and_then(Weak::upgrade) {
             return known;
         }
         nodes.retain(|_, gathering| gathering.strong_count() > 0);
-        let gathering = Arc::<Gathering>::default();
+        let gathering = Arc::<NodeQueue>::default();
         nodes.insert(key, Arc::downgrade(&gathering));
         gathering
     }
@@ -153,7 +153,7 @@ impl Coalescing {
     }
 
     fn is_refused(&self, node: &NodeAddress) -> bool {
-        self.refused.lock().get(node).is_some_and(|when| when.elapsed() < REFUSED)
+        self.refused.lock().get(node).is_some_and(|when| when.elapsed() < UNSUPPORTED_RETRY_DELAY)
     }
 }
 
@@ -165,45 +165,45 @@ impl Cluster {
         node: &NodeAddress,
         limit: Duration,
         batch: impl FnOnce() -> ShardBatch,
-    ) -> Passage {
+    ) -> CoalesceOutcome {
         if self.0.coalescing.is_refused(node) {
-            return Passage::Alone(None);
+            return CoalesceOutcome::Alone(None);
         }
         let gathering = self.0.coalescing.of(node, limit);
         if let Some(place) = gathering.enter() {
-            return Passage::Alone(Some(place));
+            return CoalesceOutcome::Alone(Some(place));
         }
         let (told, outcome) = oneshot::channel();
-        let (full, unattended) = gathering.add(Waiting { batch: batch(), told });
+        let (full, unattended) = gathering.add(PendingBatch { batch: batch(), told });
         let (cluster, node) = (self.clone(), node.clone());
         if let Some((full, place)) = full {
-            self.0.home.spawn(async move { cluster.append_gathered(&node, limit, full, place).await });
+            self.0.background.spawn(async move { cluster.append_coalesced(&node, limit, full, place).await });
         } else if unattended {
-            self.0.home.spawn(async move {
-                if let Some((gathered, place)) = gathering.attend().await {
-                    cluster.append_gathered(&node, limit, gathered, place).await;
+            self.0.background.spawn(async move {
+                if let Some((gathered, place)) = gathering.next_call().await {
+                    cluster.append_coalesced(&node, limit, gathered, place).await;
                 }
             });
         }
         match outcome.await {
-            Ok(Some(outcome)) => Passage::Together(outcome),
-            Ok(None) => Passage::Alone(None),
-            Err(_) => Passage::Together(Err(Error::new(ErrorKind::Closed, "append")
+            Ok(Some(outcome)) => CoalesceOutcome::Together(outcome),
+            Ok(None) => CoalesceOutcome::Alone(None),
+            Err(_) => CoalesceOutcome::Together(Err(Error::new(ErrorKind::Closed, "append")
                 .with_message("the runtime is shutting down")
                 .with_may_have_been_applied(true))),
         }
     }
 
     /// Appends all in one call and tells each its outcome.
-    async fn append_gathered(
+    async fn append_coalesced(
         &self,
         node: &NodeAddress,
         limit: Duration,
-        gathered: Vec<Waiting>,
-        _place: Place,
+        gathered: Vec<PendingBatch>,
+        _place: CallPermit,
     ) {
         let (batches, mut told): (Vec<_>, Vec<_>) =
-            gathered.into_iter().map(|Waiting { batch, told }| (batch, Some(told))).unzip();
+            gathered.into_iter().map(|PendingBatch { batch, told }| (batch, Some(told))).unzip();
         let error = match self.append_batches(node, limit, batches, &mut told).await {
             Ok(()) => {
                 Error::from_status("append", &Status::unavailable("the answer ended without an outcome"))
@@ -229,7 +229,7 @@ impl Cluster {
         batches: Vec<ShardBatch>,
         told: &mut [Option<oneshot::Sender<Option<Result<AppendOutcome>>>>],
     ) -> Result<()> {
-        let _turn = self.turn(node, Admitted::Append).await?;
+        let _turn = self.turn(node, AdmissionKind::Append).await?;
         let contact = self.channel_with_deadline(node, limit).await?;
         let mut calls = tonic::client::Grpc::new(contact.channel.clone());
         let call = async {
@@ -244,16 +244,16 @@ impl Cluster {
                 for outcome in outcomes {
                     let waiting = told.get_mut(outcome.batch as usize).and_then(Option::take);
                     let Some(waiting) = waiting else { continue };
-                    let _ = waiting.send(Some(judged(node, outcome)));
+                    let _ = waiting.send(Some(outcome_to_result(node, outcome)));
                 }
             }
             Ok(())
         };
-        self.appended(node, &contact, Patience::Brief, limit, call).await
+        self.appended(node, &contact, SilencePolicy::Brief, limit, call).await
     }
 }
 
-fn judged(node: &NodeAddress, outcome: AppendOutcome) -> Result<AppendOutcome> {
+fn outcome_to_result(node: &NodeAddress, outcome: AppendOutcome) -> Result<AppendOutcome> {
     match Code::from(outcome.code) {
         Code::Ok => Ok(outcome),
         code => Err(Error::from_status("append", &Status::new(code, outcome.message)).with_node(node)),
@@ -264,21 +264,22 @@ fn judged(node: &NodeAddress, outcome: AppendOutcome) -> Result<AppendOutcome> {
 mod tests {
     use super::*;
 
-    fn waiting() -> Waiting {
-        Waiting { batch: ShardBatch::default(), told: oneshot::channel().0 }
+    fn waiting() -> PendingBatch {
+        PendingBatch { batch: ShardBatch::default(), told: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]
     async fn what_gathers_leaves_when_a_call_has_ended() {
-        let gathering = Arc::<Gathering>::default();
-        let mut places: Vec<Place> = (0..CALLS).map(|_| gathering.enter().unwrap()).collect();
+        let gathering = Arc::<NodeQueue>::default();
+        let mut places: Vec<CallPermit> =
+            (0..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
         assert!(gathering.enter().is_none());
         assert!(matches!(gathering.add(waiting()), (None, true)));
         assert!(matches!(gathering.add(waiting()), (None, false)), "somebody attends to both");
         drop(places.pop());
         assert!(gathering.enter().is_none(), "nobody overtakes them");
         let began = Instant::now();
-        let (batches, place) = gathering.attend().await.unwrap();
+        let (batches, place) = gathering.next_call().await.unwrap();
         assert_eq!((batches.len(), began.elapsed()), (2, Duration::ZERO));
         assert!(gathering.enter().is_none(), "their call is under way");
         drop(place);
@@ -287,25 +288,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn batches_wait_for_a_moment_at_most() {
-        let gathering = Arc::<Gathering>::default();
-        let _places: Vec<Place> = (0..CALLS).map(|_| gathering.enter().unwrap()).collect();
+        let gathering = Arc::<NodeQueue>::default();
+        let _places: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
         gathering.add(waiting());
         let began = Instant::now();
-        assert_eq!(gathering.attend().await.unwrap().0.len(), 1);
-        assert!((MOMENT..MOMENT * 2).contains(&began.elapsed()));
+        assert_eq!(gathering.next_call().await.unwrap().0.len(), 1);
+        assert!((MAX_LINGER..MAX_LINGER * 2).contains(&began.elapsed()));
     }
 
     #[test]
     fn enough_for_a_call_leaves_at_once_and_counts_as_one() {
-        let gathering = Arc::<Gathering>::default();
-        let places: Vec<Place> = (0..CALLS).map(|_| gathering.enter().unwrap()).collect();
+        let gathering = Arc::<NodeQueue>::default();
+        let places: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
         for _ in 1..MAX_BATCHES {
             assert!(gathering.add(waiting()).0.is_none());
         }
         let (batches, place) = gathering.add(waiting()).0.unwrap();
         assert_eq!(batches.len(), MAX_BATCHES);
         drop(places);
-        let _others: Vec<Place> = (1..CALLS).map(|_| gathering.enter().unwrap()).collect();
+        let _others: Vec<CallPermit> = (1..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
         assert!(gathering.enter().is_none());
         drop(place);
         assert!(gathering.enter().is_some());

@@ -4,10 +4,10 @@ use super::{
     address::NodeAddress,
     authorized::Authorized,
     certificates::Certificates,
+    connection_state::{ConnectionState, ConnectionTracker, MonitoredSocket},
+    dns::Resolver,
     headers::CallHeaders,
     identity::Identity,
-    line::{Line, Lines, Watched},
-    names::Names,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -44,7 +44,7 @@ const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct ConnectionSettings {
     pub tls: Option<Arc<Certificates>>,
     pub headers: CallHeaders,
-    pub names: Names,
+    pub names: Resolver,
     pub user_agent: String,
     pub connect_timeout: Duration,
     pub max_receive_bytes: usize,
@@ -58,14 +58,14 @@ pub(crate) struct ConnectionSettings {
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub channel: Channel,
-    pub line: Arc<Line>,
+    pub line: Arc<ConnectionState>,
     pub made: Instant,
 }
 
 /// Makes connections.
 pub(crate) struct Dialer {
     pub settings: ConnectionSettings,
-    pub lines: Arc<Lines>,
+    pub lines: Arc<ConnectionTracker>,
     metrics: Arc<Metrics>,
     identity: Arc<Identity>,
 }
@@ -73,7 +73,7 @@ pub(crate) struct Dialer {
 impl Dialer {
     pub(super) fn new(
         settings: ConnectionSettings,
-        lines: Lines,
+        lines: ConnectionTracker,
         metrics: Arc<Metrics>,
         identity: Arc<Identity>,
     ) -> Self {
@@ -104,7 +104,7 @@ impl Dialer {
                 .with_transport(true)
         };
         let limit = self.settings.connect_timeout;
-        let line = Line::new(address.clone(), self.lines.clone(), self.settings.tls.is_some());
+        let line = ConnectionState::new(address.clone(), self.lines.clone(), self.settings.tls.is_some());
         let connector = self.connector(line.clone());
         let started = Instant::now();
         // Resolving the name, all addresses and the handshake of TLS included.
@@ -159,7 +159,7 @@ impl Dialer {
         Ok(endpoint)
     }
 
-    fn connector(&self, line: Arc<Line>) -> Connector {
+    fn connector(&self, line: Arc<ConnectionState>) -> Connector {
         let mut http = HttpConnector::new_with_resolver(self.settings.names.clone());
         // TLS comes on top of it.
         http.enforce_http(false);
@@ -187,12 +187,12 @@ impl Dialer {
 /// Opens the sockets of one channel. The channel connects again by itself when it finds its socket gone.
 #[derive(Clone)]
 struct Connector {
-    http: HttpConnector<Names>,
-    line: Arc<Line>,
+    http: HttpConnector<Resolver>,
+    line: Arc<ConnectionState>,
     metrics: Arc<Metrics>,
 }
 
-type Socket = TokioIo<Watched<TcpStream>>;
+type Socket = TokioIo<MonitoredSocket<TcpStream>>;
 type BoxError = Box<dyn StdError + Send + Sync>;
 
 impl Service<Uri> for Connector {

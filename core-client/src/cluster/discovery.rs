@@ -1,8 +1,8 @@
 //! Finding the nodes: once at connect, then in the background, never in the way of a call.
 
 use super::{
-    AtHome, ClientEvent, Cluster, Inner, NodeAddress, Patience, Settings, Target, asking::first_answer,
-    identity::told, nodes_of,
+    BoundCall, ClientEvent, Cluster, Inner, NodeAddress, Settings, SilencePolicy, Target,
+    hedging::first_response, identity::reported_id, nodes_of,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -22,9 +22,9 @@ use tonic::Response;
 /// Least time between two refreshes, however many calls fail.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while the cluster still counts on a node that fails: until it does not, calls that only the owner answers wait.
-const FOLLOWING: Duration = Duration::from_millis(300);
+const FAILOVER_REFRESH_INTERVAL: Duration = Duration::from_millis(300);
 /// A node that has not described the cluster for this long gets company.
-const REFRESH_PATIENCE: Duration = Duration::from_secs(1);
+const REFRESH_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Connects: all bootstrap addresses are tried at once, and the first that describes its cluster decides.
@@ -38,8 +38,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn finding_first_node(&self) -> AtHome<'_, Result<()>> {
-        self.at_home(self.find_first_node())
+    fn finding_first_node(&self) -> BoundCall<'_, Result<()>> {
+        self.on_client_runtime(self.find_first_node())
     }
 
     async fn find_first_node(&self) -> Result<()> {
@@ -48,8 +48,8 @@ impl Cluster {
         let limit =
             cluster.end().map_or(limit, |end| limit.min(end.saturating_duration_since(Instant::now())));
         let bootstrap = cluster.0.members.bootstrap().to_vec();
-        let answer = first_answer(bootstrap.clone(), Duration::ZERO, |address| async move {
-            timeout(limit, cluster.describe_once(&address, limit, Patience::Stays)).await.unwrap_or_else(
+        let answer = first_response(bootstrap.clone(), Duration::ZERO, |address| async move {
+            timeout(limit, cluster.describe_once(&address, limit, SilencePolicy::Stays)).await.unwrap_or_else(
                 |_| {
                     Err(Error::new(ErrorKind::Unavailable, "connect")
                         .with_node(&address)
@@ -78,20 +78,20 @@ impl Cluster {
         let (weak, closed, refresh) =
             (std::sync::Arc::downgrade(&self.0), self.0.closed.clone(), self.0.refresh.clone());
         let interval = self.settings().discovery_interval;
-        let task = self.0.home.spawn(async move {
+        let task = self.0.background.spawn(async move {
             let work = async {
                 if let Some(inner) = Weak::<Inner>::upgrade(&weak) {
-                    Cluster::of(inner).choose_home().await;
+                    Cluster::of(inner).choose_preferred_node().await;
                 }
                 loop {
                     let following = weak.upgrade().is_some_and(|inner| inner.members.is_unsettled());
                     tokio::select! {
-                        () = tokio::time::sleep(FOLLOWING.min(interval)), if following => {}
+                        () = tokio::time::sleep(FAILOVER_REFRESH_INTERVAL.min(interval)), if following => {}
                         () = tokio::time::sleep(interval), if !following => {}
                         // A node failed; it does not pay to ask more often than things can change.
                         () = refresh.notified(), if !following => {
                             let following = weak.upgrade().is_some_and(|inner| inner.members.is_unsettled());
-                            let pause = if following { FOLLOWING } else { MIN_INTERVAL };
+                            let pause = if following { FAILOVER_REFRESH_INTERVAL } else { MIN_INTERVAL };
                             tokio::time::sleep(pause.min(interval)).await;
                         }
                     }
@@ -112,17 +112,17 @@ impl Cluster {
 
     /// Clients that were given the same address must not all stay there: each takes a running node by chance, once that
     /// node has answered. Until then, and where it cannot be reached, calls go where the client connected.
-    async fn choose_home(&self) {
+    async fn choose_preferred_node(&self) {
         let chance = (self.random_unit() * 1024.0) as usize;
-        let Some(home) = self.0.members.other_home(chance) else { return };
-        match self.describe_in_time(&home, Patience::Brief).await {
+        let Some(candidate) = self.0.members.random_other_node(chance) else { return };
+        match self.describe_in_time(&candidate, SilencePolicy::Brief).await {
             Ok(response) => {
-                self.prefer(&home);
+                self.prefer(&candidate);
                 self.take_description(&response);
             }
-            Err(error) if error.is_transport() => self.mark_suspect(&home, &error),
+            Err(error) if error.is_transport() => self.mark_suspect(&candidate, &error),
             Err(error) => {
-                tracing::debug!(node = %home, %error, "a node of the cluster refused to describe it")
+                tracing::debug!(node = %candidate, %error, "a node of the cluster refused to describe it")
             }
         }
     }
@@ -134,8 +134,8 @@ impl Cluster {
     pub(crate) async fn refresh_nodes(&self) -> Result<()> {
         self.metrics().discovery_refreshes.add(1);
         let last = &Mutex::new(None);
-        let asked = first_answer(self.0.members.candidates(0), REFRESH_PATIENCE, |address| async move {
-            let answer = self.describe_in_time(&address, Patience::Brief).await;
+        let asked = first_response(self.0.members.candidates(0), REFRESH_HEDGE_DELAY, |address| async move {
+            let answer = self.describe_in_time(&address, SilencePolicy::Brief).await;
             if let Err(error) = &answer {
                 if error.is_transport() {
                     self.mark_suspect(&address, error);
@@ -200,10 +200,10 @@ impl Cluster {
     pub(super) async fn describe_in_time(
         &self,
         address: &NodeAddress,
-        patience: Patience,
+        policy: SilencePolicy,
     ) -> Result<DescribeClusterResponse> {
         let limit = self.request_timeout();
-        timeout(limit, self.describe_once(address, limit, patience)).await.unwrap_or_else(|_| {
+        timeout(limit, self.describe_once(address, limit, policy)).await.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Timeout, "describe cluster")
                 .with_node(address)
                 .with_message(format!("no answer within {limit:?}"))
@@ -216,12 +216,12 @@ impl Cluster {
         &self,
         address: &NodeAddress,
         limit: Duration,
-        patience: Patience,
+        policy: SilencePolicy,
     ) -> Result<DescribeClusterResponse> {
-        match self.describe_at(address, limit, patience).await {
+        match self.describe_at(address, limit, policy).await {
             // There is no loop around this one that would go on with another token.
             Err(error) if error.is_retryable() && !error.is_transport() && self.asks_for_tokens() => {
-                self.describe_at(address, limit, patience).await
+                self.describe_at(address, limit, policy).await
             }
             result => result,
         }
@@ -235,10 +235,10 @@ impl Cluster {
         &self,
         address: &NodeAddress,
         limit: Duration,
-        patience: Patience,
+        policy: SilencePolicy,
     ) -> Result<DescribeClusterResponse> {
-        let response = self.ask_to_describe(address, limit, patience).await?;
-        if !self.0.identity.admits(told(response.metadata()), self.is_given(address)) {
+        let response = self.ask_to_describe(address, limit, policy).await?;
+        if !self.0.identity.admits(reported_id(response.metadata()), self.is_given(address)) {
             return Err(Error::other_cluster("describe cluster").with_node(address));
         }
         self.note_capabilities(address, response.metadata());
@@ -250,12 +250,12 @@ impl Cluster {
         &self,
         address: &NodeAddress,
         limit: Duration,
-        patience: Patience,
+        policy: SilencePolicy,
     ) -> Result<Response<DescribeClusterResponse>> {
         let contact = self.0.pool.client(address, limit).await?;
         let mut client = HStreamApiClient::new(contact.channel.clone().for_any_cluster())
             .max_decoding_message_size(self.settings().connection.max_receive_bytes);
-        let answer = self.answered(address, &contact, patience, client.describe_cluster(())).await?;
+        let answer = self.answered(address, &contact, policy, client.describe_cluster(())).await?;
         answer.map_err(|status| {
             Error::from_status("describe cluster", &status)
                 .with_node(address)
@@ -328,7 +328,7 @@ fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], t
     let message = match telling {
         // The address is right.
         Some(_) => reasons,
-        None => format!("{reasons}; {}", what_to_do(&reasons, tls)),
+        None => format!("{reasons}; {}", connect_advice(&reasons, tls)),
     };
     let error = Error::new(kind, "connect to").with_resource(shown.join(",")).with_message(message);
     match telling.or_else(|| failures.first().map(|(_, first)| first)) {
@@ -338,7 +338,7 @@ fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], t
 }
 
 /// By the words of the failure: what TLS and HTTP/2 say has no other form here.
-fn what_to_do(reasons: &str, tls: bool) -> String {
+fn connect_advice(reasons: &str, tls: bool) -> String {
     let says = |words: &[&str]| words.iter().any(|word| reasons.contains(word));
     advice(if says(&["UnknownIssuer"]) {
         "name the authority that signed the server's certificate with {tls_ca_path}"
@@ -369,7 +369,7 @@ mod tests {
             ("invalid peer certificate: UnknownIssuer", true, "tls_ca_path"),
             ("certificate not valid for name \"a\"", true, "tls_domain_name"),
         ] {
-            assert!(what_to_do(reasons, tls).contains(advice), "{reasons}");
+            assert!(connect_advice(reasons, tls).contains(advice), "{reasons}");
         }
     }
 }

@@ -8,7 +8,7 @@
 //! An address that the user gave decides which cluster is meant: when the client connects, and again when another cluster answers
 //! there and no node of the former one does.
 
-use super::{Cluster, Inner, NodeAddress, Patience, asking::first_answer};
+use super::{Cluster, Inner, NodeAddress, SilencePolicy, hedging::first_response};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::RwLock;
 use hstreamdb_proto::metadata::CLUSTER_ID;
@@ -24,14 +24,14 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
 /// A node of the client's cluster that answers within this time keeps the client there.
-const LAST_SIGN: Duration = Duration::from_secs(1);
+const CLUSTER_SWITCH_GRACE: Duration = Duration::from_secs(1);
 /// Longest identity in bytes that is taken: it goes with every call.
 const MAX_LENGTH: usize = 64;
 
 /// The identity that a node tells; `None` from published servers and older nodes.
-pub(super) fn told(metadata: &MetadataMap) -> Option<&HeaderValue> {
+pub(super) fn reported_id(metadata: &MetadataMap) -> Option<&HeaderValue> {
     let headers: &HeaderMap = metadata.as_ref();
-    headers.get(CLUSTER_ID).filter(|told| told.len() <= MAX_LENGTH)
+    headers.get(CLUSTER_ID).filter(|reported_id| reported_id.len() <= MAX_LENGTH)
 }
 
 /// The cluster of one client.
@@ -51,20 +51,20 @@ impl Identity {
         self.known.read().clone()
     }
 
-    fn replace(&self, told: Option<HeaderValue>) {
-        *self.known.write() = told;
+    fn replace(&self, reported_id: Option<HeaderValue>) {
+        *self.known.write() = reported_id;
     }
 
     /// Whether a node that tells this identity may be one of the client's cluster. The first one that is told at an address which
     /// the user gave becomes the client's.
-    pub(super) fn admits(&self, told: Option<&HeaderValue>, is_given: bool) -> bool {
-        let Some(told) = told else { return true };
+    pub(super) fn admits(&self, reported_id: Option<&HeaderValue>, is_given: bool) -> bool {
+        let Some(reported_id) = reported_id else { return true };
         let mut known = self.known.write();
         match &*known {
-            Some(known) => known == told,
+            Some(known) => known == reported_id,
             None => {
                 if is_given {
-                    *known = Some(told.clone());
+                    *known = Some(reported_id.clone());
                 }
                 true
             }
@@ -73,9 +73,9 @@ impl Identity {
 }
 
 /// The task that finds out which cluster the client has to follow, until it ends in whatever way.
-struct Decision(Arc<Identity>);
+struct ClusterCheckGuard(Arc<Identity>);
 
-impl Drop for Decision {
+impl Drop for ClusterCheckGuard {
     fn drop(&mut self) {
         self.0.deciding.store(false, Ordering::Release);
     }
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     /// A node of another cluster answers at the address.
-    pub(super) fn meet_stranger(&self, address: &NodeAddress, is_news: bool) {
+    pub(super) fn on_foreign_node(&self, address: &NodeAddress, is_news: bool) {
         if is_news {
             tracing::warn!(
                 node = %address,
@@ -99,8 +99,8 @@ impl Cluster {
             return;
         }
         let (weak, closed, address) = (Arc::downgrade(&self.0), self.0.closed.clone(), address.clone());
-        let decision = Decision(self.0.identity.clone());
-        self.0.home.spawn(async move {
+        let decision = ClusterCheckGuard(self.0.identity.clone());
+        self.0.background.spawn(async move {
             let _decision = decision;
             let deciding = async {
                 let Some(inner) = Weak::<Inner>::upgrade(&weak) else { return };
@@ -124,20 +124,20 @@ impl Cluster {
     pub(super) async fn follow(&self, address: &NodeAddress) -> Result<()> {
         let _turn = self.0.identity.turn.lock().await;
         let others = self.0.members.candidates(0).into_iter().filter(|other| other != address).collect();
-        let asked = first_answer(others, Duration::ZERO, |other| async move {
-            self.describe_in_time(&other, Patience::Stays).await
+        let asked = first_response(others, Duration::ZERO, |other| async move {
+            self.describe_in_time(&other, SilencePolicy::Stays).await
         });
-        if let Ok(Ok(_)) = timeout(LAST_SIGN, asked).await {
+        if let Ok(Ok(_)) = timeout(CLUSTER_SWITCH_GRACE, asked).await {
             return Ok(());
         }
         let limit = self.request_timeout();
-        let asked = timeout(limit, self.ask_to_describe(address, limit, Patience::Stays)).await;
+        let asked = timeout(limit, self.ask_to_describe(address, limit, SilencePolicy::Stays)).await;
         let response = asked.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Unavailable, "describe cluster")
                 .with_node(address)
                 .with_message(format!("no answer within {limit:?}")))
         })?;
-        let new = told(response.metadata()).cloned();
+        let new = reported_id(response.metadata()).cloned();
         if new == self.0.identity.header() {
             // It was a call from before that the client followed.
             self.trust(address);

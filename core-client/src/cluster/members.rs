@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::Instant};
 /// More nodes than any cluster has; bounds what an answer can make this client hold.
 const MAX_NODES: usize = 1024;
 /// How long a suspicion is a new one. A cluster notices a dead node in about five seconds.
-const NEW_SUSPICION: Duration = Duration::from_secs(10);
+const RECENT_SUSPICION_PERIOD: Duration = Duration::from_secs(10);
 
 named_enum! {
     /// State of a node, as the cluster sees it.
@@ -107,7 +107,7 @@ pub(crate) struct Members {
     bootstrap: Vec<NodeAddress>,
     state: Mutex<State>,
     /// Changes with every node's standing.
-    news: watch::Sender<()>,
+    status_changes: watch::Sender<()>,
 }
 
 /// A node failed, and has not answered since.
@@ -119,7 +119,7 @@ struct Suspicion {
 
 impl Suspicion {
     fn is_new(&self) -> bool {
-        self.since.elapsed() < NEW_SUSPICION
+        self.since.elapsed() < RECENT_SUSPICION_PERIOD
     }
 }
 
@@ -146,7 +146,7 @@ impl State {
 
 impl Members {
     pub(crate) fn new(bootstrap: Vec<NodeAddress>) -> Self {
-        Members { bootstrap, state: Mutex::default(), news: watch::Sender::new(()) }
+        Members { bootstrap, state: Mutex::default(), status_changes: watch::Sender::new(()) }
     }
 
     /// The nodes as the cluster named them last.
@@ -188,35 +188,35 @@ impl Members {
         state.met.retain(|address| self.bootstrap.contains(address) || is_known(address));
         let is_news = nodes != state.nodes || suspects != state.suspects.len();
         // It was the best choice once.
-        let is_out = |address: &NodeAddress| {
+        let is_down = |address: &NodeAddress| {
             nodes.iter().any(|node| node.address == *address) && !serves(&nodes, address)
         };
-        if state.preferred.as_ref().is_some_and(is_out) {
+        if state.preferred.as_ref().is_some_and(is_down) {
             state.preferred = None;
         }
         state.nodes = nodes;
         drop(state);
         if is_news {
-            self.news.send_replace(());
+            self.status_changes.send_replace(());
         }
         changes
     }
 
     /// Wakes whenever a node's standing changes.
-    pub(crate) fn news(&self) -> watch::Receiver<()> {
-        self.news.subscribe()
+    pub(crate) fn status_changes(&self) -> watch::Receiver<()> {
+        self.status_changes.subscribe()
     }
 
     /// Whether the node is suspect, and its state as the cluster named it last.
-    pub(crate) fn standing(&self, address: &NodeAddress) -> (bool, Option<NodeState>) {
+    pub(crate) fn node_status(&self, address: &NodeAddress) -> (bool, Option<NodeState>) {
         let state = self.state.lock();
         let named = state.nodes.iter().find(|node| node.address == *address).map(|node| node.state);
         (state.suspects.contains_key(address), named)
     }
 
     /// Whether the cluster names it and does not count on it.
-    pub(crate) fn is_out(&self, address: &NodeAddress) -> bool {
-        self.standing(address).1.is_some_and(|state| state != NodeState::Running)
+    pub(crate) fn is_down(&self, address: &NodeAddress) -> bool {
+        self.node_status(address).1.is_some_and(|state| state != NodeState::Running)
     }
 
     /// Whether there is another node that serves, and has not failed since it last answered.
@@ -246,7 +246,7 @@ impl Members {
     /// Tells, outside the lock, of a suspicion that ended.
     fn ended(&self, was_suspect: bool) -> bool {
         if was_suspect {
-            self.news.send_replace(());
+            self.status_changes.send_replace(());
         }
         was_suspect
     }
@@ -300,7 +300,7 @@ impl Members {
         let number = state.suspicions;
         state.suspects.insert(address.clone(), Suspicion { since: Instant::now(), number });
         drop(state);
-        self.news.send_replace(());
+        self.status_changes.send_replace(());
         Some(number)
     }
 
@@ -320,14 +320,14 @@ impl Members {
     }
 
     /// A running node of at least two, by chance, if it is not the one that is preferred already.
-    pub(crate) fn other_home(&self, chance: usize) -> Option<NodeAddress> {
+    pub(crate) fn random_other_node(&self, chance: usize) -> Option<NodeAddress> {
         let state = self.state.lock();
         let running: Vec<_> = state.nodes.iter().filter(|node| node.state == NodeState::Running).collect();
         if running.len() < 2 {
             return None;
         }
-        let home = &running.get(chance % running.len())?.address;
-        (state.preferred.as_ref() != Some(home)).then(|| home.clone())
+        let candidate = &running.get(chance % running.len())?.address;
+        (state.preferred.as_ref() != Some(candidate)).then(|| candidate.clone())
     }
 
     /// Every address there is, best first: the preferred one, running nodes in the order `shift` begins at, what the
@@ -365,7 +365,7 @@ impl Members {
 
     /// A node that can pass calls on to another one which this client cannot reach, although the cluster counts on it: it has never
     /// answered this client, or not for longer than the cluster takes to notice a dead node.
-    pub(crate) fn stand_in(&self, address: &NodeAddress) -> Option<NodeAddress> {
+    pub(crate) fn forwarding_node(&self, address: &NodeAddress) -> Option<NodeAddress> {
         if !self.is_suspect(address) {
             return None;
         }
@@ -495,12 +495,12 @@ mod tests {
     fn another_home_is_one_of_several_running_nodes() {
         let members = Members::new(vec![address("boot")]);
         members.replace(vec![node(1, "a", NodeState::Running), node(2, "b", NodeState::Dead)]);
-        assert_eq!(members.other_home(0), None);
+        assert_eq!(members.random_other_node(0), None);
         members.replace(vec![node(1, "a", NodeState::Running), node(2, "b", NodeState::Running)]);
-        assert_eq!(members.other_home(0), Some(address("a")));
-        assert_eq!(members.other_home(1), Some(address("b")));
+        assert_eq!(members.random_other_node(0), Some(address("a")));
+        assert_eq!(members.random_other_node(1), Some(address("b")));
         members.prefer(&address("a"));
-        assert_eq!(members.other_home(2), None);
+        assert_eq!(members.random_other_node(2), None);
     }
 
     #[test]
@@ -518,16 +518,20 @@ mod tests {
         let members = Members::new(vec![address("given")]);
         members.replace(vec![node(1, "a", NodeState::Running), node(2, "b", NodeState::Running)]);
         members.prefer(&address("given"));
-        assert_eq!(members.stand_in(&address("a")), None, "nothing is wrong with it");
+        assert_eq!(members.forwarding_node(&address("a")), None, "nothing is wrong with it");
         members.suspect(&address("a"));
-        assert_eq!(members.stand_in(&address("a")), Some(address("given")));
+        assert_eq!(members.forwarding_node(&address("a")), Some(address("given")));
         members.trust(&address("a"));
         members.suspect(&address("a"));
-        assert_eq!(members.stand_in(&address("a")), None, "it was there: the cluster may be about to notice");
-        tokio::time::advance(NEW_SUSPICION).await;
-        assert_eq!(members.stand_in(&address("a")), Some(address("given")));
+        assert_eq!(
+            members.forwarding_node(&address("a")),
+            None,
+            "it was there: the cluster may be about to notice"
+        );
+        tokio::time::advance(RECENT_SUSPICION_PERIOD).await;
+        assert_eq!(members.forwarding_node(&address("a")), Some(address("given")));
         members.replace(vec![node(1, "a", NodeState::Unavailable), node(2, "b", NodeState::Running)]);
-        assert_eq!(members.stand_in(&address("a")), None, "others do not reach it, either");
+        assert_eq!(members.forwarding_node(&address("a")), None, "others do not reach it, either");
     }
 
     #[test]

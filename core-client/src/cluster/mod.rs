@@ -2,53 +2,53 @@
 
 mod address;
 mod admission;
-mod asking;
 mod authorized;
+mod background_runtime;
 mod call;
 mod certificates;
 mod coalescing;
+mod connection_state;
 mod dialer;
 mod discovery;
+mod dns;
 mod event;
 mod headers;
-mod hearing;
-mod home;
+mod hedging;
 mod identity;
-mod line;
+mod last_heard;
+mod liveness;
 mod members;
-mod names;
-mod outage;
-mod own_body;
+mod outage_log;
 mod owners;
 mod pool;
 mod probe;
 mod route;
 mod settings;
-mod silence;
 mod tls;
 mod token;
 mod url;
+mod zero_copy_body;
 
 pub use address::NodeAddress;
 pub use event::{ClientEvent, Events};
 pub use members::{Node, NodeState};
 pub use token::AuthToken;
 
-pub(crate) use admission::Admitted;
-pub(crate) use call::{unary, unheard};
-pub(crate) use coalescing::{Passage, SMALL};
+pub(crate) use admission::AdmissionKind;
+pub(crate) use background_runtime::{BoundCall, with_timers};
+pub(crate) use call::{unary, unresponsive_error};
+pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES};
+pub(crate) use dns::Resolver;
 pub(crate) use event::EventSender;
-pub(crate) use home::{AtHome, with_timers};
+pub(crate) use liveness::{ProbeAction, SilencePolicy};
 pub(crate) use members::nodes_of;
-pub(crate) use names::Names;
-pub(crate) use outage::{Trouble, WithoutSession};
-pub(crate) use own_body::OwnBody;
+pub(crate) use outage_log::{OutageCause, SessionOutageGuard};
 pub(crate) use owners::Resource;
-pub(crate) use pool::{ApiClient, Contact};
+pub(crate) use pool::{ApiClient, NodeClient};
 pub(crate) use route::Target;
 pub(crate) use settings::{RawSettings, Settings};
-pub(crate) use silence::{Patience, Word};
 pub(crate) use token::TokenProvider;
+pub(crate) use zero_copy_body::ZeroCopyBody;
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -59,19 +59,19 @@ use crate::{
     runtime::CallLimit,
 };
 use admission::Admission;
+use background_runtime::BackgroundRuntime;
 use coalescing::Coalescing;
+use connection_state::ConnectionTracker;
 use dialer::Dialer;
 use futures::future::{BoxFuture, join_all, pending};
-use home::Home;
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
     CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS,
     CAPABILITY_SUBSCRIPTION_POLICY,
 };
 use identity::Identity;
-use line::Lines;
 use members::Members;
-use outage::Outages;
+use outage_log::OutageLog;
 use owners::Owners;
 use pool::Pool;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
@@ -156,7 +156,7 @@ pub(crate) struct Cluster(
 pub(crate) struct Inner {
     settings: Settings,
     members: Members,
-    home: Arc<Home>,
+    background: Arc<BackgroundRuntime>,
     pool: Pool,
     discovery: Mutex<Option<AbortHandle>>,
     identity: Arc<Identity>,
@@ -170,8 +170,8 @@ pub(crate) struct Inner {
     refresh: Arc<Notify>,
     admission: Admission,
     coalescing: Coalescing,
-    outages: Outages,
-    trouble: Arc<Trouble>,
+    outages: OutageLog,
+    outage_cause: Arc<OutageCause>,
     random: Mutex<StdRng>,
 }
 
@@ -183,16 +183,16 @@ impl Drop for Inner {
 
 impl Cluster {
     fn new(settings: Settings) -> Result<Self> {
-        let home = Arc::new(Home::new()?);
+        let background = Arc::new(BackgroundRuntime::new()?);
         let metrics = Arc::new(Metrics::new(settings.recorder.clone()));
         let events = EventSender::new();
-        let lines = Lines::new(events.clone());
+        let lines = ConnectionTracker::new(events.clone());
         let identity = Arc::<Identity>::default();
         let dialer = Dialer::new(settings.connection.clone(), lines, metrics.clone(), identity.clone());
         Ok(Cluster::of(Arc::new(Inner {
             members: Members::new(settings.bootstrap.clone()),
-            pool: Pool::new(dialer, home.clone()),
-            home,
+            pool: Pool::new(dialer, background.clone()),
+            background,
             discovery: Mutex::default(),
             identity,
             settings,
@@ -206,8 +206,8 @@ impl Cluster {
             refresh: Arc::new(Notify::new()),
             admission: Admission::default(),
             coalescing: Coalescing::default(),
-            outages: Outages::default(),
-            trouble: Arc::default(),
+            outages: OutageLog::default(),
+            outage_cause: Arc::default(),
             random: Mutex::new(StdRng::from_os_rng()),
         })))
     }
@@ -268,8 +268,8 @@ impl Cluster {
     }
 
     /// What keeps the client from a node, for what may outlive the client.
-    pub(crate) fn trouble(&self) -> Arc<Trouble> {
-        self.0.trouble.clone()
+    pub(crate) fn outage_cause(&self) -> Arc<OutageCause> {
+        self.0.outage_cause.clone()
     }
 
     /// Where events go.
@@ -291,7 +291,7 @@ impl Cluster {
         &self,
         address: &NodeAddress,
         timeout: Duration,
-    ) -> Result<Contact> {
+    ) -> Result<NodeClient> {
         self.client(address, timeout).await
     }
 
@@ -300,8 +300,8 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`channel_with_deadline`](Self::channel_with_deadline).
-    pub(crate) async fn dedicated(&self, address: &NodeAddress) -> Result<Contact> {
-        let _turn = self.turn(address, Admitted::Session).await?;
+    pub(crate) async fn dedicated(&self, address: &NodeAddress) -> Result<NodeClient> {
+        let _turn = self.turn(address, AdmissionKind::Session).await?;
         self.dedicated_with_window(address, None).await
     }
 
@@ -309,12 +309,16 @@ impl Cluster {
     ///
     /// # Errors
     /// `Unavailable` when the node is suspect and another one is there, `Closed`. Nothing was sent then.
-    pub(crate) async fn turn(&self, address: &NodeAddress, what: Admitted) -> Result<OwnedSemaphorePermit> {
+    pub(crate) async fn turn(
+        &self,
+        address: &NodeAddress,
+        what: AdmissionKind,
+    ) -> Result<OwnedSemaphorePermit> {
         tokio::select! {
             biased;
             Some(turn) = self.0.admission.turn(address, what) => Ok(turn),
             () = self.closed() => Err(self.closed_error("connect")),
-            () = self.is_left(address) => Err(Error::new(ErrorKind::Unavailable, "connect")
+            () = self.until_abandoned(address) => Err(Error::new(ErrorKind::Unavailable, "connect")
                 .with_node(address)
                 .with_message("the node failed before it was this client's turn, and another one is there")),
         }
@@ -329,7 +333,7 @@ impl Cluster {
         &self,
         address: &NodeAddress,
         window: Option<u32>,
-    ) -> Result<Contact> {
+    ) -> Result<NodeClient> {
         tokio::select! {
             biased;
             () = self.closed() => Err(self.closed_error("connect")),
@@ -342,7 +346,7 @@ impl Cluster {
         }
     }
 
-    async fn client(&self, address: &NodeAddress, timeout: Duration) -> Result<Contact> {
+    async fn client(&self, address: &NodeAddress, timeout: Duration) -> Result<NodeClient> {
         tokio::select! {
             biased;
             () = self.closed() => Err(self.closed_error("connect")),
@@ -358,14 +362,14 @@ impl Cluster {
     /// After a failure on the way to a node: its connection is dropped, others are preferred until it answers a probe or
     /// a call, and the node list is refreshed soon.
     pub(crate) fn mark_suspect(&self, address: &NodeAddress, error: &Error) {
-        self.0.trouble.begins(address, error);
+        self.0.outage_cause.begins(address, error);
         let number = self.0.members.suspect(address);
         // Once it is suspect, a young connection is not the one that failed: one that broke is replaced anyway, and one
         // that is silent is noticed only after a while.
-        let age = if number.is_some() { Duration::ZERO } else { self.notices_within() };
+        let age = if number.is_some() { Duration::ZERO } else { self.min_detection_time() };
         self.0.pool.discard(address, age);
         if let Some(number) = number {
-            self.0.pool.doubt(address, self.notices_within() / 2);
+            self.0.pool.mark_unconfirmed(address, self.min_detection_time() / 2);
             self.0.owners.forget_node(address);
             self.0.capabilities.lock().remove(address);
             self.0.metrics.node_suspects.add(1);
@@ -374,21 +378,21 @@ impl Cluster {
             self.start_probing(address.clone(), number);
         }
         if error.is_other_cluster() {
-            self.meet_stranger(address, number.is_some());
+            self.on_foreign_node(address, number.is_some());
         }
         self.0.refresh.notify_one();
     }
 
     /// After a refusal by a node that is there, of something that others may do: where it goes is looked up anew, and the node list is
     /// refreshed soon.
-    pub(crate) fn pass_over(&self, address: &NodeAddress, resource: &Resource) {
+    pub(crate) fn reroute(&self, address: &NodeAddress, resource: &Resource) {
         self.0.owners.forget(resource);
         self.0.members.leave(address);
         self.0.refresh.notify_one();
     }
 
     /// How long a silent connection is at least not noticed.
-    fn notices_within(&self) -> Duration {
+    fn min_detection_time(&self) -> Duration {
         let (silence, request) = (self.0.settings.silence_timeout, self.request_timeout());
         if silence.is_zero() { request } else { silence.min(request) }
     }
@@ -416,7 +420,7 @@ impl Cluster {
     }
 
     fn trusted_again(&self, address: &NodeAddress) {
-        self.0.trouble.ends(address);
+        self.0.outage_cause.ends(address);
         self.0.metrics.node_trusts.add(1);
         tracing::debug!(node = %address, "node is trusted again");
         self.0.events.send(ClientEvent::NodeTrusted { address: address.clone() });
@@ -437,27 +441,27 @@ impl Cluster {
         self.0.members.has_other(address)
     }
 
-    /// The node to call in place of one that this client cannot reach and others can; see [`Members::stand_in`].
-    pub(crate) fn stand_in(&self, address: &NodeAddress) -> Option<NodeAddress> {
-        self.0.members.stand_in(address)
+    /// The node to call in place of one that this client cannot reach and others can; see [`Members::forwarding_node`].
+    pub(crate) fn forwarding_node(&self, address: &NodeAddress) -> Option<NodeAddress> {
+        self.0.members.forwarding_node(address)
     }
 
     /// Resolves when a node's standing changes: suspected, trusted, of another state.
-    pub(crate) async fn standing_changes(&self, address: &NodeAddress) {
-        let mut news = self.0.members.news();
-        let before = self.0.members.standing(address);
-        while self.0.members.standing(address) == before {
-            if news.changed().await.is_err() {
+    pub(crate) async fn status_changed(&self, address: &NodeAddress) {
+        let mut status_changes = self.0.members.status_changes();
+        let before = self.0.members.node_status(address);
+        while self.0.members.node_status(address) == before {
+            if status_changes.changed().await.is_err() {
                 return std::future::pending().await;
             }
         }
     }
 
     /// Resolves when the node is suspect and another one is there.
-    async fn is_left(&self, address: &NodeAddress) {
-        let mut news = self.0.members.news();
+    async fn until_abandoned(&self, address: &NodeAddress) {
+        let mut status_changes = self.0.members.status_changes();
         while !self.is_suspect(address) || !self.has_other(address) {
-            if news.changed().await.is_err() {
+            if status_changes.changed().await.is_err() {
                 return std::future::pending().await;
             }
         }

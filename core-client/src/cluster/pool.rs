@@ -3,9 +3,9 @@
 use super::{
     address::NodeAddress,
     authorized::Authorized,
+    background_runtime::BackgroundRuntime,
+    connection_state::ConnectionState,
     dialer::{Connection, Dialer},
-    home::Home,
-    line::Line,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
@@ -21,11 +21,11 @@ pub(crate) type ApiClient = HStreamApiClient<Authorized>;
 
 /// A client of a node, and the connection under it.
 #[derive(Clone)]
-pub(crate) struct Contact {
+pub(crate) struct NodeClient {
     pub client: ApiClient,
     /// For calls that the published protocol does not have.
     pub channel: Authorized,
-    pub line: Arc<Line>,
+    pub line: Arc<ConnectionState>,
 }
 
 /// A connection being made, awaited by all who want it. It is made in a task of its own: a caller that gives up takes
@@ -35,7 +35,7 @@ type Opening = Shared<BoxFuture<'static, Result<Connection>>>;
 /// Connections by address.
 pub(crate) struct Pool {
     dialer: Arc<Dialer>,
-    home: Arc<Home>,
+    background: Arc<BackgroundRuntime>,
     nodes: Mutex<HashMap<NodeAddress, Channels>>,
 }
 
@@ -53,15 +53,15 @@ enum Slot {
 }
 
 impl Pool {
-    pub(crate) fn new(dialer: Dialer, home: Arc<Home>) -> Self {
-        Pool { dialer: Arc::new(dialer), home, nodes: Mutex::default() }
+    pub(crate) fn new(dialer: Dialer, background: Arc<BackgroundRuntime>) -> Self {
+        Pool { dialer: Arc::new(dialer), background, nodes: Mutex::default() }
     }
 
     /// A client over one of the node's connections, which is made first if there is none.
     ///
     /// # Errors
     /// `Unavailable` within the connect timeout; nothing was sent then.
-    pub(crate) async fn client(&self, address: &NodeAddress, timeout: Duration) -> Result<Contact> {
+    pub(crate) async fn client(&self, address: &NodeAddress, timeout: Duration) -> Result<NodeClient> {
         let opening = match self.pick(address) {
             Ok(connection) => return Ok(self.over(connection, Some(timeout))),
             Err(opening) => opening,
@@ -100,7 +100,7 @@ impl Pool {
     /// Called with `nodes` locked: what is made before the client moves to another runtime is forgotten when it does.
     fn open(&self, address: &NodeAddress) -> Opening {
         let (dialer, address) = (self.dialer.clone(), address.clone());
-        let task = self.home.spawn(async move { dialer.connect(&address).await });
+        let task = self.background.spawn(async move { dialer.connect(&address).await });
         async move {
             task.await.unwrap_or_else(|_| {
                 Err(Error::new(ErrorKind::Unavailable, "connect")
@@ -129,21 +129,21 @@ impl Pool {
     ///
     /// # Errors
     /// As [`client`](Self::client).
-    pub(crate) async fn dedicated(&self, address: &NodeAddress, window: Option<u32>) -> Result<Contact> {
+    pub(crate) async fn dedicated(&self, address: &NodeAddress, window: Option<u32>) -> Result<NodeClient> {
         Ok(self.over(self.dialer.connect_with_window(address, window).await?, None))
     }
 
-    fn over(&self, connection: Connection, timeout: Option<Duration>) -> Contact {
+    fn over(&self, connection: Connection, timeout: Option<Duration>) -> NodeClient {
         let channel = self.dialer.over(connection.channel, timeout);
         let client = HStreamApiClient::new(channel.clone())
             .max_decoding_message_size(self.dialer.settings.max_receive_bytes)
             .max_encoding_message_size(usize::MAX);
-        Contact { client, channel, line: connection.line }
+        NodeClient { client, channel, line: connection.line }
     }
 
-    /// Something failed on the way to the node; see [`Lines::doubt`].
-    pub(crate) fn doubt(&self, address: &NodeAddress, lately: Duration) {
-        self.dialer.lines.doubt(address, lately);
+    /// Something failed on the way to the node; see [`ConnectionTracker::mark_unconfirmed`].
+    pub(crate) fn mark_unconfirmed(&self, address: &NodeAddress, lately: Duration) {
+        self.dialer.lines.mark_unconfirmed(address, lately);
     }
 
     /// Forgets connections to the node that are at least this old, so that the next call makes a new one; calls under

@@ -1,6 +1,6 @@
 //! Suspect nodes are asked in the background until they answer or the cluster gives them up.
 
-use super::{Cluster, Inner, NodeAddress, Patience};
+use super::{Cluster, Inner, NodeAddress, SilencePolicy};
 use crate::retry::RetryPolicy;
 use std::{
     sync::{Arc, Weak},
@@ -9,14 +9,14 @@ use std::{
 
 /// Pauses between two probes of a node: a restart takes about a second, and a node that is gone for good is worth one
 /// connection in ten seconds. Without end: a bootstrap address is kept for ever.
-const PROBES: RetryPolicy =
+const PROBE_BACKOFF: RetryPolicy =
     RetryPolicy { max_attempts: u32::MAX, base: Duration::from_millis(250), max: Duration::from_secs(10) };
 
 impl Cluster {
     /// Probes the node as long as this suspicion stands; its connection is made anew for it, so names are resolved again.
     pub(super) fn start_probing(&self, address: NodeAddress, suspicion: u64) {
         let (weak, closed) = (Arc::downgrade(&self.0), self.0.closed.clone());
-        let pauses = PROBES.backoff(rand::random::<f64>);
+        let pauses = PROBE_BACKOFF.backoff(rand::random::<f64>);
         let probing = async move {
             for pause in pauses {
                 tokio::time::sleep(pause).await;
@@ -26,7 +26,7 @@ impl Cluster {
                 }
             }
         };
-        self.0.home.spawn(async move {
+        self.0.background.spawn(async move {
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}
@@ -41,7 +41,7 @@ impl Cluster {
             return true;
         }
         self.metrics().node_probes.add(1);
-        match self.describe_in_time(address, Patience::Stays).await {
+        match self.describe_in_time(address, SilencePolicy::Stays).await {
             Ok(response) => {
                 self.trust(address);
                 self.take_description(&response);

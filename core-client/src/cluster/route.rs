@@ -1,6 +1,6 @@
 //! Finding the node of a call: the owner as cached or looked up, or whichever is well.
 
-use super::{Cluster, NodeAddress, Patience, Resource, asking::first_answer};
+use super::{Cluster, NodeAddress, Resource, SilencePolicy, hedging::first_response};
 use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
@@ -13,9 +13,9 @@ use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// Nodes asked for an owner in one try.
-const LOOKUP_NODES: usize = 3;
+const MAX_LOOKUP_NODES: usize = 3;
 /// A node that has not answered a lookup for this long gets company.
-const LOOKUP_PATIENCE: Duration = Duration::from_millis(500);
+const LOOKUP_HEDGE_DELAY: Duration = Duration::from_millis(500);
 
 /// Where a call goes.
 #[derive(Debug, Clone)]
@@ -66,10 +66,10 @@ pub(super) enum Stage {
 
 /// How far one try has come, readable after its deadline dropped it.
 #[derive(Debug, Default)]
-pub(super) struct Progress(Mutex<Place>);
+pub(super) struct Progress(Mutex<RouteState>);
 
 #[derive(Debug, Default)]
-struct Place {
+struct RouteState {
     node: Option<NodeAddress>,
     stage: Stage,
     /// Since when it waits for its turn, if it does.
@@ -78,7 +78,7 @@ struct Place {
     waited: Duration,
 }
 
-impl Place {
+impl RouteState {
     fn waited(&self) -> Duration {
         self.waited + self.queued.map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -137,7 +137,7 @@ impl Cluster {
             Target::Shard(id) => {
                 let owner = self.owner(Resource::Shard(*id), progress).await;
                 match owner {
-                    Ok(owner) if !tried.contains(&owner) && !self.is_poor(&owner) => Ok(owner),
+                    Ok(owner) if !tried.contains(&owner) && !self.should_avoid(&owner) => Ok(owner),
                     // The lookup only spreads load: every node accepts the call.
                     Ok(_) => self.any_node(tried),
                     Err(error) if error.is_retryable() => self.any_node(tried),
@@ -150,8 +150,8 @@ impl Cluster {
     }
 
     /// Whether another node is the better choice where any will do.
-    fn is_poor(&self, node: &NodeAddress) -> bool {
-        self.is_suspect(node) || self.0.members.is_out(node)
+    fn should_avoid(&self, node: &NodeAddress) -> bool {
+        self.is_suspect(node) || self.0.members.is_down(node)
     }
 
     pub(super) fn candidates(&self) -> Vec<NodeAddress> {
@@ -181,8 +181,8 @@ impl Cluster {
             self.0.owners.put(resource, only.clone());
             return Ok(only.clone());
         }
-        let asked: Vec<NodeAddress> = candidates.into_iter().take(LOOKUP_NODES).collect();
-        let found = first_answer(asked, LOOKUP_PATIENCE, |node| {
+        let asked: Vec<NodeAddress> = candidates.into_iter().take(MAX_LOOKUP_NODES).collect();
+        let found = first_response(asked, LOOKUP_HEDGE_DELAY, |node| {
             let resource = &resource;
             async move {
                 progress.at(&node, Stage::LookingUp);
@@ -244,7 +244,7 @@ impl Cluster {
                     .map(|response| Some(response.into_inner())),
             }
         };
-        let owner = self.answered(node, &contact, Patience::Brief, call).await.map_err(not_applied)?;
+        let owner = self.answered(node, &contact, SilencePolicy::Brief, call).await.map_err(not_applied)?;
         // A lookup changes nothing, so nothing is open after it failed.
         let owner = owner.map_err(|status| {
             Error::from_status("look up owner", &status).with_node(node).with_may_have_been_applied(false)

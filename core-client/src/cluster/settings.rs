@@ -4,8 +4,8 @@ use super::{
     address::{HostMapping, NodeAddress},
     certificates::Certificates,
     dialer::ConnectionSettings,
+    dns::Resolver,
     headers::{CallHeaders, Credentials},
-    names::Names,
     tls::{Pem, TlsSettings},
     url::ServiceUrl,
 };
@@ -27,7 +27,7 @@ pub(crate) struct RawSettings {
     use_tls: Option<bool>,
     tls: TlsSettings,
     pub(crate) credentials: Credentials,
-    pub(crate) names: Names,
+    pub(crate) names: Resolver,
     pub(crate) metadata: Vec<(String, String)>,
     user_agent_lang: String,
     pub(crate) host_mapping: Vec<(String, String)>,
@@ -53,7 +53,7 @@ impl Default for RawSettings {
             use_tls: None,
             tls: TlsSettings::default(),
             credentials: Credentials::default(),
-            names: Names::default(),
+            names: Resolver::default(),
             metadata: Vec::new(),
             user_agent_lang: "rust".into(),
             host_mapping: Vec::new(),
@@ -207,9 +207,9 @@ pub(crate) struct TotalTimeout(Option<Duration>);
 impl TotalTimeout {
     const DEFAULT: Duration = Duration::from_secs(30);
 
-    /// For a call whose single try may take as long as `patience`. A timeout that the user has set always holds.
-    pub(crate) fn of(self, patience: Duration) -> Duration {
-        self.0.unwrap_or(Self::DEFAULT.max(patience))
+    /// For a call whose single try may take as long as `min_timeout`. A timeout that the user has set always holds.
+    pub(crate) fn of(self, min_timeout: Duration) -> Duration {
+        self.0.unwrap_or(Self::DEFAULT.max(min_timeout))
     }
 }
 
@@ -283,9 +283,15 @@ mod tests {
         let total = |settings: &RawSettings| settings.finish().unwrap().total_timeout;
         let mut settings = RawSettings::default();
         settings.set("url", "hstream://a".into()).unwrap();
-        assert_eq!([0, 130].map(|patience| total(&settings).of(seconds(patience))), [30, 130].map(seconds));
+        assert_eq!(
+            [0, 130].map(|min_timeout| total(&settings).of(seconds(min_timeout))),
+            [30, 130].map(seconds)
+        );
         settings.set("total_timeout_ms", 10_000.into()).unwrap();
-        assert_eq!([0, 130].map(|patience| total(&settings).of(seconds(patience))), [10, 10].map(seconds));
+        assert_eq!(
+            [0, 130].map(|min_timeout| total(&settings).of(seconds(min_timeout))),
+            [10, 10].map(seconds)
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::{
     spelling::{advice, typed},
 };
 use bytes::Bytes;
-use hstreamdb_proto::written::encoding;
+use hstreamdb_proto::parse::encoding;
 use std::{error::Error as _, fs, path::PathBuf};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
@@ -59,7 +59,7 @@ fn path_option(option: &str) -> String {
 
 /// The PEM texts that the options stand for at one time.
 #[derive(PartialEq, Eq)]
-pub(super) struct Texts {
+pub(super) struct PemContents {
     authorities: Vec<Bytes>,
     /// Certificate chain and key.
     identity: Option<(Bytes, Bytes)>,
@@ -100,7 +100,7 @@ impl TlsSettings {
     /// # Errors
     /// `InvalidArgument` when a file cannot be read, certificate and key do not come together or no trusted certificates
     /// are found.
-    pub(super) fn read(&self) -> Result<Texts> {
+    pub(super) fn read(&self) -> Result<PemContents> {
         let mut authorities = Vec::new();
         if let Some(ca) = &self.ca {
             authorities.push(ca.read("tls_ca_pem")?);
@@ -118,14 +118,14 @@ impl TlsSettings {
                 return Err(refuse("tls_cert_pem", "the key is set without the certificate; set both"));
             }
         };
-        Ok(Texts { authorities, identity })
+        Ok(PemContents { authorities, identity })
     }
 
     /// The configuration of a connection.
     ///
     /// # Errors
     /// `InvalidArgument` when the texts are no certificates and keys, or a key is of another certificate.
-    pub(super) fn config(&self, texts: &Texts) -> Result<ClientTlsConfig> {
+    pub(super) fn config(&self, texts: &PemContents) -> Result<ClientTlsConfig> {
         let authorities = texts.authorities.iter().map(Certificate::from_pem);
         let mut config = ClientTlsConfig::new().ca_certificates(authorities);
         if let Some((cert, key)) = &texts.identity {

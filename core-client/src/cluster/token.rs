@@ -15,7 +15,7 @@ use std::{
 use tokio::{sync::OnceCell, time::Instant};
 
 /// A token is replaced this long before it ends, or a tenth of its life before if that is less.
-const REPLACE_BEFORE_END: Duration = Duration::from_secs(30);
+const REFRESH_MARGIN: Duration = Duration::from_secs(30);
 
 /// A token for the `authorization` header, with the time it is good for. Debug shows neither.
 #[derive(Clone)]
@@ -64,11 +64,11 @@ pub(crate) fn header_of(token: &str) -> Option<HeaderValue> {
     Some(value)
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<AuthToken>> + Send>>;
+type TokenFuture = Pin<Box<dyn Future<Output = Result<AuthToken>> + Send>>;
 
 /// What the user gave to be asked for tokens.
 #[derive(Clone)]
-pub(crate) struct TokenProvider(Arc<dyn Fn() -> Answer + Send + Sync>);
+pub(crate) struct TokenProvider(Arc<dyn Fn() -> TokenFuture + Send + Sync>);
 
 impl TokenProvider {
     pub(crate) fn new<F, Fut>(provider: F) -> Self
@@ -83,20 +83,20 @@ impl TokenProvider {
 /// The present token of a client.
 pub(crate) struct TokenSource {
     provider: TokenProvider,
-    present: Mutex<Arc<Issue>>,
+    present: Mutex<Arc<TokenRequest>>,
 }
 
 /// One token from its asking to its end. Callers that come while it is being asked for wait for the same answer.
 #[derive(Default)]
-struct Issue {
-    token: OnceCell<Issued>,
+struct TokenRequest {
+    token: OnceCell<IssuedToken>,
     /// A server took it.
     accepted: AtomicBool,
     /// Asked for because the one before it was refused.
     second: bool,
 }
 
-struct Issued {
+struct IssuedToken {
     header: HeaderValue,
     replace_at: Option<Instant>,
 }
@@ -104,7 +104,7 @@ struct Issued {
 /// A token on its way with one call.
 pub(crate) struct Token {
     pub header: HeaderValue,
-    issue: Arc<Issue>,
+    issue: Arc<TokenRequest>,
 }
 
 impl TokenSource {
@@ -129,7 +129,7 @@ impl TokenSource {
         Ok(Token { header: issued.header.clone(), issue: issue.clone() })
     }
 
-    async fn ask(&self) -> Result<Issued> {
+    async fn ask(&self) -> Result<IssuedToken> {
         let asked = Instant::now();
         let token = (self.provider.0)().await?;
         let header = header_of(&token.text).ok_or_else(|| {
@@ -138,8 +138,8 @@ impl TokenSource {
         })?;
         let replace_at = token
             .valid_for
-            .and_then(|time| asked.checked_add(time.saturating_sub(REPLACE_BEFORE_END.min(time / 10))));
-        Ok(Issued { header, replace_at })
+            .and_then(|time| asked.checked_add(time.saturating_sub(REFRESH_MARGIN.min(time / 10))));
+        Ok(IssuedToken { header, replace_at })
     }
 
     /// A server took the token.
@@ -159,7 +159,7 @@ impl TokenSource {
             return true;
         }
         let again = !token.issue.second || token.issue.accepted.load(Ordering::Relaxed);
-        *present = Arc::new(Issue { second: again, ..Issue::default() });
+        *present = Arc::new(TokenRequest { second: again, ..TokenRequest::default() });
         again
     }
 }

@@ -1,6 +1,6 @@
 //! Acknowledging from anywhere.
 
-use super::shared::{Shared, closed_for_acks};
+use super::shared::{ConsumerShared, closed_for_acks};
 use crate::error::Result;
 use crate::record::{ReceivedBatch, RecordId};
 use std::fmt;
@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 /// With a record's [`id`](crate::ReceivedRecord::id) it is all that is needed to acknowledge that record later.
 #[derive(Clone)]
 pub struct Acker {
-    shared: Weak<Shared>,
+    shared: Weak<ConsumerShared>,
     subscription: Arc<str>,
 }
 
@@ -24,7 +24,7 @@ impl fmt::Debug for Acker {
 }
 
 impl Acker {
-    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(shared: &Arc<ConsumerShared>) -> Self {
         Acker { shared: Arc::downgrade(shared), subscription: Arc::clone(&shared.subscription) }
     }
 

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 /// A batch that waits.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct QueuedBatch {
     pub batch: ReceivedBatch,
     /// When it came, or came once more.
     pub since: Instant,
@@ -19,7 +19,7 @@ pub(super) struct Waiting {
 /// A queue from which the batches of single shards can be taken.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    shards: HashMap<u64, VecDeque<Waiting>>,
+    shards: HashMap<u64, VecDeque<QueuedBatch>>,
     /// The shards by the number of their oldest batch.
     oldest: BTreeMap<u64, u64>,
     came: u64,
@@ -45,11 +45,11 @@ impl Backlog {
         if queue.is_empty() {
             self.oldest.insert(number, shard);
         }
-        queue.push_back(Waiting { batch, since: Instant::now(), bytes, number });
+        queue.push_back(QueuedBatch { batch, since: Instant::now(), bytes, number });
     }
 
     /// The oldest batch whose shard is `free`.
-    pub fn take(&mut self, free: impl Fn(u64) -> bool) -> Option<Waiting> {
+    pub fn take(&mut self, free: impl Fn(u64) -> bool) -> Option<QueuedBatch> {
         let (&number, &shard) = self.oldest.iter().find(|(_, shard)| free(**shard))?;
         self.oldest.remove(&number);
         let queue = self.shards.get_mut(&shard)?;
@@ -79,10 +79,11 @@ impl Backlog {
     pub fn renew(&mut self, ids: &[RecordId]) -> bool {
         let Some(first) = ids.first() else { return false };
         let Some(queue) = self.shards.get_mut(&first.shard_id) else { return false };
-        let of_batch =
-            |waiting: &Waiting| waiting.batch.ids().first().is_some_and(|id| id.batch_id == first.batch_id);
-        let holds = |waiting: &Waiting, id: &RecordId| waiting.batch.ids().binary_search(id).is_ok();
-        let parts: Vec<&Waiting> = queue.iter().filter(|waiting| of_batch(waiting)).collect();
+        let of_batch = |waiting: &QueuedBatch| {
+            waiting.batch.ids().first().is_some_and(|id| id.batch_id == first.batch_id)
+        };
+        let holds = |waiting: &QueuedBatch, id: &RecordId| waiting.batch.ids().binary_search(id).is_ok();
+        let parts: Vec<&QueuedBatch> = queue.iter().filter(|waiting| of_batch(waiting)).collect();
         if parts.is_empty() {
             return false;
         }
@@ -91,7 +92,7 @@ impl Backlog {
             queue.iter_mut().filter(|waiting| of_batch(waiting)).for_each(|waiting| waiting.since = now);
             return true;
         }
-        let replaced = |waiting: &Waiting| {
+        let replaced = |waiting: &QueuedBatch| {
             of_batch(waiting) && waiting.batch.ids().iter().all(|id| ids.binary_search(id).is_ok())
         };
         let before = queue.front().map(|waiting| waiting.number);

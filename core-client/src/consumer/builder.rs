@@ -4,7 +4,7 @@ use super::event::{ConsumerEvent, ConsumerSink, EventListener};
 use super::settings::Settings;
 use super::{Consumer, MAX_WAIT, start};
 use crate::client::Client;
-use crate::cluster::AtHome;
+use crate::cluster::BoundCall;
 use crate::error::Result;
 use crate::options::OptionValue;
 use std::sync::Arc;
@@ -136,8 +136,10 @@ impl ConsumerBuilder {
         self.starting(Some(sink)).await
     }
 
-    fn starting(self, sink: Option<Arc<dyn ConsumerSink>>) -> AtHome<'static, Result<Consumer>> {
+    fn starting(self, sink: Option<Arc<dyn ConsumerSink>>) -> BoundCall<'static, Result<Consumer>> {
         let cluster = self.client.cluster.clone();
-        cluster.at_home(async move { start(&self.client, self.subscription, self.settings, sink).await })
+        cluster.on_client_runtime(
+            async move { start(&self.client, self.subscription, self.settings, sink).await },
+        )
     }
 }

@@ -36,14 +36,14 @@ impl Credit {
     }
 
     /// How many vacancies are worth a message: enough more than the server knows of.
-    pub fn worth_saying(&self) -> Option<usize> {
+    pub fn update_threshold(&self) -> Option<usize> {
         let known = self.allowed.saturating_sub(self.came);
         self.is_kept.then(|| usize::try_from(known.saturating_add(self.step)).unwrap_or(usize::MAX))
     }
 
     /// Allows as many more batches as there are vacancies, in a message to the server.
     pub fn raise(&mut self, vacancies: usize) -> Option<api::RecordId> {
-        if self.worth_saying().is_none_or(|worth| vacancies < worth) {
+        if self.update_threshold().is_none_or(|worth| vacancies < worth) {
             return None;
         }
         let allowed = self.came + vacancies as u64;
@@ -60,11 +60,11 @@ mod tests {
     #[test]
     fn more_is_allowed_as_batches_are_taken() {
         let mut credit = Credit::new(10, 10);
-        assert_eq!((credit.allowed(), credit.worth_saying(), credit.raise(20)), (10, None, None));
+        assert_eq!((credit.allowed(), credit.update_threshold(), credit.raise(20)), (10, None, None));
         credit.is_kept = true;
         assert_eq!(credit.raise(10), None, "the server knows");
         (0..8).for_each(|_| credit.came());
-        assert_eq!((credit.worth_saying(), credit.raise(3)), (Some(2 + 2), None));
+        assert_eq!((credit.update_threshold(), credit.raise(3)), (Some(2 + 2), None));
         let more = credit.raise(7).unwrap();
         assert_eq!((more.shard_id, more.batch_id, credit.allowed()), (0, 15, 15));
         assert_eq!(credit.raise(3), None, "what was said stands");
@@ -72,6 +72,6 @@ mod tests {
         assert_eq!(one.allowed(), 1);
         one.is_kept = true;
         one.came();
-        assert_eq!((one.worth_saying(), one.raise(1).map(|more| more.batch_id)), (Some(1), Some(2)));
+        assert_eq!((one.update_threshold(), one.raise(1).map(|more| more.batch_id)), (Some(1), Some(2)));
     }
 }

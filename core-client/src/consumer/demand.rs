@@ -1,7 +1,7 @@
 //! Demand by credits: batches into a sink, as many as were granted.
 
 use super::event::{ConsumerSink, StopReport};
-use super::shared::{Control, Shared};
+use super::shared::{ConsumerShared, Control};
 use crate::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,7 +45,7 @@ impl Credits {
 }
 
 /// Moves batches into the sink, one per credit, and says once that it is over.
-pub(super) async fn pump(shared: Arc<Shared>, credits: Arc<Credits>, sink: Arc<dyn ConsumerSink>) {
+pub(super) async fn pump(shared: Arc<ConsumerShared>, credits: Arc<Credits>, sink: Arc<dyn ConsumerSink>) {
     let mut closing = Closing { sink, reason: None };
     let mut report = shared.report.subscribe();
     loop {
@@ -81,7 +81,7 @@ pub(super) async fn pump(shared: Arc<Shared>, credits: Arc<Credits>, sink: Arc<d
 }
 
 /// Resolves when the consumer is over and nothing is left in its buffer, be it that the rest was thrown away.
-async fn ended(shared: &Shared, report: &mut watch::Receiver<Option<StopReport>>) {
+async fn ended(shared: &ConsumerShared, report: &mut watch::Receiver<Option<StopReport>>) {
     if report.wait_for(Option::is_some).await.is_ok() && shared.prefetch.buffered().0 > 0 {
         let mut control = shared.control.subscribe();
         tokio::select! {

@@ -1,7 +1,7 @@
 //! Hands a batch to the application, as a whole or record by record, and reports how far that got.
 
 use super::reports::Cursor;
-use super::shared::Shared;
+use super::shared::ConsumerShared;
 use crate::record::ReceivedBatch;
 use hstreamdb_proto::directives::Directive;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 /// A batch between the buffer and the application. Dropping it returns the records to the server that the application did not get.
 pub(crate) struct Handover {
-    shared: Arc<Shared>,
+    shared: Arc<ConsumerShared>,
     batch: ReceivedBatch,
     /// Records that the application has got.
     handed: usize,
@@ -21,13 +21,13 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    pub(super) fn new(shared: &Arc<Shared>, batch: ReceivedBatch) -> Self {
+    pub(super) fn new(shared: &Arc<ConsumerShared>, batch: ReceivedBatch) -> Self {
         let announces = batch.warning().is_some();
         Handover { shared: Arc::clone(shared), batch, handed: 0, cursor: None, alone: false, announces }
     }
 
     /// For a batch that was pulled: if it is a suspect, the server has counted its attempt.
-    pub(super) fn announced(shared: &Arc<Shared>, batch: ReceivedBatch) -> Self {
+    pub(super) fn announced(shared: &Arc<ConsumerShared>, batch: ReceivedBatch) -> Self {
         Handover {
             shared: Arc::clone(shared),
             batch,

@@ -9,22 +9,22 @@ mod batches;
 mod builder;
 mod credit;
 mod demand;
-mod doubt;
 mod event;
-mod handlers;
+mod handler;
+mod handler_tracker;
 mod handover;
 mod identity;
-mod ledger;
+mod idle_probe;
+mod incarnation_check;
 mod name;
 mod owner;
 mod pause;
+mod pending_acks;
 pub(crate) mod prefetch;
 mod pull;
-mod quiet;
 mod ranges;
+mod redelivery;
 mod reports;
-mod run;
-mod seen;
 mod session;
 mod settings;
 mod shared;
@@ -35,11 +35,11 @@ pub use acker::Acker;
 pub use batches::Batches;
 pub use builder::ConsumerBuilder;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
+pub use handler::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions};
 pub(crate) use handover::Handover;
-pub use run::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions};
 
 use crate::client::Client;
-use crate::cluster::{Closable, HandlerSpawner, Trouble, with_timers};
+use crate::cluster::{Closable, HandlerSpawner, OutageCause, with_timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
@@ -48,7 +48,7 @@ use demand::{Credits, pump};
 use futures::future::BoxFuture;
 use hstreamdb_proto::directives::Directive;
 use settings::Settings;
-use shared::{Deadlines, Shared};
+use shared::{ConsumerShared, Deadlines};
 use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -77,11 +77,11 @@ const MAX_WAIT: Duration = Duration::from_secs(10 * 365 * 86_400);
 pub struct Consumer(Arc<Handle>);
 
 struct Handle {
-    shared: Arc<Shared>,
+    shared: Arc<ConsumerShared>,
     credits: Arc<Credits>,
     /// Where the consumer's tasks run.
     runtime: tokio::runtime::Handle,
-    trouble: Arc<Trouble>,
+    outage_cause: Arc<OutageCause>,
 }
 
 impl Drop for Handle {
@@ -102,7 +102,7 @@ impl Closable for Handle {
     }
 
     fn handler_spawner(&self) -> Option<HandlerSpawner> {
-        run::is_called_by_handler_of(&self.shared).then_some(run::spawn_for_handler)
+        handler::is_called_by_handler_of(&self.shared).then_some(handler::spawn_for_handler)
     }
 }
 
@@ -129,7 +129,7 @@ impl Consumer {
     /// [`next_batch`](Self::next_batch) for a caller that passes the batch on later, and reports that.
     pub(crate) async fn next_unreported(&self) -> Result<Option<ReceivedBatch>> {
         let shared = &self.0.shared;
-        let late = || self.0.trouble.explain(shared.error(ErrorKind::Timeout, WAIT));
+        let late = || self.0.outage_cause.explain(shared.error(ErrorKind::Timeout, WAIT));
         CallLimit::keep(with_timers(&self.0.runtime, shared.pull()), late).await
     }
 
@@ -200,8 +200,8 @@ impl Consumer {
     pub async fn flush_acks(&self) -> Result<()> {
         let shared = &self.0.shared;
         let (wanted, nothing_to_do) = {
-            let book = shared.book();
-            (book.ledger.generation(), book.ledger.unsent() == 0)
+            let ack_state = shared.ack_state();
+            (ack_state.pending_acks.generation(), ack_state.pending_acks.unsent() == 0)
         };
         if nothing_to_do {
             return Ok(());
@@ -263,13 +263,13 @@ impl Consumer {
     pub fn stats(&self) -> ConsumerStats {
         let shared = &self.0.shared;
         let (batches, bytes) = shared.prefetch.buffered();
-        let book = shared.book();
+        let ack_state = shared.ack_state();
         ConsumerStats {
             buffered_batches: batches,
             buffered_bytes: bytes,
-            unsent_acks: book.ledger.unsent(),
-            unconfirmed_acks: book.ledger.unconfirmed(),
-            forgotten_acks: book.ledger.forgotten(),
+            unsent_acks: ack_state.pending_acks.unsent(),
+            unconfirmed_acks: ack_state.pending_acks.unconfirmed(),
+            forgotten_acks: ack_state.pending_acks.forgotten(),
             redelivered_records: shared.redelivered.load(Ordering::Relaxed),
             redelivered_acked_records: shared.redelivered_acked.load(Ordering::Relaxed),
             unreadable_batches: shared.unreadable.load(Ordering::Relaxed),
@@ -313,17 +313,17 @@ pub struct ConsumerStats {
     pub overdue_records: u64,
 }
 
-fn begin_stop(shared: &Shared, timeout: Duration) -> Deadlines {
+fn begin_stop(shared: &ConsumerShared, timeout: Duration) -> Deadlines {
     let deadlines = Deadlines::after(timeout.min(MAX_WAIT));
     shared.request_stop(deadlines);
     deadlines
 }
 
 /// Waits for the end of a stop that has begun.
-async fn stopped(shared: &Arc<Shared>, deadlines: Deadlines) -> Result<StopReport> {
-    if run::is_called_by_handler_of(shared) {
+async fn stopped(shared: &Arc<ConsumerShared>, deadlines: Deadlines) -> Result<StopReport> {
+    if handler::is_called_by_handler_of(shared) {
         return Ok(StopReport {
-            unsent_acks: shared.book().ledger.unsent(),
+            unsent_acks: shared.ack_state().pending_acks.unsent(),
             clean: false,
             unfinished_handlers: shared.handlers.working(),
         });
@@ -350,11 +350,11 @@ async fn start(
         None => name::generated(),
     };
     let metrics = cluster.shared_metrics();
-    let shared = Arc::new(Shared::new(subscription, name.clone(), settings, sink.clone(), metrics));
+    let shared = Arc::new(ConsumerShared::new(subscription, name.clone(), settings, sink.clone(), metrics));
     // From here on a dropped future stops what was started.
-    let runtime = cluster.home().runtime().clone();
-    let (credits, trouble) = (Arc::default(), cluster.trouble());
-    let handle = Arc::new(Handle { shared: Arc::clone(&shared), credits, runtime, trouble });
+    let runtime = cluster.background().runtime().clone();
+    let (credits, outage_cause) = (Arc::default(), cluster.outage_cause());
+    let handle = Arc::new(Handle { shared: Arc::clone(&shared), credits, runtime, outage_cause });
     let closable: Weak<Handle> = Arc::downgrade(&handle);
     cluster.register(closable)?;
     let control = shared.control.subscribe();
@@ -373,11 +373,11 @@ async fn start(
 
     let mut state = shared.state.subscribe();
     let settled = state.wait_for(|state| *state != ConsumerState::Connecting);
-    let patience = Instant::now() + cluster.request_timeout();
-    let end = cluster.end().filter(|end| *end < patience);
-    let is_settled = tokio::time::timeout_at(end.unwrap_or(patience), settled).await.is_ok();
+    let deadline = Instant::now() + cluster.request_timeout();
+    let end = cluster.end().filter(|end| *end < deadline);
+    let is_settled = tokio::time::timeout_at(end.unwrap_or(deadline), settled).await.is_ok();
     if !is_settled && end.is_some() {
-        return Err(handle.trouble.explain(shared.error(ErrorKind::Timeout, "start consumer")));
+        return Err(handle.outage_cause.explain(shared.error(ErrorKind::Timeout, "start consumer")));
     }
     // The error is there before the state says that it is over.
     let state = *shared.state.borrow();

@@ -1,7 +1,7 @@
 //! What the owner of a subscription is asked beside the session, over the same connection.
 
-use super::quiet::{Question, Quiet, sleep_until};
-use crate::cluster::{Cluster, Contact, NodeAddress, Patience, Word};
+use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
+use crate::cluster::{Cluster, NodeAddress, NodeClient, ProbeAction, SilencePolicy};
 use crate::error::{Error, ErrorKind, Result};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::{
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 /// What it said.
-pub(super) enum Answer {
+pub(super) enum ProbeResponse {
     /// The subscription and its committed checkpoints.
     Subscription(Box<Response<GetSubscriptionResponse>>),
     /// Whether the consumer is attached.
@@ -28,7 +28,7 @@ pub(super) enum Answer {
 #[derive(Clone)]
 pub(super) struct Owner {
     pub cluster: Cluster,
-    pub contact: Contact,
+    pub contact: NodeClient,
     pub address: NodeAddress,
     pub subscription: String,
     /// For one question.
@@ -39,32 +39,38 @@ pub(super) struct Owner {
 
 impl Owner {
     /// Asks. `name` is the consumer's.
-    pub fn ask(&self, question: Question, name: String) -> BoxFuture<'static, Result<Answer>> {
+    pub fn ask(&self, question: ProbeKind, name: String) -> BoxFuture<'static, Result<ProbeResponse>> {
         let (mut client, id) = (self.contact.client.clone(), self.subscription.clone());
         match question {
-            Question::Subscription => self.within("get subscription", async move {
+            ProbeKind::Subscription => self.within("get subscription", async move {
                 let answer = client.get_subscription(GetSubscriptionRequest { id }).await?;
-                Ok(Answer::Subscription(Box::new(answer)))
+                Ok(ProbeResponse::Subscription(Box::new(answer)))
             }),
-            Question::Attached => self.within("list consumers", async move {
+            ProbeKind::Attached => self.within("list consumers", async move {
                 let answer = client.list_consumers(ListConsumersRequest { subscription_id: id }).await?;
-                Ok(Answer::Attached(answer.get_ref().consumers.iter().any(|consumer| consumer.name == name)))
+                Ok(ProbeResponse::Attached(
+                    answer.get_ref().consumers.iter().any(|consumer| consumer.name == name),
+                ))
             }),
-            Question::Alive => self.within("echo", async move {
+            ProbeKind::Alive => self.within("echo", async move {
                 client.echo(EchoRequest { msg: String::new() }).await?;
-                Ok(Answer::Alive)
+                Ok(ProbeResponse::Alive)
             }),
         }
     }
 
     /// Asks during a session. A node that says that another one owns the subscription, and yet names itself as the place for
     /// its consumers, passes them on because we cannot reach the owner: nowhere would be better than here.
-    pub fn ask_in_session(&self, question: Question, name: String) -> BoxFuture<'static, Result<Answer>> {
+    pub fn ask_in_session(
+        &self,
+        question: ProbeKind,
+        name: String,
+    ) -> BoxFuture<'static, Result<ProbeResponse>> {
         let (asked, named, passes_on) = (self.ask(question, name), self.names_itself(), self.passes_on);
         Box::pin(async move {
             match asked.await {
                 Err(error) if error.kind() == ErrorKind::Routing && (passes_on || named.await) => {
-                    Ok(Answer::PassesOn)
+                    Ok(ProbeResponse::PassesOn)
                 }
                 answer => answer,
             }
@@ -84,34 +90,34 @@ impl Owner {
     }
 
     /// Resolves when nothing has been heard of the node for long, or something else failed on the way to it.
-    pub fn owes_a_word(&self) -> BoxFuture<'static, Word> {
+    pub fn next_probe_action(&self) -> BoxFuture<'static, ProbeAction> {
         let (cluster, address) = (self.cluster.clone(), self.address.clone());
         let line = self.contact.line.clone();
         Box::pin(async move { cluster.listen(&address, &line).await })
     }
 
     /// Resolves when the connection is found not to work any more. While nothing is heard it is asked once per interval.
-    pub fn falls_silent(&self, interval: Duration) -> BoxFuture<'static, Error> {
+    pub fn until_unresponsive(&self, interval: Duration) -> BoxFuture<'static, Error> {
         let owner = self.clone();
         Box::pin(async move {
-            let mut quiet = Quiet::new(interval, Instant::now());
+            let mut idle_probe = IdleProbe::new(interval, Instant::now());
             loop {
                 tokio::select! {
-                    () = sleep_until(quiet.due()) => {}
-                    word = owner.owes_a_word() => if let Word::Leave(error) = word {
+                    () = sleep_until(idle_probe.due()) => {}
+                    word = owner.next_probe_action() => if let ProbeAction::Leave(error) = word {
                         return error.with_operation("consume").with_resource(owner.subscription);
                     }
                 }
-                let answer = owner.ask(Question::Alive, String::new()).await;
+                let answer = owner.ask(ProbeKind::Alive, String::new()).await;
                 let now = Instant::now();
                 match answer {
                     Err(error) if error.kind() == ErrorKind::Timeout => {
-                        if quiet.unanswered(now) {
+                        if idle_probe.unanswered(now) {
                             return error;
                         }
                     }
                     Err(error) if error.is_transport() => return error,
-                    Ok(_) | Err(_) => quiet.answered(now),
+                    Ok(_) | Err(_) => idle_probe.answered(now),
                 }
             }
         })
@@ -120,13 +126,13 @@ impl Owner {
     fn within(
         &self,
         operation: &'static str,
-        call: impl Future<Output = Result<Answer, Status>> + Send + 'static,
-    ) -> BoxFuture<'static, Result<Answer>> {
+        call: impl Future<Output = Result<ProbeResponse, Status>> + Send + 'static,
+    ) -> BoxFuture<'static, Result<ProbeResponse>> {
         let (timeout, address, subscription) =
             (self.timeout, self.address.clone(), self.subscription.clone());
         let (cluster, contact) = (self.cluster.clone(), self.contact.clone());
         Box::pin(async move {
-            let answered = cluster.answered(&address, &contact, Patience::Session, call);
+            let answered = cluster.answered(&address, &contact, SilencePolicy::Session, call);
             let error = match tokio::time::timeout(timeout, answered).await {
                 Ok(Ok(Ok(answer))) => {
                     cluster.trust(&address);

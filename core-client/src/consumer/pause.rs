@@ -14,8 +14,8 @@ impl Consumer {
     /// Goes on after [`pause`](Self::pause).
     pub fn resume(&self) {
         self.0.shared.paused.store(false, Ordering::Release);
-        self.0.shared.prefetch.look_again();
-        self.0.shared.suspects.look_again();
+        self.0.shared.prefetch.wake_waiters();
+        self.0.shared.suspects.wake_waiters();
     }
 
     /// Whether it is paused.

@@ -4,7 +4,7 @@
 //! one: lanes with something in them are served in turn. A source reads from the wire only while its lane has room, so a
 //! slow application stops the HTTP/2 stream and, through it, the server.
 
-use super::backlog::{Backlog, Waiting};
+use super::backlog::{Backlog, QueuedBatch};
 use crate::error::{Error, Result};
 use crate::lock::Mutex;
 use crate::record::{ReceivedBatch, RecordId};
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 /// Bounded, cancel-safe queue of batches.
 #[derive(Debug)]
 pub(crate) struct Prefetch {
-    state: Mutex<State>,
+    state: Mutex<PrefetchState>,
     items: Notify,
     lanes: Vec<Notify>,
     max_lane_batches: usize,
@@ -23,8 +23,8 @@ pub(crate) struct Prefetch {
 }
 
 #[derive(Debug)]
-struct State {
-    queues: Vec<Lane>,
+struct PrefetchState {
+    queues: Vec<PrefetchQueue>,
     /// Lanes that are not empty, next one first.
     ready: VecDeque<usize>,
     /// Lanes that may still push.
@@ -39,7 +39,7 @@ struct State {
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct PrefetchQueue {
     backlog: Backlog,
     finished: bool,
     /// The source need not be woken while fewer batches would find room.
@@ -52,8 +52,8 @@ impl Prefetch {
     pub fn new(lanes: usize, max_batches: usize, max_bytes: usize, budget: Option<u64>) -> Self {
         let count = lanes.max(1);
         Prefetch {
-            state: Mutex::new(State {
-                queues: (0..lanes).map(|_| Lane::default()).collect(),
+            state: Mutex::new(PrefetchState {
+                queues: (0..lanes).map(|_| PrefetchQueue::default()).collect(),
                 ready: VecDeque::new(),
                 open: lanes,
                 error: None,
@@ -229,7 +229,7 @@ impl Prefetch {
         state.closed = true;
         state.ready.clear();
         for queue in &mut state.queues {
-            *queue = Lane { finished: true, ..Lane::default() };
+            *queue = PrefetchQueue { finished: true, ..PrefetchQueue::default() };
         }
         state.open = 0;
         drop(state);
@@ -238,7 +238,7 @@ impl Prefetch {
     }
 
     /// Takers look again: other shards may be free now.
-    pub fn look_again(&self) {
+    pub fn wake_waiters(&self) {
         self.items.notify_waiters();
     }
 
@@ -276,7 +276,7 @@ impl Prefetch {
         &self,
         free: impl Fn(u64) -> bool,
         reach: impl Fn() -> usize,
-    ) -> Result<Option<Waiting>> {
+    ) -> Result<Option<QueuedBatch>> {
         loop {
             let notified = self.items.notified();
             tokio::pin!(notified);
@@ -297,9 +297,9 @@ impl Prefetch {
     /// The next batch of a free shard, or the lock when there is none.
     fn take<'a>(
         &'a self,
-        mut state: MutexGuard<'a, State>,
+        mut state: MutexGuard<'a, PrefetchState>,
         free: &impl Fn(u64) -> bool,
-    ) -> Result<Waiting, MutexGuard<'a, State>> {
+    ) -> Result<QueuedBatch, MutexGuard<'a, PrefetchState>> {
         for turn in 0..state.ready.len() {
             let Some(&lane) = state.ready.get(turn) else { break };
             let Some(queue) = state.queues.get_mut(lane) else { break };
@@ -332,7 +332,7 @@ impl Prefetch {
         Err(state)
     }
 
-    fn try_next(&self, free: &impl Fn(u64) -> bool, reach: usize) -> Option<Result<Option<Waiting>>> {
+    fn try_next(&self, free: &impl Fn(u64) -> bool, reach: usize) -> Option<Result<Option<QueuedBatch>>> {
         let mut state = match self.take(self.state.lock(), free) {
             Ok(taken) => return Some(Ok(Some(taken))),
             Err(state) => state,

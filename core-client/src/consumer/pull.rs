@@ -3,9 +3,9 @@
 //! A suspect is held back until the server has counted its attempt. After a record in its last attempt, further batches wait until it is
 //! acknowledged: if the process ends meanwhile, that record is at fault.
 
-use super::quiet::sleep_until;
+use super::idle_probe::sleep_until;
 use super::reports::Receipt;
-use super::shared::Shared;
+use super::shared::ConsumerShared;
 use crate::error::Result;
 use crate::record::ReceivedBatch;
 use hstreamdb_proto::directives::Directive;
@@ -20,7 +20,7 @@ enum Step {
     Take,
 }
 
-impl Shared {
+impl ConsumerShared {
     /// The next batch for an application that pulls. The caller reports its start. Dropping the future loses nothing.
     pub(super) async fn pull(&self) -> Result<Option<ReceivedBatch>> {
         let suspects = &self.suspects;
@@ -61,7 +61,7 @@ impl Shared {
         }
         let mut held = self.suspects.held.lock();
         if let Some((batch, until)) = held.isolated.clone() {
-            if !self.book().ledger.has_all(batch.ids()) {
+            if !self.ack_state().pending_acks.has_all(batch.ids()) {
                 if Instant::now() < until {
                     return Step::Wait(Some(until), None);
                 }

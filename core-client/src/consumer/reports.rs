@@ -2,7 +2,7 @@
 //!
 //! Most records are acknowledged before the next report is due, and are never reported. `docs/protocol.md` has the exchange.
 
-use super::ledger::runs_of;
+use super::pending_acks::runs_of;
 use crate::lock::Mutex;
 use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::{self, Directive};

@@ -1,13 +1,13 @@
 //! What the handles of a consumer and its session task have in common.
 
-use super::backlog::Waiting;
+use super::backlog::QueuedBatch;
 use super::event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
-use super::handlers::Handlers;
+use super::handler_tracker::HandlerTracker;
 use super::identity::Identity;
-use super::ledger::{Ledger, LedgerFull};
+use super::pending_acks::{PendingAcks, PendingAcksFull};
 use super::prefetch::Prefetch;
+use super::redelivery::RedeliveryTracker;
 use super::reports::Reports;
-use super::seen::Seen;
 use super::settings::Settings;
 use super::suspects::Suspects;
 use crate::error::{Error, ErrorKind, Result};
@@ -24,7 +24,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// Ranges of acknowledgements held at most, about 10 MB.
-const MAX_LEDGER_RANGES: usize = 100_000;
+const MAX_PENDING_ACK_RANGES: usize = 100_000;
 
 /// Longest time for which a record in its last attempt and other records wait for each other.
 const MAX_ISOLATION: Duration = Duration::from_secs(20);
@@ -58,7 +58,7 @@ impl Deadlines {
 /// Longest part of the time for stopping that handlers do not get.
 const MAX_LEAVE_RESERVE: Duration = Duration::from_secs(5);
 
-pub(super) struct Shared {
+pub(super) struct ConsumerShared {
     pub subscription: Arc<str>,
     /// Tells this consumer from all others, whatever their names.
     pub instance: String,
@@ -74,7 +74,7 @@ pub(super) struct Shared {
     pub flushed: watch::Sender<u64>,
     /// Generation up to which acknowledgements go out without waiting for company.
     pub flush_wanted: AtomicU64,
-    pub handlers: Handlers,
+    pub handlers: HandlerTracker,
     /// The application takes no batches for now.
     pub paused: AtomicBool,
     pub metrics: Arc<Metrics>,
@@ -90,26 +90,26 @@ pub(super) struct Shared {
     /// What this consumer has added to the gauge of pending acknowledgements.
     pending_shown: Mutex<i64>,
     name: Mutex<String>,
-    book: Mutex<Book>,
+    ack_state: Mutex<AckState>,
     sink: Option<Arc<dyn ConsumerSink>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Book {
-    pub ledger: Ledger,
+pub(super) struct AckState {
+    pub pending_acks: PendingAcks,
     /// The subscription the ledger is for, as last seen.
     pub identity: Identity,
     /// Batches delivered before.
-    pub seen: Seen,
+    pub seen: RedeliveryTracker,
     /// Those of the present session.
-    pub session: Seen,
+    pub session: RedeliveryTracker,
     /// The subscription has been another one before.
     pub replaced: bool,
     /// No acknowledgement is taken any more.
     pub closed: bool,
 }
 
-impl fmt::Debug for Shared {
+impl fmt::Debug for ConsumerShared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Consumer")
             .field("subscription", &self.subscription)
@@ -119,7 +119,7 @@ impl fmt::Debug for Shared {
     }
 }
 
-impl Shared {
+impl ConsumerShared {
     pub fn new(
         subscription: String,
         name: String,
@@ -127,7 +127,7 @@ impl Shared {
         sink: Option<Arc<dyn ConsumerSink>>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Shared {
+        ConsumerShared {
             subscription: subscription.into(),
             instance: format!("{:032x}", rand::random::<u128>()),
             prefetch: Prefetch::new(1, settings.prefetch_batches, settings.prefetch_bytes, None),
@@ -140,7 +140,7 @@ impl Shared {
             report: watch::Sender::new(None),
             flushed: watch::Sender::new(0),
             flush_wanted: AtomicU64::new(0),
-            handlers: Handlers::default(),
+            handlers: HandlerTracker::default(),
             paused: AtomicBool::new(false),
             metrics,
             redelivered: AtomicU64::new(0),
@@ -152,11 +152,11 @@ impl Shared {
             ack_timeout_secs: AtomicU32::new(0),
             pending_shown: Mutex::new(0),
             name: Mutex::new(name),
-            book: Mutex::new(Book {
-                ledger: Ledger::new(MAX_LEDGER_RANGES),
+            ack_state: Mutex::new(AckState {
+                pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
                 identity: Identity::default(),
-                seen: Seen::default(),
-                session: Seen::default(),
+                seen: RedeliveryTracker::default(),
+                session: RedeliveryTracker::default(),
                 replaced: false,
                 closed: false,
             }),
@@ -164,9 +164,9 @@ impl Shared {
         }
     }
 
-    pub fn book(&self) -> MutexGuard<'_, Book> {
+    pub fn ack_state(&self) -> MutexGuard<'_, AckState> {
         // No code between two changes of the book can panic.
-        self.book.lock()
+        self.ack_state.lock()
     }
 
     pub fn name(&self) -> String {
@@ -190,14 +190,14 @@ impl Shared {
             }
             other => tracing::debug!(subscription = %self.subscription, event = ?other, "consumer"),
         }
-        self.tell_listener(&event);
+        self.notify_listener(&event);
         if let Some(sink) = &self.sink {
             sink.event(event);
         }
     }
 
     /// Tells the listener only: a sink learns of the end by its last call.
-    pub fn tell_listener(&self, event: &ConsumerEvent) {
+    pub fn notify_listener(&self, event: &ConsumerEvent) {
         // It is the user's code; the session goes on without it.
         if let Some(listener) = &self.settings.listener
             && catch_unwind(AssertUnwindSafe(|| listener.call(event))).is_err()
@@ -234,12 +234,12 @@ impl Shared {
     /// for the same one before it was moved, must not hide records of this one.
     pub fn note_identity(&self, seen: Identity) {
         let replaced = {
-            let mut book = self.book();
-            let replaced = book.identity.note(seen);
+            let mut ack_state = self.ack_state();
+            let replaced = ack_state.identity.note(seen);
             if replaced {
-                book.ledger.clear();
-                book.seen.clear();
-                book.replaced = true;
+                ack_state.pending_acks.clear();
+                ack_state.seen.clear();
+                ack_state.replaced = true;
             }
             replaced
         };
@@ -298,7 +298,7 @@ impl Shared {
         }
     }
 
-    fn is_overdue(&self, waiting: &Waiting) -> bool {
+    fn is_overdue(&self, waiting: &QueuedBatch) -> bool {
         let has_passed = |since: Instant| self.ack_timeout().is_some_and(|limit| since.elapsed() >= limit);
         let is_overdue =
             has_passed(waiting.since) && self.reports.timeout_began(waiting.since).is_some_and(has_passed);
@@ -323,12 +323,12 @@ impl Shared {
     pub fn revoke(&self, shard: u64) {
         self.reports.revoke(shard);
         self.note_overdue(self.prefetch.remove_shard(0, shard));
-        self.prefetch.look_again();
+        self.prefetch.wake_waiters();
     }
 
     /// Whether a batch that came again has been acknowledged since.
     pub fn is_done(&self, batch: &ReceivedBatch) -> bool {
-        batch.is_redelivered() && self.book().ledger.has_all(batch.ids())
+        batch.is_redelivered() && self.ack_state().pending_acks.has_all(batch.ids())
     }
 
     /// Puts acknowledgements into the ledger.
@@ -336,30 +336,30 @@ impl Shared {
         if ids.is_empty() {
             return Ok(());
         }
-        let mut book = self.book();
-        if book.closed {
-            drop(book);
+        let mut ack_state = self.ack_state();
+        if ack_state.closed {
+            drop(ack_state);
             return Err(closed_for_acks(&self.subscription));
         }
-        let before = book.ledger.unsent();
-        let result = if book.replaced {
+        let before = ack_state.pending_acks.unsent();
+        let result = if ack_state.replaced {
             // What was not delivered since is of the subscription that is gone.
             let of_this: Vec<RecordId> = ids
                 .iter()
-                .filter(|id| book.seen.covers(id.shard_id, id.batch_id, id.batch_index))
+                .filter(|id| ack_state.seen.covers(id.shard_id, id.batch_id, id.batch_index))
                 .copied()
                 .collect();
-            if of_this.is_empty() { Ok(()) } else { book.ledger.ack(&of_this) }
+            if of_this.is_empty() { Ok(()) } else { ack_state.pending_acks.ack(&of_this) }
         } else {
-            book.ledger.ack(ids)
+            ack_state.pending_acks.ack(ids)
         };
-        let after = book.ledger.unsent();
-        drop(book);
-        self.suspects.look_again();
+        let after = ack_state.pending_acks.unsent();
+        drop(ack_state);
+        self.suspects.wake_waiters();
         if before == 0 || after >= self.settings.ack_max_records {
             self.acks.notify_one();
         }
-        result.map_err(|LedgerFull| {
+        result.map_err(|PendingAcksFull| {
             self.error(ErrorKind::Overloaded, "ack")
                 .with_message("too many acknowledgements wait for a connection; ack again later")
         })
@@ -413,7 +413,7 @@ pub(super) fn closed_for_acks(subscription: &str) -> Error {
         .with_message("the consumer has stopped; the records will be delivered again to the next one")
 }
 
-impl DecodeWatch for Shared {
+impl DecodeWatch for ConsumerShared {
     fn unreadable(&self, ids: &[RecordId], error: &Error) {
         self.note_unreadable(ids, error);
     }
@@ -436,7 +436,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_waits_longer_than_the_ack_timeout_is_left_to_the_next_delivery() {
         let metrics = Arc::new(Metrics::new(None));
-        let shared = Shared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
+        let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
         shared.ack_timeout_secs.store(3, Ordering::Relaxed);
         for number in 1..=3 {
             shared.prefetch.push(0, batch(number));
@@ -454,7 +454,7 @@ mod tests {
     #[tokio::test]
     async fn a_paused_consumer_receives_no_further_ahead_for_its_handlers() {
         let metrics = Arc::new(Metrics::new(None));
-        let shared = Shared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
+        let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
         let usual = shared.prefetch.vacancies(0);
         shared.prefetch.push(0, batch(1));
         shared.paused.store(true, Ordering::Release);
@@ -468,14 +468,14 @@ mod tests {
     #[tokio::test]
     async fn a_paused_consumer_gives_out_nothing_until_it_goes_on_or_stops() {
         let metrics = Arc::new(Metrics::new(None));
-        let shared = Shared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
+        let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
         let mut waiting = Box::pin(shared.pull());
         assert!(waiting.as_mut().now_or_never().is_none());
         shared.paused.store(true, Ordering::Release);
         shared.prefetch.push(0, batch(1));
         assert!(waiting.as_mut().now_or_never().is_none());
         shared.paused.store(false, Ordering::Release);
-        shared.prefetch.look_again();
+        shared.prefetch.wake_waiters();
         assert_eq!(waiting.await.unwrap().unwrap().ids()[0].batch_id, 1);
         shared.paused.store(true, Ordering::Release);
         shared.prefetch.push(0, batch(2));

@@ -35,7 +35,7 @@ pub(super) struct Held {
 
 impl Suspects {
     /// Makes waiting calls look again, after an acknowledgement or the end of a pause.
-    pub fn look_again(&self) {
+    pub fn wake_waiters(&self) {
         if self.is_active.load(Ordering::SeqCst) {
             self.changed.notify_waiters();
         }

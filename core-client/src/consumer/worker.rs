@@ -1,15 +1,15 @@
 //! The task behind a consumer: attaches it, attaches it again after every loss, and ends it.
 
 use super::credit::Credit;
-use super::doubt::Doubt;
 use super::event::{ConsumerEvent, ConsumerState, StopReport};
+use super::idle_probe::{IdleProbe, ProbeKind};
+use super::incarnation_check::IncarnationCheck;
 use super::name;
-use super::owner::{Answer, Owner};
-use super::quiet::{Question, Quiet};
+use super::owner::{Owner, ProbeResponse};
 use super::session::{End, Incoming, Session, first_message, note_subscription};
 use super::settings::Settings;
-use super::shared::{Control, Shared};
-use crate::cluster::{Admitted, Cluster, NodeAddress, WithoutSession, unheard};
+use super::shared::{ConsumerShared, Control};
+use crate::cluster::{AdmissionKind, Cluster, NodeAddress, SessionOutageGuard, unresponsive_error};
 use crate::error::{Error, ErrorKind, Result};
 use futures::FutureExt as _;
 use hstreamdb_proto::metadata;
@@ -24,31 +24,31 @@ use tonic::metadata::MetadataValue;
 use tracing::Instrument as _;
 
 /// Messages between the session and the connection; acknowledgements wait in the ledger, not here.
-const REQUESTS_AHEAD: usize = 4;
+const MAX_QUEUED_REQUESTS: usize = 4;
 /// A name found taken this often in a row is given up for one with a suffix. Until then the taken one is
 /// probably our own previous session, which the server has not seen die yet.
-const NAME_TAKEN_LIMIT: u32 = 3;
+const MAX_NAME_CONFLICTS: u32 = 3;
 /// Most and least that HTTP/2 lets a server send ahead of what was read, in bytes.
 const WINDOW: std::ops::RangeInclusive<usize> = 65_535..=2 << 20;
 /// The least, and what each batch counts for, where the server knows no other limit on batches.
 const WINDOW_PER_BATCH: usize = 16 << 10;
 /// Longest pause before the owner is looked up again while the one that is named is known not to be it, or not to answer: the
 /// cluster is about to name another one.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const MAX_OWNER_LOOKUP_DELAY: Duration = Duration::from_secs(1);
 /// A node found not to own the subscription this often in a row, although it is named as the owner, is called all the same: it
 /// passes the call on.
-const MISLED_LIMIT: u32 = 3;
+const MAX_STALE_LOOKUPS: u32 = 3;
 /// Others that want to attach at the same node wait at most this long for the answer to the call.
-const ANSWERED_SOON: Duration = Duration::from_millis(100);
+const MAX_ATTACH_PERMIT_HOLD: Duration = Duration::from_millis(100);
 /// A session that lived this long, or delivered something, was a working one: pauses start small again.
-const WORKING_SESSION: Duration = Duration::from_secs(5);
+const HEALTHY_SESSION_AGE: Duration = Duration::from_secs(5);
 /// The server's class for a subscription that is going away, in an ABORTED status.
 const DELETING: &str = "SubscriptionIsDeleting";
 /// The class with which a lookup reports a cluster that has no node to offer, in a NOT_FOUND status.
 const NO_NODES: &str = "NodesNotFound";
 
 pub(super) struct Worker {
-    pub shared: Arc<Shared>,
+    pub shared: Arc<ConsumerShared>,
     pub cluster: Cluster,
     pub control: watch::Receiver<Control>,
     /// Name without a suffix.
@@ -62,7 +62,7 @@ pub(super) struct Worker {
     /// How often in a row it was not the owner.
     pub misled: u32,
     /// While it has no session, and had one or failed to get one.
-    pub without: Option<WithoutSession>,
+    pub without: Option<SessionOutageGuard>,
 }
 
 impl Worker {
@@ -85,16 +85,16 @@ impl Worker {
                 End::Lost(error) => error,
             };
             {
-                let mut book = self.shared.book();
-                book.ledger.session_lost();
-                book.session.clear();
+                let mut ack_state = self.shared.ack_state();
+                ack_state.pending_acks.session_lost();
+                ack_state.session.clear();
             }
             self.shared.reports.session_lost();
             if self.note_name(&error) || is_final(&error) {
                 self.shared.prefetch.fail(error);
                 return;
             }
-            if delivered || started.elapsed() >= WORKING_SESSION {
+            if delivered || started.elapsed() >= HEALTHY_SESSION_AGE {
                 pauses = policy.backoff(rand::random::<f64>);
                 (failures, failing_since) = (0, None);
             }
@@ -108,7 +108,7 @@ impl Worker {
             }
             let mut delay = pauses.next().unwrap_or(policy.max);
             if self.passed_over {
-                delay = delay.min(LOOK_AGAIN);
+                delay = delay.min(MAX_OWNER_LOOKUP_DELAY);
             }
             self.shared.reconnects.fetch_add(1, Ordering::Relaxed);
             self.cluster.metrics().consumer_reconnects.add(1);
@@ -132,7 +132,7 @@ impl Worker {
     /// reason to sit out a long pause. Many consumers wait for the same news, so each takes a moment by chance.
     async fn owner_changes(&self, moment: Duration) {
         match &self.owner {
-            Some(owner) if self.cluster.is_suspect(owner) => self.cluster.standing_changes(owner).await,
+            Some(owner) if self.cluster.is_suspect(owner) => self.cluster.status_changed(owner).await,
             _ => std::future::pending().await,
         }
         tokio::time::sleep(moment.mul_f64(rand::random())).await;
@@ -189,16 +189,21 @@ impl Worker {
         let named = self.cluster.owner_of_subscription(&shared.subscription).await?;
         self.owner = Some(named.clone());
         // A node that others reach and this client does not: any other one passes the call on.
-        let stand_in = self.cluster.stand_in(&named);
-        let passes_on = stand_in.is_some();
-        let node = stand_in.unwrap_or(named);
+        let forwarding_node = self.cluster.forwarding_node(&named);
+        let passes_on = forwarding_node.is_some();
+        let node = forwarding_node.unwrap_or(named);
         if !passes_on && self.cluster.is_newly_suspect(&node) && self.cluster.has_other(&node) {
             self.passed_over = true;
-            return Err(unheard(&node).with_operation("consume").with_resource(&*shared.subscription));
+            return Err(unresponsive_error(&node)
+                .with_operation("consume")
+                .with_resource(&*shared.subscription));
         }
         // Held until the call is answered, or is not soon: a thousand consumers must not attach in the same moment.
-        let _turn =
-            self.cluster.turn(&node, Admitted::Session).await.inspect_err(|_| self.passed_over = true)?;
+        let _turn = self
+            .cluster
+            .turn(&node, AdmissionKind::Session)
+            .await
+            .inspect_err(|_| self.passed_over = true)?;
         let able = self.cluster.likely_capabilities(&node);
         let window = window(&shared.settings, able.is_none_or(|able| able.batch_credit));
         let contact = self.cluster.dedicated_with_window(&node, u32::try_from(window).ok()).await?;
@@ -210,12 +215,14 @@ impl Worker {
             timeout: self.cluster.request_timeout(),
             passes_on,
         };
-        match owner.ask(Question::Subscription, shared.name()).await {
-            Ok(Answer::Subscription(answer)) => note_subscription(&shared, &answer),
+        match owner.ask(ProbeKind::Subscription, shared.name()).await {
+            Ok(ProbeResponse::Subscription(answer)) => note_subscription(&shared, &answer),
             // Attaching without having seen which subscription it is could acknowledge the wrong records.
             Err(error) if error.is_transport() => return Err(error),
             // It moves. Who is called now would pass the call on for as long as it lasts, one more node to depend on.
-            Err(error) if error.kind() == ErrorKind::Routing && !passes_on && self.misled < MISLED_LIMIT => {
+            Err(error)
+                if error.kind() == ErrorKind::Routing && !passes_on && self.misled < MAX_STALE_LOOKUPS =>
+            {
                 self.misled += 1;
                 self.passed_over = true;
                 return Err(error);
@@ -224,7 +231,7 @@ impl Worker {
             Ok(_) | Err(_) => {}
         }
         self.misled = 0;
-        let (requests, outgoing) = mpsc::channel(REQUESTS_AHEAD);
+        let (requests, outgoing) = mpsc::channel(MAX_QUEUED_REQUESTS);
         // The channel is empty, so there is room.
         let _ = requests.try_send(first_message(&shared));
         let mut client = contact.client;
@@ -236,7 +243,7 @@ impl Worker {
         if let Ok(instance) = shared.instance.parse() {
             request.metadata_mut().insert(metadata::CONSUMER_INSTANCE, instance);
         }
-        if let Some(incarnation) = shared.book().identity.incarnation {
+        if let Some(incarnation) = shared.ack_state().identity.incarnation {
             // Moved since we asked, it refuses us rather than take acknowledgements for what it was.
             request.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         }
@@ -244,14 +251,15 @@ impl Worker {
         request.metadata_mut().insert(metadata::BATCH_CREDIT, credit.allowed().into());
         let mut call = async move { client.streaming_fetch(request).await }.boxed();
         // Some servers answer only with the first batch.
-        if let Ok(answer) = tokio::time::timeout(ANSWERED_SOON, &mut call).await {
+        if let Ok(answer) = tokio::time::timeout(MAX_ATTACH_PERMIT_HOLD, &mut call).await {
             call = std::future::ready(answer).boxed();
         }
-        let quiet = Quiet::new(shared.settings.probe_interval, Instant::now());
+        let idle_probe = IdleProbe::new(shared.settings.probe_interval, Instant::now());
         // Before the first session nothing was delivered that could be acknowledged.
         let first = shared.reconnects.load(Ordering::Relaxed) == 0;
-        let guarded = shared.book().identity.incarnation.is_some();
-        let doubt = if first || guarded { Doubt::none() } else { Doubt::from(Instant::now()) };
+        let guarded = shared.ack_state().identity.incarnation.is_some();
+        let incarnation_check =
+            if first || guarded { IncarnationCheck::none() } else { IncarnationCheck::from(Instant::now()) };
         Ok(Session {
             shared,
             control: self.control.clone(),
@@ -264,9 +272,9 @@ impl Worker {
             takes_reports: false,
             reports_due: None,
             delivered: false,
-            quiet,
+            idle_probe,
             attached: None,
-            doubt,
+            incarnation_check,
             began: Instant::now(),
             credit,
             acked_at: None,
@@ -282,7 +290,7 @@ impl Worker {
             return false;
         }
         self.taken += 1;
-        if self.taken >= NAME_TAKEN_LIMIT {
+        if self.taken >= MAX_NAME_CONFLICTS {
             let never_attached = *self.shared.state.borrow() == ConsumerState::Connecting;
             if self.shared.settings.name_must_be_free && never_attached {
                 return true;
@@ -309,16 +317,18 @@ fn window(settings: &Settings, counts_batches: bool) -> usize {
 
 /// Resolves when there is no reason to look for a session: asked to stop with nothing left to tell the server,
 /// or out of time.
-async fn leave_now(shared: &Shared, mut control: watch::Receiver<Control>) -> End {
+async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control>) -> End {
     loop {
         let wanted = *control.borrow_and_update();
         if let Control::Stop(deadlines) = wanted {
             shared.set_state(ConsumerState::Stopping);
             let settled = shared.handlers.settled();
             let nothing_left = {
-                let mut book = shared.book();
-                let nothing_left = settled && book.ledger.unsent() == 0 && book.ledger.unconfirmed() == 0;
-                book.closed |= nothing_left;
+                let mut ack_state = shared.ack_state();
+                let nothing_left = settled
+                    && ack_state.pending_acks.unsent() == 0
+                    && ack_state.pending_acks.unconfirmed() == 0;
+                ack_state.closed |= nothing_left;
                 nothing_left
             };
             if nothing_left {
@@ -355,16 +365,16 @@ fn is_final(error: &Error) -> bool {
 
 /// Publishes the end of a consumer, however its task ends.
 struct Finish {
-    shared: Arc<Shared>,
+    shared: Arc<ConsumerShared>,
     clean: bool,
 }
 
 impl Drop for Finish {
     fn drop(&mut self) {
         let unsent_acks = {
-            let mut book = self.shared.book();
-            book.closed = true;
-            book.ledger.unsent() + book.ledger.unconfirmed()
+            let mut ack_state = self.shared.ack_state();
+            ack_state.closed = true;
+            ack_state.pending_acks.unsent() + ack_state.pending_acks.unconfirmed()
         };
         // After a failure what is buffered and the error are still to be had; after a stop this is closed already.
         if !self.shared.prefetch.is_ending() {
@@ -381,7 +391,7 @@ impl Drop for Finish {
         self.shared.set_state(ConsumerState::Closed);
         self.shared.report.send_replace(Some(report));
         let error = self.shared.prefetch.error();
-        self.shared.tell_listener(&ConsumerEvent::Closed { report, error });
+        self.shared.notify_listener(&ConsumerEvent::Closed { report, error });
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a user can do about an error, in a few words at the end of its text.
 
 use super::ErrorKind;
-use crate::options;
+use crate::spelling;
 use hstreamdb_proto::api::ErrorCode;
 
 /// `None` where the message says it all, or nothing can be done.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
 
 /// Characters of a resource in an error: a name of 255 with what stands around it.
-const LONGEST_RESOURCE: usize = 400;
+const MAX_RESOURCE_CHARS: usize = 400;
 
 /// Result of everything in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -72,7 +72,7 @@ impl Error {
     #[must_use]
     pub fn with_resource(mut self, resource: impl Into<String>) -> Self {
         let mut resource = resource.into();
-        if let Some((end, _)) = resource.char_indices().nth(LONGEST_RESOURCE) {
+        if let Some((end, _)) = resource.char_indices().nth(MAX_RESOURCE_CHARS) {
             resource.truncate(end);
             resource.push('…');
         }
@@ -96,7 +96,7 @@ impl Error {
 
     /// With what the server said as `change` puts it.
     #[must_use]
-    pub(crate) fn with_words(mut self, change: impl Fn(&str) -> String) -> Self {
+    pub(crate) fn map_message(mut self, change: impl Fn(&str) -> String) -> Self {
         let inner = self.inner_mut();
         inner.message = change(&inner.message);
         if let Some(Value::String(detail)) = &mut inner.extra {

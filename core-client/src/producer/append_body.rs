@@ -1,6 +1,6 @@
 //! An append as it goes over the wire, with the batch uncopied.
 
-use crate::cluster::OwnBody;
+use crate::cluster::ZeroCopyBody;
 use bytes::Bytes;
 use hstreamdb_proto::api::{AppendRequest, BatchedRecord};
 use prost::{
@@ -13,11 +13,11 @@ const RECORDS: u32 = 3;
 const PAYLOAD: u32 = 4;
 
 /// The message with the payload of its batch as its end.
-pub(super) fn append_body(request: AppendRequest) -> OwnBody {
+pub(super) fn append_body(request: AppendRequest) -> ZeroCopyBody {
     let AppendRequest { stream_name, shard_id, records } = request;
     let mut head = AppendRequest { stream_name, shard_id, records: None }.encode_to_vec();
     let Some(BatchedRecord { compression_type, publish_time, batch_size, payload }) = records else {
-        return OwnBody::new(&head, Bytes::new());
+        return ZeroCopyBody::new(&head, Bytes::new());
     };
     let mut batch =
         BatchedRecord { compression_type, publish_time, batch_size, payload: Bytes::new() }.encode_to_vec();
@@ -26,7 +26,7 @@ pub(super) fn append_body(request: AppendRequest) -> OwnBody {
     encode_key(RECORDS, WireType::LengthDelimited, &mut head);
     encode_varint((batch.len() + payload.len()) as u64, &mut head);
     head.extend_from_slice(&batch);
-    OwnBody::new(&head, payload)
+    ZeroCopyBody::new(&head, payload)
 }
 
 #[cfg(test)]

@@ -65,10 +65,10 @@ impl Batch {
     /// Tells everybody what became of the records and gives their room back. Not under a lock: it runs code of the
     /// application.
     pub fn resolve(mut self, result: Result<&[RecordId], &Error>) {
-        self.tell(result);
+        self.notify(result);
     }
 
-    fn tell(&mut self, result: Result<&[RecordId], &Error>) {
+    fn notify(&mut self, result: Result<&[RecordId], &Error>) {
         self.resolved = true;
         if let Err(error) = result {
             self.generation.fail(error);
@@ -78,7 +78,7 @@ impl Batch {
         self.permit.release();
         self.waiters.resolve(result);
         if let Some(observer) = &self.observer {
-            observer.tell(&BatchReport {
+            observer.notify(&BatchReport {
                 stream: observer.stream(),
                 shard_id: self.shard_id,
                 records: self.records,
@@ -98,7 +98,7 @@ impl Drop for Batch {
         if !self.resolved {
             let error = Error::new(ErrorKind::Closed, "append")
                 .with_message("the producer was closed before the record was sent");
-            self.tell(Err(&error));
+            self.notify(Err(&error));
         }
     }
 }
@@ -107,12 +107,12 @@ impl Drop for Batch {
 #[derive(Debug)]
 pub(super) struct Generation {
     alive: watch::Sender<()>,
-    fate: Arc<Fate>,
+    flush_outcome: Arc<FlushOutcome>,
 }
 
 /// What a flush has to tell of a generation.
 #[derive(Debug, Default)]
-struct Fate {
+struct FlushOutcome {
     /// The first one.
     error: OnceLock<Error>,
     /// Whether a flush has told it.
@@ -123,7 +123,7 @@ impl Generation {
     /// Notes that a record of it failed.
     pub fn fail(&self, error: &Error) {
         // A flush reports the first error only.
-        let _ = self.fate.error.set(error.clone());
+        let _ = self.flush_outcome.error.set(error.clone());
     }
 }
 
@@ -131,7 +131,7 @@ impl Generation {
 #[derive(Debug, Clone)]
 struct Watched {
     alive: watch::Receiver<()>,
-    fate: Arc<Fate>,
+    flush_outcome: Arc<FlushOutcome>,
 }
 
 impl Watched {
@@ -139,8 +139,8 @@ impl Watched {
         self.alive.has_changed().is_err()
     }
 
-    fn is_untold(&self) -> bool {
-        self.fate.error.get().is_some() && !self.fate.told.load(Ordering::Acquire)
+    fn is_unreported(&self) -> bool {
+        self.flush_outcome.error.get().is_some() && !self.flush_outcome.told.load(Ordering::Acquire)
     }
 }
 
@@ -159,9 +159,9 @@ impl Generations {
         if let Some(current) = &self.current {
             return current.clone();
         }
-        let new = Arc::new(Generation { alive: watch::Sender::new(()), fate: Arc::default() });
+        let new = Arc::new(Generation { alive: watch::Sender::new(()), flush_outcome: Arc::default() });
         self.tidy();
-        self.known.push(Watched { alive: new.alive.subscribe(), fate: new.fate.clone() });
+        self.known.push(Watched { alive: new.alive.subscribe(), flush_outcome: new.flush_outcome.clone() });
         self.current = Some(new.clone());
         new
     }
@@ -184,7 +184,8 @@ impl Generations {
     fn tidy(&mut self) {
         let mut has_failure = false;
         self.known.retain(|generation| {
-            !generation.is_over() || (generation.is_untold() && !std::mem::replace(&mut has_failure, true))
+            !generation.is_over()
+                || (generation.is_unreported() && !std::mem::replace(&mut has_failure, true))
         });
     }
 }
@@ -200,9 +201,9 @@ impl FlushWait {
             while generation.alive.changed().await.is_ok() {}
         }
         let mut first = None;
-        for Watched { fate, .. } in &self.0 {
-            if let Some(error) = fate.error.get() {
-                fate.told.store(true, Ordering::Release);
+        for Watched { flush_outcome, .. } in &self.0 {
+            if let Some(error) = flush_outcome.error.get() {
+                flush_outcome.told.store(true, Ordering::Release);
                 first = first.or_else(|| Some(error.clone()));
             }
         }

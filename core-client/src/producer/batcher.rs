@@ -31,7 +31,7 @@ use tokio::{
 
 /// What waits for one shard.
 #[derive(Debug)]
-struct Lane {
+struct ShardQueue {
     shard_id: u64,
     open: Option<Batch>,
     ready: VecDeque<Batch>,
@@ -45,7 +45,7 @@ struct Lane {
 
 /// A lane that got its first records and needs a pipeline.
 #[derive(Debug)]
-pub(super) struct NewLane {
+pub(super) struct NewShardQueue {
     pub shard_id: u64,
     pub wake: Arc<Notify>,
 }
@@ -69,11 +69,11 @@ pub(super) struct Intake {
     settings: Arc<ProducerSettings>,
     observer: Option<Observer>,
     shards: Fetched,
-    lanes: Vec<Lane>,
+    lanes: Vec<ShardQueue>,
     index: HashMap<u64, usize>,
     /// Lanes of shards that are gone, as long as their pipelines are not: a shard may come back, and has one pipeline then,
     /// too.
-    retired: HashMap<u64, Lane>,
+    retired: HashMap<u64, ShardQueue>,
     /// What is left of shards that are gone.
     gone: Generations,
     /// Whether appends wait for room, as far as pipelines have to know.
@@ -93,12 +93,12 @@ pub(super) enum InFlight {
 }
 
 /// How old an open batch gets at most while an append waits for room, which may all be held by that batch.
-const AGE_WHEN_FULL: Duration = Duration::from_millis(100);
+const MAX_AGE_WHEN_FULL: Duration = Duration::from_millis(100);
 
 /// So many open batches do not fit into the processor's cache.
-const MANY_LANES: usize = 256;
+const CACHE_PREFETCH_MIN_SHARDS: usize = 256;
 /// Records whose batches are fetched from memory together.
-const AHEAD: usize = 32;
+const CACHE_PREFETCH_RECORDS: usize = 32;
 
 impl Intake {
     pub fn new(settings: Arc<ProducerSettings>, observer: Option<Observer>, map: ShardMap) -> Self {
@@ -146,9 +146,9 @@ impl Intake {
         layout: RecordLayout,
         permit: &mut Permit,
         sender: oneshot::Sender<Result<RecordId>>,
-        started: &mut Vec<NewLane>,
+        started: &mut Vec<NewShardQueue>,
     ) -> Result<()> {
-        let lane = self.lane_of(view.key)?;
+        let lane = self.queue_of(view.key)?;
         let batch = self.place(lane, view, layout, permit, started)?;
         batch.waiters.push_one(sender);
         self.seal_if_full(lane);
@@ -164,16 +164,16 @@ impl Intake {
         offset: usize,
         mut permit: Permit,
         call: &Arc<Call>,
-        started: &mut Vec<NewLane>,
+        started: &mut Vec<NewShardQueue>,
     ) -> Vec<(usize, Error)> {
         let mut refused = Vec::new();
         let lanes = self.shards.map.indexes_for_keys(records.views().map(|view| view.key));
         // Made together: each has the processor wait until everything before it is written to memory.
         let mut handles = Vec::new();
         for (at, view) in records.views().enumerate() {
-            if at % AHEAD == 0 && self.lanes.len() >= MANY_LANES {
-                self.touch(lanes.iter().skip(at).take(AHEAD));
-                handles.resize_with(AHEAD.min(lanes.len() - at), || call.clone());
+            if at % CACHE_PREFETCH_RECORDS == 0 && self.lanes.len() >= CACHE_PREFETCH_MIN_SHARDS {
+                self.touch(lanes.iter().skip(at).take(CACHE_PREFETCH_RECORDS));
+                handles.resize_with(CACHE_PREFETCH_RECORDS.min(lanes.len() - at), || call.clone());
             }
             let position = offset + at;
             let found = lanes.get(at).copied().flatten();
@@ -203,14 +203,14 @@ impl Intake {
     pub fn shards_of(&self, records: &RecordBatch) -> BTreeMap<u64, usize> {
         let mut counts = BTreeMap::new();
         for view in records.views() {
-            if let Some(lane) = self.lane_of(view.key).ok().and_then(|lane| self.lanes.get(lane)) {
+            if let Some(lane) = self.queue_of(view.key).ok().and_then(|lane| self.lanes.get(lane)) {
                 *counts.entry(lane.shard_id).or_default() += 1;
             }
         }
         counts
     }
 
-    fn lane_of(&self, key: &str) -> Result<usize> {
+    fn queue_of(&self, key: &str) -> Result<usize> {
         self.shards.map.index_for_key(key).ok_or_else(|| no_shard(key))
     }
 
@@ -231,7 +231,7 @@ impl Intake {
         view: &RecordView<'_>,
         layout: RecordLayout,
         permit: &mut Permit,
-        started: &mut Vec<NewLane>,
+        started: &mut Vec<NewShardQueue>,
     ) -> Result<&mut Batch> {
         let unknown = || Error::new(ErrorKind::Internal, "append").with_message("the shard has no queue");
         let lane = self.lanes.get_mut(lane).ok_or_else(unknown)?;
@@ -244,7 +244,7 @@ impl Intake {
         }
         if !lane.served {
             lane.served = true;
-            started.push(NewLane { shard_id: lane.shard_id, wake: lane.wake.clone() });
+            started.push(NewShardQueue { shard_id: lane.shard_id, wake: lane.wake.clone() });
         }
         if lane.open.is_none() {
             // The pipeline learns when the batch will be old enough.
@@ -280,7 +280,7 @@ impl Intake {
     /// The next batch of a shard that is full, flushed or old enough, or has nothing to wait for.
     pub fn next(&mut self, shard_id: u64, in_flight: InFlight, now: Instant) -> Next {
         let age = match self.settings.batch_max_age {
-            Some(age) if self.is_room_wanted => Some(age.min(AGE_WHEN_FULL)),
+            Some(age) if self.is_room_wanted => Some(age.min(MAX_AGE_WHEN_FULL)),
             age => age,
         };
         // Without an age only answers are worth waiting for. With one, but without room for more records, the same holds.
@@ -289,7 +289,7 @@ impl Intake {
         let closed = self.closed;
         // A pipeline with something under way is not finished.
         let finished = if in_flight == InFlight::Nothing { Next::Finished } else { Next::Idle };
-        let Some(lane) = self.lane_mut(shard_id) else {
+        let Some(lane) = self.queue_mut(shard_id) else {
             if in_flight == InFlight::Nothing {
                 // If the shard comes back, it has another pipeline.
                 self.retired.remove(&shard_id);
@@ -325,7 +325,7 @@ impl Intake {
     /// Closes the open batch of a key's shard; what waits for everything accepted so far for that shard.
     pub fn flush_key(&mut self, key: &str) -> Result<FlushWait> {
         let mut wait = FlushWait::default();
-        let lane = self.lane_of(key)?;
+        let lane = self.queue_of(key)?;
         if let Some(lane) = self.lanes.get_mut(lane) {
             lane.flush(&mut wait);
         }
@@ -335,7 +335,7 @@ impl Intake {
     /// The same for a shard by its id.
     pub fn flush_shard(&mut self, shard_id: u64) -> Result<FlushWait> {
         let mut wait = FlushWait::default();
-        let lane = self.lane_mut(shard_id).ok_or_else(|| {
+        let lane = self.queue_mut(shard_id).ok_or_else(|| {
             Error::new(ErrorKind::Routing, "flush")
                 .with_resource(format!("shard {shard_id}"))
                 .with_message("the stream has no such shard")
@@ -358,7 +358,7 @@ impl Intake {
 
     /// All that waits for a shard, taken out: the caller resolves or drops it outside the lock.
     pub fn drain(&mut self, shard_id: u64) -> VecDeque<Batch> {
-        let Some(lane) = self.lane_mut(shard_id) else { return VecDeque::new() };
+        let Some(lane) = self.queue_mut(shard_id) else { return VecDeque::new() };
         lane.seal();
         std::mem::take(&mut lane.ready)
     }
@@ -376,7 +376,7 @@ impl Intake {
             .map
             .ranges()
             .iter()
-            .map(|range| old.remove(&range.id).unwrap_or_else(|| Lane::new(range.id)))
+            .map(|range| old.remove(&range.id).unwrap_or_else(|| ShardQueue::new(range.id)))
             .collect();
         self.index = self.lanes.iter().enumerate().map(|(at, lane)| (lane.shard_id, at)).collect();
         self.shards = shards;
@@ -394,7 +394,7 @@ impl Intake {
         left
     }
 
-    fn lane_mut(&mut self, shard_id: u64) -> Option<&mut Lane> {
+    fn queue_mut(&mut self, shard_id: u64) -> Option<&mut ShardQueue> {
         let at = *self.index.get(&shard_id)?;
         self.lanes.get_mut(at)
     }
@@ -425,9 +425,9 @@ pub(super) fn measure(settings: &ProducerSettings, view: &RecordView<'_>) -> Res
     Ok(layout)
 }
 
-impl Lane {
+impl ShardQueue {
     fn new(shard_id: u64) -> Self {
-        Lane {
+        ShardQueue {
             shard_id,
             open: None,
             ready: VecDeque::new(),
@@ -585,7 +585,7 @@ mod tests {
         assert!(matches!(intake.next(1, InFlight::Nothing, now), Next::Idle));
         intake.want_room(true);
         assert!(
-            matches!(intake.next(1, InFlight::Batches, now), Next::At(due) if due <= now + AGE_WHEN_FULL)
+            matches!(intake.next(1, InFlight::Batches, now), Next::At(due) if due <= now + MAX_AGE_WHEN_FULL)
         );
         assert!(matches!(intake.next(1, InFlight::Nothing, now), Next::Batch(_)));
     }

@@ -5,10 +5,10 @@ use super::{
     cluster_transport::ClusterTransport,
     observer::BatchReport,
     settings::{OnBatch, ProducerSettings},
-    shared::{Identity, Shared},
+    shared::{Identity, ProducerShared},
 };
 use crate::{
-    cluster::{AtHome, Closable, Cluster},
+    cluster::{BoundCall, Closable, Cluster},
     error::Result,
     options::OptionValue,
 };
@@ -147,14 +147,14 @@ impl ProducerBuilder {
         self.building().await
     }
 
-    fn building(self) -> AtHome<'static, Result<Producer>> {
+    fn building(self) -> BoundCall<'static, Result<Producer>> {
         let cluster = self.cluster.clone();
-        cluster.at_home(self.build_at_home())
+        cluster.on_client_runtime(self.build_inner())
     }
 
-    async fn build_at_home(self) -> Result<Producer> {
+    async fn build_inner(self) -> Result<Producer> {
         let (cluster, stream, settings) = self.into_parts()?;
-        let runtime = cluster.home().runtime().clone();
+        let runtime = cluster.background().runtime().clone();
         let request_timeout = settings.request_timeout.unwrap_or(cluster.settings().request_timeout);
         let transport =
             ClusterTransport { cluster: cluster.clone(), stream: stream.clone(), request_timeout };
@@ -162,7 +162,8 @@ impl ProducerBuilder {
         let stamps = cluster.capabilities(&node).await?.producer_sequence;
         let identity = Identity { producer_id: cluster.random_u128().max(1), stamps };
         let retry = cluster.settings().retry;
-        let shared = Shared::new(stream, identity, settings, retry, Arc::new(transport), map, runtime);
+        let shared =
+            ProducerShared::new(stream, identity, settings, retry, Arc::new(transport), map, runtime);
         let closable: Weak<dyn Closable> = Arc::downgrade(&(shared.clone() as Arc<dyn Closable>));
         cluster.register(closable)?;
         Ok(Producer::new(shared))

@@ -2,11 +2,14 @@
 
 use super::{
     append_body::append_body,
-    journey::Journey,
-    transport::{Answer, Stamp, Transport},
+    batch_progress::BatchProgress,
+    transport::{AppendAck, SequenceStamp, Transport},
 };
 use crate::{
-    cluster::{Admitted, Capabilities, Cluster, NodeAddress, Passage, Patience, Resource, SMALL, Target},
+    cluster::{
+        AdmissionKind, Capabilities, Cluster, CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, NodeAddress,
+        Resource, SilencePolicy, Target,
+    },
     error::{Error, ErrorKind, Result},
     metrics::Metrics,
     record::RecordId,
@@ -63,18 +66,18 @@ impl ClusterTransport {
     async fn append_once(
         &self,
         request: AppendRequest,
-        stamp: Option<Stamp>,
+        stamp: Option<SequenceStamp>,
         repeatable: bool,
-        journey: &Journey,
-    ) -> Result<Answer> {
+        batch_progress: &BatchProgress,
+    ) -> Result<AppendAck> {
         let shard = request.shard_id;
         let node = self.cluster.node_for_shard(shard).await?;
         tracing::Span::current().record("node", tracing::field::display(&node));
         let answer = match stamp.filter(|_| repeatable) {
-            Some(stamp) => self.append_cheaply(&node, request, stamp, journey).await,
+            Some(stamp) => self.append_maybe_coalesced(&node, request, stamp, batch_progress).await,
             None => {
-                let patience = if repeatable { Patience::Brief } else { Patience::Stays };
-                self.append_alone(&node, request, stamp, patience, journey).await
+                let policy = if repeatable { SilencePolicy::Brief } else { SilencePolicy::Stays };
+                self.append_alone(&node, request, stamp, policy, batch_progress).await
             }
         };
         let Err(error) = &answer else { return answer };
@@ -82,32 +85,36 @@ impl ClusterTransport {
             self.cluster.mark_suspect(&node, error);
         } else if error.kind() == ErrorKind::Unavailable {
             // It is there and cannot store: another one may.
-            self.cluster.pass_over(&node, &Resource::Shard(shard));
+            self.cluster.reroute(&node, &Resource::Shard(shard));
         }
         answer
     }
 
     /// Appends together with others where that saves a call.
-    async fn append_cheaply(
+    async fn append_maybe_coalesced(
         &self,
         node: &NodeAddress,
         request: AppendRequest,
-        stamp: Stamp,
-        journey: &Journey,
-    ) -> Result<Answer> {
-        let small = request.records.as_ref().is_some_and(|records| records.payload.len() <= SMALL);
+        stamp: SequenceStamp,
+        batch_progress: &BatchProgress,
+    ) -> Result<AppendAck> {
+        let small = request
+            .records
+            .as_ref()
+            .is_some_and(|records| records.payload.len() <= MAX_COALESCED_BATCH_BYTES);
         let mut place = None;
         if small && self.cluster.likely_capabilities(node).is_some_and(|node| node.append_batches) {
             let batch = || {
-                journey.sets_out();
+                batch_progress.mark_sent();
                 shard_batch(&request, stamp)
             };
             match self.cluster.coalesce(node, self.request_timeout, batch).await {
-                Passage::Alone(free) => place = free,
-                Passage::Together(outcome) => return Ok(self.answer_of(&request, &outcome?)),
+                CoalesceOutcome::Alone(free) => place = free,
+                CoalesceOutcome::Together(outcome) => return Ok(self.answer_of(&request, &outcome?)),
             }
         }
-        let answer = self.append_alone(node, request, Some(stamp), Patience::Brief, journey).await;
+        let answer =
+            self.append_alone(node, request, Some(stamp), SilencePolicy::Brief, batch_progress).await;
         drop(place);
         answer
     }
@@ -117,11 +124,11 @@ impl ClusterTransport {
         &self,
         node: &NodeAddress,
         request: AppendRequest,
-        stamp: Option<Stamp>,
-        patience: Patience,
-        journey: &Journey,
-    ) -> Result<Answer> {
-        let _turn = self.cluster.turn(node, Admitted::Append).await?;
+        stamp: Option<SequenceStamp>,
+        policy: SilencePolicy,
+        batch_progress: &BatchProgress,
+    ) -> Result<AppendAck> {
+        let _turn = self.cluster.turn(node, AdmissionKind::Append).await?;
         let contact = self.cluster.channel_with_deadline(node, self.request_timeout).await?;
         let mut client = contact.client.clone();
         // The body takes the place of the message.
@@ -132,9 +139,9 @@ impl ClusterTransport {
         if let Some(stamp) = stamp {
             put_stamp(&mut request, stamp)?;
         }
-        journey.sets_out();
+        batch_progress.mark_sent();
         let call = client.append(request);
-        let response = self.cluster.appended(node, &contact, patience, self.request_timeout, call).await?;
+        let response = self.cluster.appended(node, &contact, policy, self.request_timeout, call).await?;
         self.cluster.note_capabilities(node, response.metadata());
         let honours_stamps = Capabilities::from_metadata(response.metadata())
             .is_some_and(|capabilities| capabilities.producer_sequence);
@@ -143,10 +150,10 @@ impl ClusterTransport {
         }
         let ids =
             id_runs::expanded(response.into_inner().record_ids).into_iter().map(RecordId::from).collect();
-        Ok(Answer { ids, honours_stamps })
+        Ok(AppendAck { ids, honours_stamps })
     }
 
-    fn answer_of(&self, request: &AppendRequest, outcome: &AppendOutcome) -> Answer {
+    fn answer_of(&self, request: &AppendRequest, outcome: &AppendOutcome) -> AppendAck {
         if outcome.is_repeat {
             self.cluster.metrics().append_repeats.add(1);
         }
@@ -155,7 +162,7 @@ impl ClusterTransport {
         let sent = request.records.as_ref().map_or(0, |records| records.batch_size);
         let named = 0..outcome.records.min(sent.saturating_add(1));
         let ids = named.map(|batch_index| RecordId { shard_id, batch_id, batch_index }).collect();
-        Answer { ids, honours_stamps: true }
+        AppendAck { ids, honours_stamps: true }
     }
 }
 
@@ -163,11 +170,11 @@ impl Transport for ClusterTransport {
     fn append<'a>(
         &'a self,
         request: AppendRequest,
-        stamp: Option<Stamp>,
+        stamp: Option<SequenceStamp>,
         repeatable: bool,
-        journey: &'a Journey,
-    ) -> BoxFuture<'a, Result<Answer>> {
-        Box::pin(self.append_once(request, stamp, repeatable, journey))
+        batch_progress: &'a BatchProgress,
+    ) -> BoxFuture<'a, Result<AppendAck>> {
+        Box::pin(self.append_once(request, stamp, repeatable, batch_progress))
     }
 
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>> {
@@ -179,7 +186,7 @@ impl Transport for ClusterTransport {
     }
 }
 
-fn shard_batch(request: &AppendRequest, stamp: Stamp) -> ShardBatch {
+fn shard_batch(request: &AppendRequest, stamp: SequenceStamp) -> ShardBatch {
     ShardBatch {
         shard_id: request.shard_id,
         records: request.records.as_ref().map(|records| records.encode_to_vec().into()).unwrap_or_default(),
@@ -189,7 +196,7 @@ fn shard_batch(request: &AppendRequest, stamp: Stamp) -> ShardBatch {
     }
 }
 
-fn put_stamp(request: &mut Request<AppendRequest>, stamp: Stamp) -> Result<()> {
+fn put_stamp(request: &mut Request<AppendRequest>, stamp: SequenceStamp) -> Result<()> {
     let pairs = [
         (metadata::PRODUCER_ID, format!("{:032x}", stamp.producer)),
         (metadata::PRODUCER_EPOCH, stamp.epoch.to_string()),

@@ -1,9 +1,9 @@
 //! One batch on its way: tried until it is stored, refused, or out of time.
 
 use super::{
-    journey::Journey,
+    batch_progress::BatchProgress,
     lookup::{Fetched, ShardLookup},
-    transport::{Answer, Stamp, Transport},
+    transport::{AppendAck, SequenceStamp, Transport},
 };
 use crate::{
     error::{Error, ErrorKind},
@@ -27,7 +27,7 @@ use tokio::{
 };
 
 /// Longest pause before a batch is sent again that arrived before its predecessor.
-const GAP_PAUSE_MAX: Duration = Duration::from_millis(250);
+const MAX_GAP_DELAY: Duration = Duration::from_millis(250);
 /// The first of these delays.
 const MIN_GAP_DELAY: Duration = Duration::from_millis(4);
 
@@ -38,7 +38,7 @@ const BUSY: &str = "ResourceExhausted";
 #[derive(Debug)]
 pub(super) enum Delivered {
     /// It is stored.
-    Stored(Answer),
+    Stored(AppendAck),
     /// The server has forgotten the producer and stored nothing: the batch may go again under a new epoch.
     Forgotten(Error),
     /// The shard does not exist any more: the server said so, and the stream was asked.
@@ -58,7 +58,7 @@ pub(super) enum Gone {
 
 /// What one failed try means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum FailureClass {
     /// Nothing was stored; another try may succeed.
     NotStored,
     /// Nothing was stored; the batch before this one has to arrive first.
@@ -77,23 +77,23 @@ enum Verdict {
     Refused,
 }
 
-fn judge(error: &Error) -> Verdict {
+fn classify(error: &Error) -> FailureClass {
     match error.message() {
-        producer_error::SEQUENCE_GAP => return Verdict::Gap,
-        producer_error::EXPIRED => return Verdict::Forgotten,
-        producer_error::SEQUENCE_TOO_OLD => return Verdict::Lost,
-        producer_error::TABLE_FULL | BUSY => return Verdict::NotStored,
+        producer_error::SEQUENCE_GAP => return FailureClass::Gap,
+        producer_error::EXPIRED => return FailureClass::Forgotten,
+        producer_error::SEQUENCE_TOO_OLD => return FailureClass::Lost,
+        producer_error::TABLE_FULL | BUSY => return FailureClass::NotStored,
         _ => {}
     }
     if says_shard_is_missing(error) {
-        return Verdict::ShardMissing;
+        return FailureClass::ShardMissing;
     }
     match error.kind() {
-        ErrorKind::Internal => Verdict::Broken,
-        ErrorKind::Closed if error.may_have_been_applied() => Verdict::Lost,
-        _ if error.may_have_been_applied() => Verdict::Unclear,
-        _ if error.is_retryable() => Verdict::NotStored,
-        _ => Verdict::Refused,
+        ErrorKind::Internal => FailureClass::Broken,
+        ErrorKind::Closed if error.may_have_been_applied() => FailureClass::Lost,
+        _ if error.may_have_been_applied() => FailureClass::Unclear,
+        _ if error.is_retryable() => FailureClass::NotStored,
+        _ => FailureClass::Refused,
     }
 }
 
@@ -118,7 +118,7 @@ pub(super) struct Delivery {
     pub lookup: Arc<ShardLookup>,
     pub request: AppendRequest,
     /// Absent where the server does not honour stamps.
-    pub stamp: Option<Stamp>,
+    pub stamp: Option<SequenceStamp>,
     /// Without a stamp: try also what may have been stored.
     pub allow_duplicates: bool,
     pub retry: RetryPolicy,
@@ -130,7 +130,7 @@ pub(super) struct Delivery {
     /// When the batch was opened.
     pub since: Instant,
     /// The pipeline reads it when it abandons the batch.
-    pub journey: Arc<Journey>,
+    pub batch_progress: Arc<BatchProgress>,
     /// How many batches are settled.
     pub progress: watch::Receiver<u64>,
     /// How many are when all before this one are.
@@ -153,7 +153,7 @@ impl Delivery {
         let mut missing = 0u32;
         let mut broken = 0u32;
         let mut gaps = 0u32;
-        let mut gap_backoff = ExactBackoff::doubling(MIN_GAP_DELAY, GAP_PAUSE_MAX);
+        let mut gap_backoff = ExactBackoff::doubling(MIN_GAP_DELAY, MAX_GAP_DELAY);
         let mut pauses = self.retry.unlimited().backoff(rand::random::<f64>);
         loop {
             if Instant::now() >= self.deadline {
@@ -163,37 +163,38 @@ impl Delivery {
             if *tries > 1 {
                 self.transport.metrics().append_retries.add(1);
             }
-            let unclear_before = self.journey.is_unclear();
+            let unclear_before = self.batch_progress.is_unclear();
             let has_more = self.max_tries.is_none_or(|most| tries.saturating_sub(gaps) < most);
             let repeatable = has_more && (self.is_safe() || self.allow_duplicates);
             // Asked before it is sent: those before it may come through while the answer is on its way.
             let is_next = *self.progress.borrow() >= self.turn;
-            let attempt = self.transport.append(self.request.clone(), self.stamp, repeatable, &self.journey);
+            let attempt =
+                self.transport.append(self.request.clone(), self.stamp, repeatable, &self.batch_progress);
             let error = match timeout_at(self.deadline, attempt).await {
                 Ok(Ok(answer)) => return Delivered::Stored(answer),
                 Ok(Err(error)) => error,
                 Err(_) => return Delivered::Failed(self.out_of_time(*tries)),
             };
-            self.journey.failed(&error);
-            let verdict = match judge(&error) {
+            self.batch_progress.failed(&error);
+            let verdict = match classify(&error) {
                 // A producer whose first batch is still on its way is as unknown as a forgotten one.
-                Verdict::Forgotten if !is_next => Verdict::Gap,
+                FailureClass::Forgotten if !is_next => FailureClass::Gap,
                 verdict => verdict,
             };
             let unclear = match verdict {
-                Verdict::Broken => error.may_have_been_applied(),
-                verdict => matches!(verdict, Verdict::Unclear | Verdict::Lost),
+                FailureClass::Broken => error.may_have_been_applied(),
+                verdict => matches!(verdict, FailureClass::Unclear | FailureClass::Lost),
             };
             if !unclear && !unclear_before {
-                self.journey.came_to_nothing();
+                self.batch_progress.mark_not_stored();
             }
             let (so_far, since, error_kind) = (*tries, self.since, error.kind());
             let final_error = |error: Error| error.with_tries(so_far, since.elapsed());
             match verdict {
-                Verdict::Refused | Verdict::Lost => return Delivered::Failed(final_error(error)),
-                Verdict::Forgotten if unclear_before => return Delivered::Failed(final_error(error)),
-                Verdict::Forgotten => return Delivered::Forgotten(final_error(error)),
-                Verdict::Gap => {
+                FailureClass::Refused | FailureClass::Lost => return Delivered::Failed(final_error(error)),
+                FailureClass::Forgotten if unclear_before => return Delivered::Failed(final_error(error)),
+                FailureClass::Forgotten => return Delivered::Forgotten(final_error(error)),
+                FailureClass::Gap => {
                     // Resent as soon as the one before is through; the pause is for a server that restarted.
                     let pause = gap_backoff.next_delay();
                     gaps += 1;
@@ -209,9 +210,9 @@ impl Delivery {
                     }
                     continue;
                 }
-                Verdict::ShardMissing => {
+                FailureClass::ShardMissing => {
                     // The same words may come from a node that does not know the shard yet, so the stream is asked.
-                    if let Some(gone) = self.what_is_there_instead().await {
+                    if let Some(gone) = self.confirm_shard_gone().await {
                         return Delivered::ShardGone(final_error(error), gone);
                     }
                     missing += 1;
@@ -219,13 +220,13 @@ impl Delivery {
                         return Delivered::Failed(final_error(error));
                     }
                 }
-                Verdict::Broken => {
+                FailureClass::Broken => {
                     broken += 1;
                     if broken >= self.retry.max_attempts {
                         return Delivered::Failed(final_error(error));
                     }
                 }
-                Verdict::NotStored | Verdict::Unclear => {}
+                FailureClass::NotStored | FailureClass::Unclear => {}
             }
             if self.max_tries.is_some_and(|most| tries.saturating_sub(gaps) >= most) {
                 return Delivered::Failed(final_error(error));
@@ -236,7 +237,7 @@ impl Delivery {
             // The first lost connection says something about one node only: the next node is tried at once. A node without room
             // is left alone for a moment.
             let at_once = *tries == 1
-                && matches!(verdict, Verdict::NotStored | Verdict::Unclear)
+                && matches!(verdict, FailureClass::NotStored | FailureClass::Unclear)
                 && error_kind != ErrorKind::Overloaded;
             let pause = pauses.next().unwrap_or(self.retry.max);
             if !at_once {
@@ -252,7 +253,7 @@ impl Delivery {
     }
 
     /// What became of the shard, if it is certain that it is gone.
-    async fn what_is_there_instead(&self) -> Option<Gone> {
+    async fn confirm_shard_gone(&self) -> Option<Gone> {
         let fetched = timeout_at(self.deadline, self.lookup.after(Instant::now())).await.ok()?;
         match fetched {
             Ok(shards) if shards.map.has_shard(self.request.shard_id) => None,
@@ -268,9 +269,11 @@ impl Delivery {
             Some(end) if end == self.deadline => "the time that the caller set".to_owned(),
             _ => typed("delivery_timeout_ms"),
         };
-        let cause = match self.journey.last_failure() {
+        let cause = match self.batch_progress.last_failure() {
             Some(error) => format!("{limit} ran out; the last failure was {error}"),
-            None if !self.journey.is_unclear() => format!("{limit} ran out before the batch could be sent"),
+            None if !self.batch_progress.is_unclear() => {
+                format!("{limit} ran out before the batch could be sent")
+            }
             None => format!("{limit} ran out without an answer"),
         };
         let error = Error::new(ErrorKind::Timeout, "append").with_message(cause);
@@ -289,23 +292,23 @@ mod tests {
             |code, class: &str| status(code, &format!(r#"{{"error":0,"message":"{class}","extra":null}}"#));
         use tonic::Code;
         for (error, verdict) in [
-            (body(Code::Aborted, producer_error::SEQUENCE_GAP), Verdict::Gap),
-            (body(Code::FailedPrecondition, producer_error::EXPIRED), Verdict::Forgotten),
-            (body(Code::FailedPrecondition, producer_error::FENCED), Verdict::Refused),
-            (body(Code::FailedPrecondition, producer_error::SEQUENCE_TOO_OLD), Verdict::Lost),
-            (body(Code::ResourceExhausted, producer_error::TABLE_FULL), Verdict::NotStored),
-            (body(Code::ResourceExhausted, "ResourceExhausted"), Verdict::NotStored),
-            (status(Code::ResourceExhausted, "No space left on device"), Verdict::Refused),
-            (status(Code::Unavailable, "broken pipe"), Verdict::Unclear),
-            (status(Code::Unavailable, "log not found"), Verdict::ShardMissing),
-            (status(Code::DeadlineExceeded, ""), Verdict::Unclear),
-            (status(Code::Cancelled, ""), Verdict::Unclear),
-            (status(Code::Internal, "disk"), Verdict::Broken),
-            (status(Code::InvalidArgument, ""), Verdict::Refused),
-            (status(Code::Unauthenticated, ""), Verdict::Refused),
-            (Error::new(ErrorKind::Unavailable, "append"), Verdict::NotStored),
+            (body(Code::Aborted, producer_error::SEQUENCE_GAP), FailureClass::Gap),
+            (body(Code::FailedPrecondition, producer_error::EXPIRED), FailureClass::Forgotten),
+            (body(Code::FailedPrecondition, producer_error::FENCED), FailureClass::Refused),
+            (body(Code::FailedPrecondition, producer_error::SEQUENCE_TOO_OLD), FailureClass::Lost),
+            (body(Code::ResourceExhausted, producer_error::TABLE_FULL), FailureClass::NotStored),
+            (body(Code::ResourceExhausted, "ResourceExhausted"), FailureClass::NotStored),
+            (status(Code::ResourceExhausted, "No space left on device"), FailureClass::Refused),
+            (status(Code::Unavailable, "broken pipe"), FailureClass::Unclear),
+            (status(Code::Unavailable, "log not found"), FailureClass::ShardMissing),
+            (status(Code::DeadlineExceeded, ""), FailureClass::Unclear),
+            (status(Code::Cancelled, ""), FailureClass::Unclear),
+            (status(Code::Internal, "disk"), FailureClass::Broken),
+            (status(Code::InvalidArgument, ""), FailureClass::Refused),
+            (status(Code::Unauthenticated, ""), FailureClass::Refused),
+            (Error::new(ErrorKind::Unavailable, "append"), FailureClass::NotStored),
         ] {
-            assert_eq!(judge(&error), verdict, "{error}");
+            assert_eq!(classify(&error), verdict, "{error}");
         }
     }
 }

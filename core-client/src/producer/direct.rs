@@ -17,9 +17,9 @@ use tokio::{
 };
 
 /// Producers that are kept. One that is forgotten still sends what it accepted.
-const CAPACITY: usize = 64;
+const MAX_CACHED_PRODUCERS: usize = 64;
 /// How long a batch whose time is over may take to tell its outcome.
-const SETTLING: Duration = Duration::from_millis(100);
+const OUTCOME_GRACE: Duration = Duration::from_millis(100);
 
 /// How [`append_batch`](crate::bindings::append_batch) sends its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -95,10 +95,10 @@ impl AppendOptions {
 /// The producers behind `Client::append`. Owned by the client and its clones: they hold the cluster, so the cluster
 /// must not hold them.
 #[derive(Default)]
-pub(crate) struct DirectProducers(Mutex<Kept>);
+pub(crate) struct DirectProducers(Mutex<ProducerCache>);
 
 #[derive(Default)]
-struct Kept {
+struct ProducerCache {
     slots: HashMap<Target, Slot>,
     /// Whether they are of the time after the client has left its first runtime, and run in the other one.
     has_moved: bool,
@@ -114,7 +114,7 @@ struct Slot {
     last_use: u64,
 }
 
-impl Kept {
+impl ProducerCache {
     fn slot(&mut self, target: &Target) -> Arc<OnceCell<Producer>> {
         self.uses += 1;
         let last_use = self.uses;
@@ -122,7 +122,7 @@ impl Kept {
             slot.last_use = last_use;
             return slot.producer.clone();
         }
-        if self.slots.len() >= CAPACITY
+        if self.slots.len() >= MAX_CACHED_PRODUCERS
             && let Some(oldest) = self.oldest()
         {
             self.slots.remove(&oldest);
@@ -184,9 +184,9 @@ impl DirectProducers {
         let target = (stream.to_owned(), options);
         let slot = {
             let mut kept = self.0.lock();
-            if cluster.home().has_moved() && !kept.has_moved {
+            if cluster.background().has_moved() && !kept.has_moved {
                 // What they have accepted is still sent.
-                *kept = Kept { has_moved: true, ..Kept::default() };
+                *kept = ProducerCache { has_moved: true, ..ProducerCache::default() };
             }
             kept.slot(&target)
         };
@@ -214,7 +214,7 @@ impl fmt::Debug for DirectProducers {
 /// callers.
 async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>) -> Result<AppendOutcome> {
     let Some(end) = end else { return Ok(receipt.await) };
-    let outcome = timeout_at(end + SETTLING, receipt).await;
+    let outcome = timeout_at(end + OUTCOME_GRACE, receipt).await;
     outcome.map_err(|_| producer.still_sends("append").with_may_have_been_applied(true))
 }
 
@@ -269,14 +269,14 @@ mod tests {
 
     #[test]
     fn as_many_streams_are_kept_as_promised_and_the_latest_ones() {
-        let mut kept = Kept::default();
+        let mut kept = ProducerCache::default();
         let plain = |stream: String| (stream, AppendOptions::new());
         let packed = ("always".to_owned(), AppendOptions::new().compression(Compression::Gzip));
-        for stream in 0..CAPACITY + 10 {
+        for stream in 0..MAX_CACHED_PRODUCERS + 10 {
             kept.slot(&packed);
             kept.slot(&plain(stream.to_string()));
         }
-        assert_eq!(kept.slots.len(), CAPACITY);
+        assert_eq!(kept.slots.len(), MAX_CACHED_PRODUCERS);
         assert!(kept.slots.contains_key(&packed));
         assert!(!kept.slots.contains_key(&plain("always".into())), "another way to write to it");
         assert!(!kept.slots.contains_key(&plain("0".into())));

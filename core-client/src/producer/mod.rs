@@ -3,6 +3,7 @@
 mod append_body;
 mod background;
 mod batch;
+mod batch_progress;
 mod batcher;
 mod builder;
 mod cluster_transport;
@@ -10,9 +11,8 @@ mod delivery;
 mod deprecated;
 mod direct;
 mod flow;
-mod journey;
 mod lookup;
-mod nowhere;
+mod null_transport;
 mod observer;
 mod outcome;
 mod pipeline;
@@ -39,14 +39,14 @@ use crate::{
     cluster::with_timers,
     error::{Error, ErrorKind, Result},
     record::{Record, RecordBatch, RecordView, Records, codec::RecordLayout},
-    runtime::{CallLimit, Changes},
+    runtime::{CallLimit, SideEffects},
 };
 use batcher::Intake;
-use flow::{Permit, Turn};
+use flow::{Permit, QueueSlot};
 use futures::poll;
 use outcome::{Call, closed};
 use parking_lot::MutexGuard;
-use shared::Shared;
+use shared::ProducerShared;
 use std::{fmt, pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 use waiting_post::Part;
@@ -71,7 +71,7 @@ pub struct Pending {
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);
 
-struct Handle(Arc<Shared>);
+struct Handle(Arc<ProducerShared>);
 
 impl Drop for Handle {
     fn drop(&mut self) {
@@ -80,11 +80,11 @@ impl Drop for Handle {
 }
 
 impl Producer {
-    fn new(shared: Arc<Shared>) -> Self {
+    fn new(shared: Arc<ProducerShared>) -> Self {
         Producer(Arc::new(Handle(shared)))
     }
 
-    fn shared(&self) -> &Arc<Shared> {
+    fn shared(&self) -> &Arc<ProducerShared> {
         &self.0.0
     }
 
@@ -244,7 +244,7 @@ impl Producer {
     }
 
     /// Takes room as `when_full` says. The turn of an append that had to wait is held until the records are handed over.
-    async fn enter(&self, records: usize, bytes: usize) -> Result<(Option<Turn>, Permit)> {
+    async fn enter(&self, records: usize, bytes: usize) -> Result<(Option<QueueSlot>, Permit)> {
         let flow = &self.shared().flow;
         let entered = match self.shared().settings.when_full {
             WhenFull::Fail => flow.try_acquire(records, bytes).map(|permit| (None, permit)),
@@ -257,7 +257,7 @@ impl Producer {
         entered.map_err(|error| self.named(error))
     }
 
-    async fn wait_for_room(&self, records: usize, bytes: usize) -> Result<(Option<Turn>, Permit)> {
+    async fn wait_for_room(&self, records: usize, bytes: usize) -> Result<(Option<QueueSlot>, Permit)> {
         let mut acquired = pin!(self.shared().flow.acquire(records, bytes));
         if let Poll::Ready(entered) = poll!(acquired.as_mut()) {
             return entered;
@@ -267,11 +267,11 @@ impl Producer {
     }
 
     /// Lets no later append pass one that has room and waits for something else, unless they are not to wait.
-    fn keep(&self, turn: Option<Turn>) -> Option<Turn> {
+    fn keep(&self, turn: Option<QueueSlot>) -> Option<QueueSlot> {
         match self.shared().settings.when_full {
             WhenFull::Fail => None,
             WhenFull::Wait | WhenFull::WaitTimeout(_) => {
-                Some(turn.unwrap_or_else(|| self.shared().flow.go_ahead()))
+                Some(turn.unwrap_or_else(|| self.shared().flow.slot_at_front()))
             }
         }
     }
@@ -308,7 +308,7 @@ impl Producer {
         };
         pipeline::start(self.shared(), lanes);
         if pushed.is_ok() {
-            Changes::begin();
+            SideEffects::begin();
         }
         pushed.map(|()| receipt).map_err(|error| self.named(error))
     }
@@ -351,7 +351,7 @@ impl Producer {
         let refused = intake.push_many(&self.shared().stream, records, offset, permit, &call, &mut lanes);
         let telling = (records.count() == 0 || !refused.is_empty()).then(|| intake.telling());
         drop(intake);
-        Changes::begin();
+        SideEffects::begin();
         pipeline::start(self.shared(), lanes);
         if let Some(telling) = telling {
             let producer = self.shared().clone();
@@ -364,7 +364,7 @@ impl Producer {
                     producer.refresh_shards_later();
                 }
                 for (position, error) in refused {
-                    producer.tell_refused(call.tag(), position..position + 1, &error);
+                    producer.report_refused(call.tag(), position..position + 1, &error);
                     call.fail(position..position + 1, error);
                 }
                 drop(telling);

@@ -60,7 +60,7 @@ impl Observer {
     }
 
     /// A panic in it is the application's and must not take the shard's pipeline along.
-    pub fn tell(&self, report: &BatchReport<'_>) {
+    pub fn notify(&self, report: &BatchReport<'_>) {
         if catch_unwind(AssertUnwindSafe(|| (self.callback)(report))).is_err() {
             tracing::error!(stream = &*self.stream, "the callback given to on_batch panicked");
         }

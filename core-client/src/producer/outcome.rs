@@ -442,8 +442,8 @@ mod tests {
             waiters.push_many(&call, 0, || call.clone());
         }
         assert_eq!(waiters.end(), Some(now + Duration::from_secs(5)));
-        let patient = Call::new(1, 0, many_receipt(1).0);
-        waiters.push_many(&patient, 0, || patient.clone());
+        let with_min_timeout = Call::new(1, 0, many_receipt(1).0);
+        waiters.push_many(&with_min_timeout, 0, || with_min_timeout.clone());
         assert_eq!(waiters.end(), None);
     }
 

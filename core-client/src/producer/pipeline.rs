@@ -4,11 +4,11 @@
 use super::{
     background,
     batch::Batch,
-    batcher::{InFlight, NewLane, Next},
+    batch_progress::BatchProgress,
+    batcher::{InFlight, NewShardQueue, Next},
     delivery::{Delivered, Delivery},
-    journey::Journey,
-    shared::Shared,
-    transport::{Answer, Stamp, Transport},
+    shared::ProducerShared,
+    transport::{AppendAck, SequenceStamp, Transport},
 };
 use crate::error::{Error, ErrorKind};
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
@@ -30,28 +30,28 @@ use tracing::{Instrument as _, field::Empty};
 const MAX_RESTARTS: u32 = 3;
 
 /// A batch with its final bytes.
-struct Parcel {
+struct ReadyBatch {
     batch: Batch,
     encoded: BatchedRecord,
     restarts: u32,
 }
 
 /// A batch on its way, as the metrics show it; taken back on drop, however the flight ends.
-struct OnTheWay {
+struct InFlightGauge {
     transport: Arc<dyn Transport>,
     bytes: i64,
 }
 
-impl OnTheWay {
+impl InFlightGauge {
     fn new(transport: Arc<dyn Transport>, encoded: &BatchedRecord) -> Self {
         let bytes = i64::try_from(encoded.payload.len()).unwrap_or(i64::MAX);
         transport.metrics().append_inflight_batches.change(1);
         transport.metrics().append_inflight_bytes.change(bytes);
-        OnTheWay { transport, bytes }
+        InFlightGauge { transport, bytes }
     }
 }
 
-impl Drop for OnTheWay {
+impl Drop for InFlightGauge {
     fn drop(&mut self) {
         self.transport.metrics().append_inflight_batches.change(-1);
         self.transport.metrics().append_inflight_bytes.change(-self.bytes);
@@ -59,18 +59,18 @@ impl Drop for OnTheWay {
 }
 
 /// A parcel on its way.
-struct Flight {
+struct InFlightBatch {
     /// Counts launches; tells answers of abandoned tries apart.
     number: u64,
-    parcel: Parcel,
-    journey: Arc<Journey>,
+    ready_batch: ReadyBatch,
+    batch_progress: Arc<BatchProgress>,
     outcome: Option<Delivered>,
-    _on_the_way: OnTheWay,
+    _on_the_way: InFlightGauge,
 }
 
 /// Starts a pipeline for every lane. Never under the intake's lock: on a runtime that is going away the task is
 /// dropped at once, and takes the lock to tell everybody.
-pub(super) fn start(shared: &Arc<Shared>, lanes: Vec<NewLane>) {
+pub(super) fn start(shared: &Arc<ProducerShared>, lanes: Vec<NewShardQueue>) {
     for lane in lanes {
         let pipeline = Pipeline::new(shared.clone(), lane.shard_id, lane.wake);
         background::run(&shared.runtime, pipeline.run());
@@ -79,15 +79,15 @@ pub(super) fn start(shared: &Arc<Shared>, lanes: Vec<NewLane>) {
 
 /// Serves one shard until the producer ends.
 struct Pipeline {
-    shared: Arc<Shared>,
+    shared: Arc<ProducerShared>,
     shard_id: u64,
     wake: Arc<Notify>,
     epoch: u32,
     next_sequence: u64,
     launched: u64,
     /// To be sent before anything new.
-    again: VecDeque<Parcel>,
-    flights: VecDeque<Flight>,
+    again: VecDeque<ReadyBatch>,
+    flights: VecDeque<InFlightBatch>,
     tries: FuturesUnordered<BoxFuture<'static, (u64, Delivered)>>,
     progress: watch::Sender<u64>,
     stamps: Arc<AtomicBool>,
@@ -95,7 +95,7 @@ struct Pipeline {
 }
 
 impl Pipeline {
-    fn new(shared: Arc<Shared>, shard_id: u64, wake: Arc<Notify>) -> Self {
+    fn new(shared: Arc<ProducerShared>, shard_id: u64, wake: Arc<Notify>) -> Self {
         let stamps = Arc::new(AtomicBool::new(shared.stamps));
         Pipeline {
             epoch: shared.next_epoch(),
@@ -154,13 +154,13 @@ impl Pipeline {
     /// Sends as much as may be in flight. Says what to wait for when there is room left.
     fn launch_what_is_ready(&mut self) -> Next {
         // Behind a batch that failed nothing can be stored under this epoch.
-        let failed = |flight: &Flight| {
+        let failed = |flight: &InFlightBatch| {
             flight.outcome.as_ref().is_some_and(|outcome| !matches!(outcome, Delivered::Stored(_)))
         };
         let was_idle = self.flights.is_empty();
         while self.flights.len() < self.in_flight_limit() && !self.flights.iter().any(failed) {
-            if let Some(parcel) = self.again.pop_front() {
-                self.launch(parcel);
+            if let Some(ready_batch) = self.again.pop_front() {
+                self.launch(ready_batch);
                 continue;
             }
             let in_flight = match self.flights.is_empty() {
@@ -175,8 +175,8 @@ impl Pipeline {
             };
             match next {
                 Next::Batch(batch) => {
-                    if let Some(parcel) = self.pack(batch) {
-                        self.launch(parcel);
+                    if let Some(ready_batch) = self.pack(batch) {
+                        self.launch(ready_batch);
                     }
                 }
                 other => return other,
@@ -185,13 +185,13 @@ impl Pipeline {
         Next::Idle
     }
 
-    fn pack(&self, mut batch: Batch) -> Option<Parcel> {
+    fn pack(&self, mut batch: Batch) -> Option<ReadyBatch> {
         let settings = &self.shared.settings;
         let encoder = std::mem::take(&mut batch.encoder);
         match encoder.finish(settings.compression.to_wire(), settings.compression_level) {
             Ok(encoded) => {
                 batch.bytes = encoded.payload.len();
-                Some(Parcel { batch, encoded, restarts: 0 })
+                Some(ReadyBatch { batch, encoded, restarts: 0 })
             }
             Err(error) => {
                 self.fail(batch, error);
@@ -200,9 +200,9 @@ impl Pipeline {
         }
     }
 
-    fn launch(&mut self, parcel: Parcel) {
+    fn launch(&mut self, ready_batch: ReadyBatch) {
         let shared = &self.shared;
-        let stamp = self.stamps.load(Ordering::Acquire).then(|| Stamp {
+        let stamp = self.stamps.load(Ordering::Acquire).then(|| SequenceStamp {
             producer: shared.producer_id,
             epoch: self.epoch,
             sequence: self.next_sequence,
@@ -210,24 +210,24 @@ impl Pipeline {
         if stamp.is_some() {
             self.next_sequence += 1;
         }
-        let since = parcel.batch.opened;
-        let journey = Arc::new(Journey::new(&shared.last_failure));
+        let since = ready_batch.batch.opened;
+        let batch_progress = Arc::new(BatchProgress::new(&shared.last_failure));
         let delivery = Delivery {
             transport: shared.transport.clone(),
             lookup: shared.lookup.clone(),
             request: AppendRequest {
                 stream_name: shared.stream.clone(),
                 shard_id: self.shard_id,
-                records: Some(parcel.encoded.clone()),
+                records: Some(ready_batch.encoded.clone()),
             },
             stamp,
             allow_duplicates: shared.settings.allow_duplicates,
             retry: shared.retry,
             max_tries: shared.settings.retry_max_attempts,
-            deadline: far(since, shared.settings.delivery_timeout),
-            callers_end: parcel.batch.waiters.end(),
+            deadline: saturating_deadline(since, shared.settings.delivery_timeout),
+            callers_end: ready_batch.batch.waiters.end(),
             since,
-            journey: journey.clone(),
+            batch_progress: batch_progress.clone(),
             progress: self.progress.subscribe(),
             turn: *self.progress.borrow() + self.flights.len() as u64,
             honoured: self.stamps.clone(),
@@ -239,60 +239,69 @@ impl Pipeline {
             stream = %shared.stream,
             shard = self.shard_id,
             sequence = stamp.map(|stamp| stamp.sequence),
-            records = parcel.batch.records,
-            bytes = parcel.batch.bytes,
+            records = ready_batch.batch.records,
+            bytes = ready_batch.batch.bytes,
             node = Empty,
             tries = Empty,
         );
         let delivered = async move { (number, delivery.run().await) };
         self.tries.push(Box::pin(delivered.instrument(span)));
-        let on_the_way = OnTheWay::new(self.shared.transport.clone(), &parcel.encoded);
-        self.flights.push_back(Flight { number, parcel, journey, outcome: None, _on_the_way: on_the_way });
+        let on_the_way = InFlightGauge::new(self.shared.transport.clone(), &ready_batch.encoded);
+        self.flights.push_back(InFlightBatch {
+            number,
+            ready_batch,
+            batch_progress,
+            outcome: None,
+            _on_the_way: on_the_way,
+        });
     }
 
     /// Settles what has an outcome, oldest first: a later batch that is stored implies that those before it are,
     /// and a batch that failed decides about the later ones.
     fn settle(&mut self) {
         while let Some(outcome) = self.flights.front_mut().and_then(|flight| flight.outcome.take()) {
-            let Some(Flight { parcel, journey, .. }) = self.flights.pop_front() else { return };
+            let Some(InFlightBatch { ready_batch, batch_progress, .. }) = self.flights.pop_front() else {
+                return;
+            };
             self.progress.send_modify(|settled| *settled += 1);
             match outcome {
-                Delivered::Stored(answer) => self.stored(parcel, &answer),
+                Delivered::Stored(answer) => self.stored(ready_batch, &answer),
                 Delivered::Forgotten(error) => {
                     self.new_epoch();
-                    if parcel.restarts < MAX_RESTARTS {
-                        self.again.push_front(Parcel { restarts: parcel.restarts + 1, ..parcel });
+                    if ready_batch.restarts < MAX_RESTARTS {
+                        self.again
+                            .push_front(ReadyBatch { restarts: ready_batch.restarts + 1, ..ready_batch });
                     } else {
-                        self.fail(parcel.batch, error);
+                        self.fail(ready_batch.batch, error);
                     }
                 }
                 Delivered::Failed(error) => {
-                    let unclear = journey.is_unclear();
-                    self.fail(parcel.batch, if unclear { unknown(error) } else { certain(error) });
+                    let unclear = batch_progress.is_unclear();
+                    self.fail(ready_batch.batch, if unclear { unknown(error) } else { certain(error) });
                     self.abandon_or_keep(unclear);
                 }
                 Delivered::ShardGone(error, gone) => {
-                    let unclear = journey.is_unclear();
+                    let unclear = batch_progress.is_unclear();
                     let error = self.shared.shard_is_gone(self.shard_id, error, gone);
                     self.fail(
-                        parcel.batch,
+                        ready_batch.batch,
                         if unclear { unknown(error.clone()) } else { certain(error.clone()) },
                     );
                     self.abandon_or_keep(unclear);
-                    for parcel in std::mem::take(&mut self.again) {
-                        self.fail(parcel.batch, certain(error.clone()));
+                    for ready_batch in std::mem::take(&mut self.again) {
+                        self.fail(ready_batch.batch, certain(error.clone()));
                     }
                 }
             }
         }
     }
 
-    fn stored(&mut self, parcel: Parcel, answer: &Answer) {
+    fn stored(&mut self, ready_batch: ReadyBatch, answer: &AppendAck) {
         self.shared.last_failure.set(None);
-        let batch = parcel.batch;
-        let expected = parcel.encoded.batch_size as usize;
+        let batch = ready_batch.batch;
+        let expected = ready_batch.encoded.batch_size as usize;
         if answer.ids.len() == expected {
-            self.shared.count_stored(expected, parcel.encoded.payload.len());
+            self.shared.count_stored(expected, ready_batch.encoded.payload.len());
             self.shared.transport.metrics().append_duration.observe(batch.opened.elapsed());
             batch.resolve(Ok(&answer.ids));
         } else {
@@ -322,19 +331,19 @@ impl Pipeline {
         let mut keep = VecDeque::new();
         for flight in std::mem::take(&mut self.flights) {
             if let Some(Delivered::Stored(answer)) = &flight.outcome {
-                self.stored(flight.parcel, answer);
+                self.stored(flight.ready_batch, answer);
                 continue;
             }
             // A gap in the sequence keeps later batches out of the log, so while the oldest is certainly not
             // stored none of them is.
-            let possible = flight.journey.is_unclear() && (oldest_unclear || !stamped);
+            let possible = flight.batch_progress.is_unclear() && (oldest_unclear || !stamped);
             if possible {
                 let error = unknown(Error::new(ErrorKind::OutcomeUnknown, "append").with_message(
                     "an earlier batch of the shard was lost track of while this one was under way",
                 ));
-                self.fail(flight.parcel.batch, error);
+                self.fail(flight.ready_batch.batch, error);
             } else {
-                keep.push_back(flight.parcel);
+                keep.push_back(flight.ready_batch);
             }
         }
         keep.append(&mut self.again);
@@ -346,7 +355,8 @@ impl Pipeline {
     fn new_epoch(&mut self) {
         // Dropping the tries ends their calls.
         self.tries = FuturesUnordered::new();
-        let mut keep: VecDeque<Parcel> = self.flights.drain(..).map(|flight| flight.parcel).collect();
+        let mut keep: VecDeque<ReadyBatch> =
+            self.flights.drain(..).map(|flight| flight.ready_batch).collect();
         keep.append(&mut self.again);
         self.again = keep;
         self.epoch = self.shared.next_epoch();
@@ -366,17 +376,17 @@ impl Drop for Pipeline {
             return;
         }
         for flight in self.flights.drain(..) {
-            let batch = flight.parcel.batch;
+            let batch = flight.ready_batch.batch;
             match flight.outcome {
                 Some(Delivered::Stored(answer))
-                    if answer.ids.len() == flight.parcel.encoded.batch_size as usize =>
+                    if answer.ids.len() == flight.ready_batch.encoded.batch_size as usize =>
                 {
-                    self.shared.count_stored(answer.ids.len(), flight.parcel.encoded.payload.len());
+                    self.shared.count_stored(answer.ids.len(), flight.ready_batch.encoded.payload.len());
                     batch.resolve(Ok(&answer.ids));
                 }
                 _ => {
-                    let unclear = flight.journey.is_unclear();
-                    let cause = flight.journey.last_failure();
+                    let unclear = flight.batch_progress.is_unclear();
+                    let cause = flight.batch_progress.last_failure();
                     let error = given_up("the producer was closed before an answer came", cause.as_ref());
                     let error = if unclear { unknown(error) } else { error };
                     self.shared.count_unresolved(self.shard_id, batch.records, unclear, cause);
@@ -384,7 +394,7 @@ impl Drop for Pipeline {
                 }
             }
         }
-        let unsent = self.again.drain(..).map(|parcel| parcel.batch);
+        let unsent = self.again.drain(..).map(|ready_batch| ready_batch.batch);
         // The lock is released before anybody is told: completions may call the producer again.
         let queued = {
             let mut intake = self.shared.intake();
@@ -420,6 +430,6 @@ fn certain(error: Error) -> Error {
 }
 
 /// A deadline that stays inside what the clock can say.
-fn far(since: Instant, timeout: std::time::Duration) -> Instant {
+fn saturating_deadline(since: Instant, timeout: std::time::Duration) -> Instant {
     since.checked_add(timeout).unwrap_or_else(|| since + std::time::Duration::from_secs(86_400 * 365))
 }

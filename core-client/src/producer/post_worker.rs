@@ -33,7 +33,7 @@ impl PostWorker {
                             Some(part) => {
                                 let (error, telling) = (shared.named(closed()), shared.intake().telling());
                                 shared.refuse(vec![Refusal::new(part, &error)], &telling);
-                                post.ticket.tell(Err(error));
+                                post.ticket.notify(Err(error));
                             }
                         }
                     }

@@ -1,6 +1,6 @@
 //! What the caller of [`Producer::post`](super::Producer::post) gets.
 
-use super::{shared::Shared, waiting_post::Ticket};
+use super::{shared::ProducerShared, waiting_post::Ticket};
 use crate::error::Result;
 use std::{
     fmt,
@@ -16,7 +16,7 @@ pub struct Posted(State);
 #[derive(Clone)]
 enum State {
     Known(Result<()>),
-    Waits(Arc<Ticket>, Weak<Shared>),
+    Waits(Arc<Ticket>, Weak<ProducerShared>),
 }
 
 impl Posted {
@@ -24,7 +24,7 @@ impl Posted {
         Posted(State::Known(accepted))
     }
 
-    pub(super) fn waits(ticket: Arc<Ticket>, producer: Weak<Shared>) -> Self {
+    pub(super) fn waits(ticket: Arc<Ticket>, producer: Weak<ProducerShared>) -> Self {
         Posted(State::Waits(ticket, producer))
     }
 

@@ -36,7 +36,7 @@ pub struct UnresolvedShard {
 impl fmt::Display for CloseReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} records were given up", self.unresolved)?;
-        for (at, shard) in self.shards.iter().take(SHOWN).enumerate() {
+        for (at, shard) in self.shards.iter().take(MAX_LISTED_SHARDS).enumerate() {
             f.write_str(if at == 0 { " (" } else { "; " })?;
             write!(
                 f,
@@ -49,14 +49,16 @@ impl fmt::Display for CloseReport {
         }
         match self.shards.len() {
             0 => Ok(()),
-            count if count > SHOWN => write!(f, "; and {} more shards)", count - SHOWN),
+            count if count > MAX_LISTED_SHARDS => {
+                write!(f, "; and {} more shards)", count - MAX_LISTED_SHARDS)
+            }
             _ => f.write_str(")"),
         }
     }
 }
 
 /// Shards named in a message.
-const SHOWN: usize = 3;
+const MAX_LISTED_SHARDS: usize = 3;
 
 impl CloseReport {
     pub(super) fn new(acknowledged: u64, failed: u64, unresolved: &Unresolved) -> Self {

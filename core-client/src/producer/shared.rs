@@ -3,10 +3,10 @@
 use super::{
     background,
     batch::{Batch, Generation},
+    batch_progress::LastFailure,
     batcher::Intake,
     delivery::Gone,
     flow::FlowControl,
-    journey::LastFailure,
     lookup::ShardLookup,
     observer::{BatchPart, BatchReport},
     report::{CloseReport, Unresolved},
@@ -54,7 +54,7 @@ pub(super) struct Identity {
     pub stamps: bool,
 }
 
-pub(super) struct Shared {
+pub(super) struct ProducerShared {
     pub stream: String,
     pub producer_id: u128,
     /// Whether the cluster honoured stamps when the producer was built.
@@ -77,17 +77,17 @@ pub(super) struct Shared {
     epochs: AtomicU32,
     /// Whether the shards are being asked for because a key had none.
     refreshing: AtomicBool,
-    me: Weak<Shared>,
+    me: Weak<ProducerShared>,
 }
 
 /// How long a close waits, after its time is over, for the last receipts to be told.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const RECEIPT_GRACE: Duration = Duration::from_secs(1);
 
 /// How old the list of shards may be when a key has none: a stream without a place for it is asked about once in
 /// this time, however many records come.
-const FRESH_SHARDS: Duration = Duration::from_secs(1);
+const MAX_SHARD_MAP_AGE: Duration = Duration::from_secs(1);
 
-impl Shared {
+impl ProducerShared {
     /// What it takes to produce to `stream`, which has the shards of `map`.
     pub fn new(
         stream: String,
@@ -99,7 +99,7 @@ impl Shared {
         runtime: Handle,
     ) -> Arc<Self> {
         let settings = Arc::new(settings);
-        Arc::new_cyclic(|me| Shared {
+        Arc::new_cyclic(|me| ProducerShared {
             producer_id: identity.producer_id,
             stamps: identity.stamps,
             retry: settings.retry(retry),
@@ -131,12 +131,12 @@ impl Shared {
 
     /// Tells the observer of batches about records that get into none, so that each record of a call with a tag is told
     /// of exactly once.
-    pub fn tell_refused(&self, tag: u64, positions: Range<usize>, error: &Error) {
+    pub fn report_refused(&self, tag: u64, positions: Range<usize>, error: &Error) {
         if tag == 0 {
             return;
         }
         if let Some(observer) = self.settings.observer(&self.stream) {
-            observer.tell(&BatchReport {
+            observer.notify(&BatchReport {
                 stream: observer.stream(),
                 shard_id: 0,
                 records: positions.len(),
@@ -183,7 +183,7 @@ impl Shared {
             let positions = offset..offset + batch.len();
             if is_rest && !positions.is_empty() {
                 telling.fail(&error);
-                self.tell_refused(call.tag(), positions.clone(), &error);
+                self.report_refused(call.tag(), positions.clone(), &error);
             }
             call.fail(positions, error);
         }
@@ -216,7 +216,7 @@ impl Shared {
         if timeout(limit, sent.wait()).await.is_err() {
             self.abort.cancel();
             let told = self.intake().flush();
-            if timeout(LAST_WORDS, told.wait()).await.is_err() {
+            if timeout(RECEIPT_GRACE, told.wait()).await.is_err() {
                 tracing::warn!(stream = %self.stream, "completions did not return within a second after the close");
             }
         }
@@ -255,7 +255,7 @@ impl Shared {
     /// `NotFound` when the stream does not exist, whatever else kept the answer away.
     pub async fn refresh_shards(&self) -> Result<()> {
         let now = Instant::now();
-        let shards = self.lookup.after(now.checked_sub(FRESH_SHARDS).unwrap_or(now)).await?;
+        let shards = self.lookup.after(now.checked_sub(MAX_SHARD_MAP_AGE).unwrap_or(now)).await?;
         let left = self.intake().route_by(shards);
         let error = Error::new(ErrorKind::Routing, "append")
             .with_message("the shard does not exist any more, the stream has others now; append it again");
@@ -319,7 +319,7 @@ impl Shared {
     }
 }
 
-impl Closable for Shared {
+impl Closable for ProducerShared {
     fn close(&self, limit: Duration) -> BoxFuture<'static, Result<()>> {
         let me = self.me.upgrade();
         Box::pin(async move {

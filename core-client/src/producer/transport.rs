@@ -1,13 +1,13 @@
 //! What the pipeline needs from the cluster: one try of one append, and the shards of the stream.
 
-use super::journey::Journey;
+use super::batch_progress::BatchProgress;
 use crate::{error::Result, metrics::Metrics, record::RecordId, routing::ShardMap};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::AppendRequest;
 
 /// Identity and place of a batch among all batches of its producer on one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Stamp {
+pub(super) struct SequenceStamp {
     /// Random identity of the producer, never 0.
     pub producer: u128,
     /// A higher epoch fences all lower ones.
@@ -18,7 +18,7 @@ pub(super) struct Stamp {
 
 /// A batch is stored.
 #[derive(Debug, Clone)]
-pub(super) struct Answer {
+pub(super) struct AppendAck {
     /// One per record.
     pub ids: Vec<RecordId>,
     /// Whether the node that answered honours stamps.
@@ -33,10 +33,10 @@ pub(super) trait Transport: Send + Sync + 'static {
     fn append<'a>(
         &'a self,
         request: AppendRequest,
-        stamp: Option<Stamp>,
+        stamp: Option<SequenceStamp>,
         repeatable: bool,
-        journey: &'a Journey,
-    ) -> BoxFuture<'a, Result<Answer>>;
+        batch_progress: &'a BatchProgress,
+    ) -> BoxFuture<'a, Result<AppendAck>>;
 
     /// The shards the stream has now, fetched anew.
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>>;

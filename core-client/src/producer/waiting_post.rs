@@ -66,12 +66,12 @@ impl Ticket {
     pub fn hand_over(&self, number: u64) {
         self.has_begun.store(true, Ordering::Release);
         if number + 1 == self.numbers.end {
-            self.tell(Ok(()));
+            self.notify(Ok(()));
         }
     }
 
     /// Tells whether the records were accepted; the first word counts.
-    pub fn tell(&self, accepted: Result<()>) {
+    pub fn notify(&self, accepted: Result<()>) {
         let accepted = accepted.map_err(|error| error.with_may_have_been_applied(self.has_begun()));
         // An error means that it was told before.
         let _ = self.accepted.set(accepted);
@@ -79,7 +79,7 @@ impl Ticket {
 
     /// Refuses a part that was taken out of the queue.
     pub fn refuse(&self, part: Part, error: &Error) -> Refusal {
-        self.tell(Err(error.clone()));
+        self.notify(Err(error.clone()));
         Refusal { part, error: error.clone(), is_rest: self.has_begun() }
     }
 

@@ -7,7 +7,7 @@ mod temporary;
 use crate::{
     admin::{Row, TaskState, row_of},
     client::Client,
-    cluster::{AtHome, Closable, with_timers},
+    cluster::{BoundCall, Closable, with_timers},
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     reader::Reader,
@@ -26,9 +26,9 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// How long there may be no row before the server is asked whether the query still runs.
-const LOOK_AFTER: Duration = Duration::from_secs(5);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Rows that are given at once, unless the server has stored more of them together.
-const ROWS_AT_ONCE: usize = 1000;
+const MAX_ROWS_PER_BATCH: usize = 1000;
 
 impl Client {
     /// Runs a `SELECT` over streams and gives its rows as they come, until it is closed. It sees what is appended from now on, or with
@@ -136,18 +136,18 @@ impl PushQuery {
         started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))
     }
 
-    fn starting(client: &Client, statement: Statement) -> AtHome<'_, Result<Self>> {
-        client.cluster.at_home(Self::start_at_home(client, statement))
+    fn starting(client: &Client, statement: Statement) -> BoundCall<'_, Result<Self>> {
+        client.cluster.on_client_runtime(Self::start_inner(client, statement))
     }
 
-    async fn start_at_home(client: &Client, statement: Statement) -> Result<Self> {
+    async fn start_inner(client: &Client, statement: Statement) -> Result<Self> {
         let (remote, form) = Remote::create(&client.cluster, statement).await?;
         let attended = CancellationToken::new();
         let (results, watched) = match form {
             Form::Hidden(calls) => (calls.read()?, None),
             Form::Temporary(names) => {
                 let results = client.stream_reader(&names.stream).open().await?;
-                client.cluster.home().spawn(temporary::attend(
+                client.cluster.background().spawn(temporary::keep_attached(
                     client.clone(),
                     names.subscription,
                     attended.clone(),
@@ -186,12 +186,12 @@ impl PushQuery {
                 }
             }
         };
-        let Some(first) = with_timers(running.client.cluster.home().runtime(), next).await? else {
+        let Some(first) = with_timers(running.client.cluster.background().runtime(), next).await? else {
             return Ok(Vec::new());
         };
         let mut rows = first.len();
         let mut batches = vec![first];
-        while rows < ROWS_AT_ONCE
+        while rows < MAX_ROWS_PER_BATCH
             && batches.len() < max_batches
             && let Some(batch) = running.results.try_next_batch()
         {
@@ -209,8 +209,8 @@ impl PushQuery {
         self.closing().await
     }
 
-    fn closing(&self) -> AtHome<'_, Result<()>> {
-        self.0.client.cluster.at_home(self.0.end(REMOVAL_TIMEOUT))
+    fn closing(&self) -> BoundCall<'_, Result<()>> {
+        self.0.client.cluster.on_client_runtime(self.0.end(REMOVAL_TIMEOUT))
     }
 }
 
@@ -233,7 +233,7 @@ impl Running {
     async fn end_on_server(&self) -> Error {
         let Some(query) = &self.watched else { return std::future::pending().await };
         loop {
-            let due = *self.looked_at.lock() + LOOK_AFTER;
+            let due = *self.looked_at.lock() + IDLE_CHECK_INTERVAL;
             sleep_until(due).await;
             *self.looked_at.lock() = Instant::now();
             match self.client.get_query(query).await {

@@ -56,9 +56,10 @@ impl Remote {
         let closable: Weak<Cleanup> = Arc::downgrade(&remote.0);
         cluster.register(closable)?;
         let creator = cluster.clone();
-        let creation = cluster.home().spawn(async move { create(&creator, &statement, &mut form).await });
+        let creation =
+            cluster.background().spawn(async move { create(&creator, &statement, &mut form).await });
         let created = async { creation.await.unwrap_or_else(|_| Err(cluster.closed_error("query"))) };
-        let late = || cluster.trouble().explain(Error::new(ErrorKind::Timeout, "query"));
+        let late = || cluster.outage_cause().explain(Error::new(ErrorKind::Timeout, "query"));
         Ok((remote, CallLimit::keep(created, late).await?))
     }
 
@@ -77,7 +78,7 @@ impl Drop for Remote {
         }
         cleanup.is_dropped.store(true, Ordering::Relaxed);
         // The task keeps `cleanup` registered with the client.
-        self.0.cluster.home().spawn(async move { cleanup.close(REMOVAL_TIMEOUT).await });
+        self.0.cluster.background().spawn(async move { cleanup.close(REMOVAL_TIMEOUT).await });
     }
 }
 

@@ -60,7 +60,7 @@ impl Statement {
     /// An error that the server gave for [`filling`](Self::filling), with the place in the user's text.
     pub fn place(error: Error, stream: &str) -> Error {
         let before = opening(stream).len();
-        error.with_words(|words| moved_back(words, before))
+        error.map_message(|words| moved_back(words, before))
     }
 }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// How long the consumer may take to leave.
-const LEAVES_WITHIN: Duration = Duration::from_secs(1);
+const CONSUMER_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Names that nothing else has.
 #[derive(Debug, Clone)]
@@ -55,7 +55,7 @@ pub(super) async fn create_query(cluster: &Cluster, names: &Names, statement: &S
         api::CreateQueryRequest { sql: statement.filling(&names.stream), query_name: names.query.clone() };
     // Statements may hold secrets, so errors and spans do not repeat them.
     let created = unary!(cluster, create_query(request), Operation::repeatable("query"), None, names.query());
-    there(created.await).map_err(|error| Statement::place(error, &names.stream))
+    ignore_already_exists(created.await).map_err(|error| Statement::place(error, &names.stream))
 }
 
 /// Creates the subscription.
@@ -72,11 +72,13 @@ pub(super) async fn create_subscription(cluster: &Cluster, names: &Names) -> Res
         offset: SpecialOffset::Earliest as i32,
         creation_time: None,
     };
-    there(unary!(cluster, create_subscription(request), Operation::repeatable("query"), None).await)
+    ignore_already_exists(
+        unary!(cluster, create_subscription(request), Operation::repeatable("query"), None).await,
+    )
 }
 
 /// Keeps a consumer attached until it is cancelled. Some servers answer it only with the first record, so nothing waits for that.
-pub(super) async fn attend(client: Client, subscription: String, until: CancellationToken) {
+pub(super) async fn keep_attached(client: Client, subscription: String, until: CancellationToken) {
     let Some(started) = until.run_until_cancelled(client.consumer(&subscription).start()).await else {
         return;
     };
@@ -84,21 +86,21 @@ pub(super) async fn attend(client: Client, subscription: String, until: Cancella
         Ok(consumer) => {
             until.cancelled().await;
             // What it could not say is of no use any more.
-            let _ = consumer.stop(LEAVES_WITHIN).await;
+            let _ = consumer.stop(CONSUMER_STOP_TIMEOUT).await;
         }
         Err(error) => tracing::warn!(%error, "a push query has no consumer; the server may remove it"),
     }
 }
 
 /// An earlier try may have created it: the name is ours.
-fn there<T>(created: Result<T>) -> Result<()> {
+fn ignore_already_exists<T>(created: Result<T>) -> Result<()> {
     match created {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
 }
 
-fn gone(removed: Result<()>) -> Result<()> {
+fn ignore_not_found(removed: Result<()>) -> Result<()> {
     match removed {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -115,14 +117,16 @@ pub(super) async fn remove(cluster: &Cluster, names: &Names) -> Result<()> {
     let of_subscription = async {
         let request = api::DeleteSubscriptionRequest { subscription_id: subscription.clone(), force: true };
         let target = Target::Subscription(subscription);
-        gone(unary!(cluster, delete_subscription(request), operation, Some(subscription), target).await)
+        ignore_not_found(
+            unary!(cluster, delete_subscription(request), operation, Some(subscription), target).await,
+        )
     };
     let of_query = async {
         let request = api::TerminateQueryRequest { query_id: query.clone() };
         match unary!(cluster, terminate_query(request), operation, Some(query), names.query()).await {
             // It has ended already.
             Err(error) if error.kind() == ErrorKind::FailedPrecondition => Ok(()),
-            terminated => gone(terminated),
+            terminated => ignore_not_found(terminated),
         }
     };
     let (of_subscription, of_query) = futures::join!(of_subscription, of_query);
@@ -130,9 +134,9 @@ pub(super) async fn remove(cluster: &Cluster, names: &Names) -> Result<()> {
     of_subscription.and(of_query)?;
     let request =
         api::DeleteStreamRequest { stream_name: stream.clone(), ignore_non_exist: true, force: true };
-    gone(unary!(cluster, delete_stream(request), operation, Some(stream)).await)?;
+    ignore_not_found(unary!(cluster, delete_stream(request), operation, Some(stream)).await)?;
     let request = api::DeleteQueryRequest { id: query.clone() };
-    gone(unary!(cluster, delete_query(request), operation, Some(query), names.query()).await)
+    ignore_not_found(unary!(cluster, delete_query(request), operation, Some(query), names.query()).await)
 }
 
 #[cfg(test)]

@@ -16,12 +16,12 @@ pub(super) struct Bounds {
 
 /// What has to be known before both ends stand still.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct UnresolvedBounds {
     pub from: Offset,
     pub until: Option<Offset>,
 }
 
-impl Wanted {
+impl UnresolvedBounds {
     /// Whether "now" occurs, so that the tail is needed. A time as the end may lie in the future.
     pub fn needs_tail(&self) -> bool {
         self.from == Offset::Latest || matches!(self.until, Some(Offset::Latest | Offset::Timestamp(_)))
@@ -138,20 +138,20 @@ mod tests {
 
     #[test]
     fn now_and_the_end_in_time_are_fixed_when_the_reader_is_opened() {
-        let wanted = Wanted { from: Offset::Latest, until: Some(Offset::Latest) };
+        let wanted = UnresolvedBounds { from: Offset::Latest, until: Some(Offset::Latest) };
         assert!(wanted.needs_tail());
         let bounds = wanted.freeze(TAIL, END);
         let next = RecordId { shard_id: 1, batch_id: 11, batch_index: 0 };
         assert_eq!((bounds.from, bounds.until), (Start::Next(next), Some(Offset::Record(TAIL))));
         assert!(bounds.frozen);
 
-        let wanted = Wanted { from: Offset::Timestamp(3), until: Some(Offset::Timestamp(5)) };
+        let wanted = UnresolvedBounds { from: Offset::Timestamp(3), until: Some(Offset::Timestamp(5)) };
         assert!(wanted.needs_tail());
         let bounds = wanted.freeze(TAIL, END);
         assert_eq!((bounds.from, bounds.until), (Start::Time(3), Some(Offset::Record(END))));
         assert!(bounds.frozen);
 
-        let open = Wanted { from: Offset::Earliest, until: None };
+        let open = UnresolvedBounds { from: Offset::Earliest, until: None };
         assert!(!open.needs_tail());
         assert_eq!(open.as_they_are(), Bounds { from: Start::Earliest, until: None, frozen: false });
     }
@@ -169,13 +169,14 @@ mod tests {
         let record = |batch_index| RecordId { batch_index, ..TAIL };
         let named = |first, last| {
             let until = Some(Offset::Record(record(last)));
-            Wanted { from: Offset::Record(record(first)), until }.as_they_are()
+            UnresolvedBounds { from: Offset::Record(record(first)), until }.as_they_are()
         };
         assert_eq!(named(2, 2).last(), Some(record(2)));
         assert!(named(2, 2).check(1).is_ok());
         let error = named(3, 2).check(1).unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::ShardReaderConflictOffset as i32));
-        let now = Wanted { from: Offset::Record(record(7)), until: Some(Offset::Latest) }.freeze(TAIL, END);
+        let now = UnresolvedBounds { from: Offset::Record(record(7)), until: Some(Offset::Latest) }
+            .freeze(TAIL, END);
         assert_eq!(now.last(), None);
         assert!(now.check(1).is_ok());
     }

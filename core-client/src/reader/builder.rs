@@ -3,14 +3,14 @@
 use super::connections::Connections;
 use super::gap::Gaps;
 use super::key::KeySource;
+use super::multiplex::MULTIPLEX_MIN_SHARDS;
 use super::opening;
 use super::position::{ReadFrom, StreamPosition};
 use super::progress::Progress;
 use super::shard::ShardSource;
-use super::sharing::MANY_SHARDS;
 use super::{Reader, bound::Bounds, source};
 use crate::client::Client;
-use crate::cluster::AtHome;
+use crate::cluster::BoundCall;
 use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::{OptionScope, OptionValue, Setting};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How many shards are asked about at a time.
-const LOOKUPS_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_LOOKUPS: usize = 8;
 /// Defaults of the options of these names.
 pub(super) const PREFETCH_BATCHES: usize = 100;
 pub(super) const PREFETCH_BYTES: usize = 16 << 20;
@@ -182,12 +182,12 @@ impl ReaderBuilder {
         self.opening().await
     }
 
-    fn opening(self) -> AtHome<'static, Result<Reader>> {
+    fn opening(self) -> BoundCall<'static, Result<Reader>> {
         let cluster = self.client.cluster.clone();
-        cluster.at_home(self.open_at_home())
+        cluster.on_client_runtime(self.open_inner())
     }
 
-    async fn open_at_home(self) -> Result<Reader> {
+    async fn open_inner(self) -> Result<Reader> {
         for offset in [self.from.offset(), self.until].into_iter().flatten() {
             offset.check()?;
         }
@@ -224,7 +224,7 @@ impl ReaderBuilder {
                         let builder = &self;
                         async move { Ok::<_, Error>((shard, builder.bounds(shard, builder.until).await?)) }
                     })
-                    .buffered(LOOKUPS_AT_ONCE)
+                    .buffered(MAX_CONCURRENT_LOOKUPS)
                     .try_collect()
                     .await?;
                 let resource = format!("stream {:?}", self.stream);
@@ -294,7 +294,7 @@ impl ReaderBuilder {
         let connections = self.connections(&gaps);
         let mut position = StreamPosition::new();
         let mut tasks = Vec::with_capacity(shards.len());
-        let is_one_of_many = shards.len() >= MANY_SHARDS;
+        let is_one_of_many = shards.len() >= MULTIPLEX_MIN_SHARDS;
         for (lane, (shard, bounds)) in shards.into_iter().enumerate() {
             position.begin(shard, bounds.from);
             let source = ShardSource {
@@ -311,7 +311,7 @@ impl ReaderBuilder {
             };
             tasks.push(
                 cluster
-                    .home()
+                    .background()
                     .spawn(source::run(source, cluster.clone(), Arc::clone(&queue), lane))
                     .abort_handle(),
             );
@@ -345,7 +345,7 @@ impl ReaderBuilder {
         };
         let cluster = self.client.cluster;
         let reading = source::run(source, cluster.clone(), Arc::clone(&queue), 0);
-        let task = cluster.home().spawn(reading).abort_handle();
+        let task = cluster.background().spawn(reading).abort_handle();
         Reader::new(&cluster, resource, queue, gaps, position, vec![task], self.timeout)
     }
 }

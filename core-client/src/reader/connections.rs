@@ -1,9 +1,9 @@
 //! The connections of one reader, and noticing that one of them died without a word.
 
 use super::gap::Gaps;
-use super::gathering::Gathering;
+use super::pending_reads::PendingReads;
 use super::source::Step;
-use crate::cluster::{Cluster, Contact, NodeAddress, Patience, Resource};
+use crate::cluster::{Cluster, NodeAddress, NodeClient, Resource, SilencePolicy};
 use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex as SyncMutex;
@@ -18,10 +18,10 @@ use tokio::time::Instant;
 
 /// A connection with so many holders takes no more reads; a source that reads in a call of its own holds it twice. Each such read is a
 /// stream of HTTP/2 for as long as it lasts. Servers allow some thousands of them on a connection, and the next one would wait for ever.
-const HOLDERS: usize = 2000;
+const MAX_CONNECTION_HOLDERS: usize = 2000;
 
 /// Pause before a connection is looked at again on which silence says nothing now.
-const UNREAD_PAUSE: Duration = Duration::from_secs(1);
+const UNREAD_RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A call whose connection was alive for this long has worked, even if no record came.
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 pub(super) struct Connections {
     cluster: Cluster,
     probe_interval: Duration,
-    lines: Mutex<HashMap<NodeAddress, Vec<Arc<Line>>>>,
+    lines: Mutex<HashMap<NodeAddress, Vec<Arc<ReadConnection>>>>,
     pub gaps: Arc<Gaps>,
     reads_shards: AtomicBool,
 }
@@ -48,23 +48,23 @@ impl Connections {
     }
 
     /// A line to the node the shard's load is put on, which the current span names from here on.
-    pub async fn for_shard(&self, shard: u64) -> Result<Arc<Line>> {
+    pub async fn for_shard(&self, shard: u64) -> Result<Arc<ReadConnection>> {
         let node = self.cluster.node_for_shard(shard).await?;
         tracing::Span::current().record("node", tracing::field::display(&node));
         // Held while connecting, so that all sources wait for the same connection.
         let mut lines = self.lines.lock().await;
         let known = lines.entry(node.clone()).or_default();
-        if let Some(line) = known.iter().find(|line| Arc::strong_count(line) < HOLDERS) {
+        if let Some(line) = known.iter().find(|line| Arc::strong_count(line) < MAX_CONNECTION_HOLDERS) {
             return Ok(line.clone());
         }
         let contact = self.cluster.dedicated(&node).await?;
-        let line = Arc::new(Line::new(node, contact, self.cluster.clone(), self.probe_interval));
+        let line = Arc::new(ReadConnection::new(node, contact, self.cluster.clone(), self.probe_interval));
         known.push(line.clone());
         Ok(line)
     }
 
     /// Ends a failed call: the next one looks for a node afresh.
-    pub async fn lost(&self, shard: u64, line: &Arc<Line>, error: Error) -> Step {
+    pub async fn lost(&self, shard: u64, line: &Arc<ReadConnection>, error: Error) -> Step {
         self.cluster.forget_owner(&Resource::Shard(shard));
         if error.is_transport() {
             let mut lines = self.lines.lock().await;
@@ -79,7 +79,7 @@ impl Connections {
     }
 
     /// Whether a node reads several shards in one call, as far as is known.
-    pub fn reads_shards(&self, line: &Line) -> bool {
+    pub fn reads_shards(&self, line: &ReadConnection) -> bool {
         // After a lost connection nothing is known for a while: most probably it is as before.
         if let Some(node) = self.cluster.likely_capabilities(&line.node) {
             self.reads_shards.store(node.read_shards, Ordering::Relaxed);
@@ -105,9 +105,9 @@ impl Connections {
 /// Servers say nothing while there is nothing to read, and HTTP/2 pings would make some of them hang up, so a
 /// connection that has been quiet is tried with an `Echo` of its own: one of some 60 bytes each way per interval and
 /// connection, however many shards are read on it, and none while batches come.
-pub(super) struct Line {
+pub(super) struct ReadConnection {
     pub node: NodeAddress,
-    pub contact: Contact,
+    pub contact: NodeClient,
     cluster: Cluster,
     interval: Duration,
     heard: SyncMutex<Instant>,
@@ -120,12 +120,12 @@ pub(super) struct Line {
     /// How often a source began to wait for the application.
     stalls: AtomicU64,
     /// Reads for the next call that several share.
-    pub gathering: Gathering,
+    pub pending_reads: PendingReads,
 }
 
-impl Line {
-    fn new(node: NodeAddress, contact: Contact, cluster: Cluster, interval: Duration) -> Self {
-        Line {
+impl ReadConnection {
+    fn new(node: NodeAddress, contact: NodeClient, cluster: Cluster, interval: Duration) -> Self {
+        ReadConnection {
             node,
             contact,
             cluster,
@@ -135,7 +135,7 @@ impl Line {
             dead: AtomicBool::new(false),
             unread: AtomicU64::new(0),
             stalls: AtomicU64::new(0),
-            gathering: Gathering::default(),
+            pending_reads: PendingReads::default(),
         }
     }
 
@@ -150,7 +150,7 @@ impl Line {
     }
 
     /// Something came.
-    pub fn hear(&self) {
+    pub fn mark_heard(&self) {
         *self.heard.lock() = Instant::now();
     }
 
@@ -177,7 +177,7 @@ impl Line {
             let since = Instant::now();
             tokio::select! {
                 () = self.quiet() => {}
-                () = self.cluster.owes_a_word(&self.node, &self.contact.line) => {}
+                () = self.cluster.next_probe_action(&self.node, &self.contact.line) => {}
             }
             let asking = self.asking.lock().await;
             if self.dead.load(Ordering::Relaxed) {
@@ -189,18 +189,18 @@ impl Line {
             }
             let stalls = self.stalls.load(Ordering::Relaxed);
             if self.unread.load(Ordering::Relaxed) > 0 {
-                self.hear();
+                self.mark_heard();
                 drop(asking);
-                tokio::time::sleep(UNREAD_PAUSE).await;
+                tokio::time::sleep(UNREAD_RECHECK_DELAY).await;
                 continue;
             }
             if self.answers().await {
-                self.hear();
+                self.mark_heard();
                 continue;
             }
             let unread = self.unread.load(Ordering::Relaxed) > 0;
             if unread || self.stalls.load(Ordering::Relaxed) != stalls {
-                self.hear();
+                self.mark_heard();
                 continue;
             }
             self.dead.store(true, Ordering::Relaxed);
@@ -223,7 +223,7 @@ impl Line {
         self.cluster.metrics().reader_probes.add(1);
         let mut client = self.contact.client.clone();
         let answer = client.echo(EchoRequest { msg: String::new() });
-        let answer = self.cluster.answered(&self.node, &self.contact, Patience::Brief, answer);
+        let answer = self.cluster.answered(&self.node, &self.contact, SilencePolicy::Brief, answer);
         let is_there = match tokio::time::timeout(self.cluster.request_timeout(), answer).await {
             Ok(Ok(Ok(_))) => true,
             Ok(Ok(Err(status))) => !Error::from_status("echo", &status).is_transport(),

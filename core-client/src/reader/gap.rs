@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// Gaps that are kept for [`Reader::gaps`](crate::Reader::gaps); older ones are only counted.
-const KEPT: usize = 100;
+const MAX_RETAINED_GAPS: usize = 100;
 
 named_enum! {
     /// Why records are missing.
@@ -56,11 +56,11 @@ impl fmt::Display for ReadGap {
 pub(super) struct Gaps {
     resource: String,
     metrics: Arc<Metrics>,
-    told: Mutex<Told>,
+    told: Mutex<GapHistory>,
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct GapHistory {
     count: u64,
     newest: VecDeque<ReadGap>,
 }
@@ -70,12 +70,12 @@ impl Gaps {
         Gaps { resource, metrics, told: Mutex::default() }
     }
 
-    pub fn tell(&self, gap: ReadGap) {
+    pub fn report(&self, gap: ReadGap) {
         tracing::warn!(reader = %self.resource, %gap, "records are missing and passed over");
         self.metrics.reader_gaps.add(1);
         let mut told = self.told.lock();
         told.count += 1;
-        if told.newest.len() == KEPT {
+        if told.newest.len() == MAX_RETAINED_GAPS {
             told.newest.pop_front();
         }
         told.newest.push_back(gap);
@@ -107,10 +107,10 @@ mod tests {
     #[test]
     fn the_newest_gaps_are_kept_and_all_are_counted() {
         let gaps = Gaps::new("r".into(), Arc::default());
-        for batch in 0..KEPT as u64 + 5 {
-            gaps.tell(ReadGap { shard_id: 1, kind: GapKind::Lost, batches: Some((batch, batch)) });
+        for batch in 0..MAX_RETAINED_GAPS as u64 + 5 {
+            gaps.report(ReadGap { shard_id: 1, kind: GapKind::Lost, batches: Some((batch, batch)) });
         }
-        assert_eq!((gaps.count(), gaps.newest().len()), (KEPT as u64 + 5, KEPT));
+        assert_eq!((gaps.count(), gaps.newest().len()), (MAX_RETAINED_GAPS as u64 + 5, MAX_RETAINED_GAPS));
         assert_eq!(gaps.newest()[0].batches, Some((5, 5)));
         assert_eq!(gaps.newest()[0].to_string(), "shard 1: batch 5 is missing (lost)");
     }

@@ -1,6 +1,6 @@
 //! The answers to one streamed read.
 
-use super::connections::Line;
+use super::connections::ReadConnection;
 use crate::error::{Error, Result};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::ReceivedRecord;
@@ -11,10 +11,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// A call whose response side some servers open only with the first message.
 pub(super) struct Incoming<T> {
-    line: Arc<Line>,
+    line: Arc<ReadConnection>,
     call: Call<T>,
     /// The server tells by itself what is missing.
-    pub tells_gaps: bool,
+    pub reports_gaps: bool,
 }
 
 enum Call<T> {
@@ -24,10 +24,10 @@ enum Call<T> {
 
 impl<T> Incoming<T> {
     pub fn new(
-        line: Arc<Line>,
+        line: Arc<ReadConnection>,
         call: impl Future<Output = Result<Response<Streaming<T>>, Status>> + Send + 'static,
     ) -> Self {
-        Incoming { line, call: Call::Opening(Box::pin(call)), tells_gaps: false }
+        Incoming { line, call: Call::Opening(Box::pin(call)), reports_gaps: false }
     }
 
     /// Whether the server has taken the call.
@@ -47,7 +47,7 @@ impl<T> Incoming<T> {
                 arrival = self.arrival() => arrival,
                 error = line.silence() => return Err(error),
             };
-            self.line.hear();
+            self.line.mark_heard();
             match arrival {
                 Ok(Some(Arrival::Opened(stream))) => self.call = Call::Open(stream),
                 Ok(Some(Arrival::Message(message))) => return Ok(Some(message)),
@@ -65,7 +65,7 @@ impl<T> Incoming<T> {
         match &mut self.call {
             Call::Opening(call) => {
                 let (keys, stream, _) = call.as_mut().await?.into_parts();
-                self.tells_gaps = keys.get(READ_GAPS).is_some_and(|value| value == "1");
+                self.reports_gaps = keys.get(READ_GAPS).is_some_and(|value| value == "1");
                 Ok(Some(Arrival::Opened(Box::new(stream))))
             }
             Call::Open(stream) => Ok(stream.message().await?.map(Arrival::Message)),
@@ -87,7 +87,7 @@ pub(super) fn asking<T>(message: T) -> Request<T> {
 }
 
 /// The gap that ids without a batch tell of: why, first and last batch.
-pub(super) fn told_gap(received: &ReceivedRecord) -> Option<(super::GapKind, u64, u64)> {
+pub(super) fn reported_gap(received: &ReceivedRecord) -> Option<(super::GapKind, u64, u64)> {
     let [first, last] = &received.record_ids[..] else { return None };
     if received.record.is_some() || last.batch_id < first.batch_id {
         return None;

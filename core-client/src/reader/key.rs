@@ -2,7 +2,7 @@
 
 use super::bound::{Bounds, start_to_wire, to_wire};
 use super::connections::Connections;
-use super::incoming::{Incoming, asking, told_gap};
+use super::incoming::{Incoming, asking, reported_gap};
 use super::progress::Progress;
 use super::source::{Source, Step};
 use crate::consumer::prefetch::Prefetch;
@@ -96,9 +96,9 @@ impl Source for KeySource {
                 Ok(None) => return Step::Done,
                 Err(error) => return self.connections.lost(self.shard, &line, error).await,
             };
-            if incoming.tells_gaps && response.received_records.is_empty() {
+            if incoming.reports_gaps && response.received_records.is_empty() {
                 let ids = ReceivedRecord { record_ids: response.record_ids, record: None };
-                if let Some((kind, first, last)) = told_gap(&ids) {
+                if let Some((kind, first, last)) = reported_gap(&ids) {
                     self.progress.gap(kind, first, last, &self.connections.gaps);
                 }
                 continue;

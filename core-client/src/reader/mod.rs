@@ -10,16 +10,16 @@ mod bound;
 mod builder;
 mod connections;
 mod gap;
-mod gathering;
 mod incoming;
 mod key;
+mod multiplex;
 pub(crate) mod opening;
+mod pending_reads;
 pub(crate) mod polled;
 mod position;
 mod progress;
 pub(crate) mod push;
 mod shard;
-mod sharing;
 mod source;
 
 pub use batches::ReaderBatches;
@@ -29,7 +29,7 @@ pub(crate) use polled::PolledReaderOptions;
 pub use polled::{PolledReader, PolledReaderBuilder};
 pub use position::{ReadFrom, StreamPosition};
 
-use crate::cluster::{Closable, Cluster, Trouble, with_timers};
+use crate::cluster::{Closable, Cluster, OutageCause, with_timers};
 use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
@@ -61,7 +61,7 @@ struct Inner {
     timeout: Option<Duration>,
     /// Where the tasks run.
     runtime: Handle,
-    trouble: Arc<Trouble>,
+    outage_cause: Arc<OutageCause>,
 }
 
 impl fmt::Debug for Reader {
@@ -119,8 +119,9 @@ impl Reader {
         timeout: Option<Duration>,
     ) -> Result<Self> {
         let position = Mutex::new(position);
-        let (runtime, trouble) = (cluster.home().runtime().clone(), cluster.trouble());
-        let inner = Arc::new(Inner { resource, queue, gaps, position, tasks, timeout, runtime, trouble });
+        let (runtime, outage_cause) = (cluster.background().runtime().clone(), cluster.outage_cause());
+        let inner =
+            Arc::new(Inner { resource, queue, gaps, position, tasks, timeout, runtime, outage_cause });
         let closable: Weak<Inner> = Arc::downgrade(&inner);
         cluster.register(closable)?;
         Ok(Reader(inner))
@@ -136,7 +137,7 @@ impl Reader {
     /// `Unavailable` when the cluster stays out of reach for a minute. `Timeout` when `timeout_ms` is set and nothing
     /// came in time; the reader goes on then.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
-        let next = || CallLimit::keep(self.0.next(), || self.0.trouble.explain(self.0.late()));
+        let next = || CallLimit::keep(self.0.next(), || self.0.outage_cause.explain(self.0.late()));
         let Some(timeout) = self.0.timeout else { return next().await };
         let in_time = async { tokio::time::timeout(timeout, next()).await };
         match with_timers(&self.0.runtime, in_time).await {

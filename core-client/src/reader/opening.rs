@@ -1,7 +1,7 @@
 //! What has to be asked before a read of one shard can begin.
 
 use super::bound::to_wire;
-use super::bound::{Bounds, Wanted};
+use super::bound::{Bounds, UnresolvedBounds};
 use super::position::{ReadFrom, Start};
 use crate::client::Client;
 use crate::cluster::{Target, unary};
@@ -37,7 +37,7 @@ pub(super) async fn bounds(
             (Offset::Earliest, Some(position.start_of(shard).unwrap_or(Start::Earliest)))
         }
     };
-    let wanted = Wanted { from: offset, until };
+    let wanted = UnresolvedBounds { from: offset, until };
     let mut bounds = if wanted.needs_tail() {
         let tail = tail(client, stream, shard).await?;
         let end = match wanted.end_time() {

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{Offset, RecordId};
-use hstreamdb_proto::written::time::starts_with_date;
+use hstreamdb_proto::parse::time::starts_with_date;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{collections::BTreeMap, fmt, str::FromStr, time::SystemTime};
 
@@ -111,7 +111,7 @@ impl FromStr for StreamPosition {
         for entry in text.split(',').filter(|_| !text.is_empty()) {
             let parsed = entry.split_once(':').and_then(|(shard, place)| {
                 let shard = shard.parse().ok()?;
-                Some((shard, place_of(shard, place)?))
+                Some((shard, parse_start(shard, place)?))
             });
             let fresh = parsed.is_some_and(|(shard, start)| position.0.insert(shard, start).is_none());
             if !fresh {
@@ -126,7 +126,7 @@ impl FromStr for StreamPosition {
     }
 }
 
-fn place_of(shard_id: u64, place: &str) -> Option<Start> {
+fn parse_start(shard_id: u64, place: &str) -> Option<Start> {
     let id = |text: &str| {
         let (batch, index) = text.split_once('-')?;
         Some(RecordId { shard_id, batch_id: batch.parse().ok()?, batch_index: index.parse().ok()? })

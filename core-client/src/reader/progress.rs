@@ -69,9 +69,9 @@ impl Progress {
 
     /// Takes out of a batch what is not wanted; false when nothing is left. The first batch of a call also
     /// shows whether what it had to begin with is still there, unless the server tells by itself.
-    pub fn take(&mut self, batch: &mut api::ReceivedRecord, tells_gaps: bool, gaps: &Gaps) -> bool {
+    pub fn take(&mut self, batch: &mut api::ReceivedRecord, reports_gaps: bool, gaps: &Gaps) -> bool {
         let Some(first) = batch.record_ids.first().map(|id| id.batch_id) else { return false };
-        if std::mem::take(&mut self.at_head) && !tells_gaps {
+        if std::mem::take(&mut self.at_head) && !reports_gaps {
             let expected = match self.start {
                 Start::At(id) => Some(id),
                 // It need not be missing itself: it was read.
@@ -106,7 +106,7 @@ impl Progress {
         let first = first.max(self.told.saturating_add(1));
         if first <= last {
             self.told = last;
-            gaps.tell(ReadGap { batches: Some((first, last)), ..gap });
+            gaps.report(ReadGap { batches: Some((first, last)), ..gap });
         }
     }
 

@@ -1,12 +1,12 @@
 //! The call `PushQuery`: starts, reads, resumes and closes a query that the server runs for this client alone.
 
 use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES, PROBE_INTERVAL};
-use super::connections::{Connections, Line};
+use super::connections::{Connections, ReadConnection};
 use super::gap::{Gaps, ReadGap};
-use super::incoming::{Incoming, asking, told_gap};
+use super::incoming::{Incoming, asking, reported_gap};
 use super::source::{self, Source, Step};
 use super::{Reader, StreamPosition};
-use crate::cluster::{Cluster, Contact, Target};
+use crate::cluster::{Cluster, NodeClient, Target};
 use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::ReceivedBatch;
@@ -77,7 +77,7 @@ impl PushCalls {
             received: watch::Sender::new(0),
         };
         let task =
-            cluster.home().spawn(source::run(source, cluster.clone(), queue.clone(), 0)).abort_handle();
+            cluster.background().spawn(source::run(source, cluster.clone(), queue.clone(), 0)).abort_handle();
         Reader::new(cluster, RESOURCE.to_owned(), queue, gaps, StreamPosition::new(), vec![task], None)
     }
 
@@ -87,14 +87,14 @@ impl PushCalls {
 
     /// A call with one message, over a shared connection. The server has done what the message says when it answers with headers.
     async fn brief(&self, operation: &'static str, request: PushQueryRequest) -> Result<()> {
-        let send = |contact: &Contact| self.call(contact, stream::iter([request.clone()]).boxed());
+        let send = |contact: &NodeClient| self.call(contact, stream::iter([request.clone()]).boxed());
         // Statements may hold secrets, so errors and spans do not repeat them.
         self.cluster.call_contact(Operation::repeatable(operation), None, Target::Any, send).await.map(drop)
     }
 
     fn call(
         &self,
-        contact: &Contact,
+        contact: &NodeClient,
         requests: BoxStream<'static, PushQueryRequest>,
     ) -> BoxFuture<'static, Result<Response<Streaming<ReadStreamResponse>>, Status>> {
         let max_bytes = self.cluster.settings().connection.max_receive_bytes;
@@ -132,7 +132,7 @@ impl PushSource {
     }
 
     /// Waits until the application has made room; false if it takes no more rows.
-    async fn room(&self, line: &Line) -> bool {
+    async fn room(&self, line: &ReadConnection) -> bool {
         tokio::select! {
             biased;
             has_room = line.room(&self.queue, 0) => has_room,
@@ -151,9 +151,9 @@ impl PushSource {
     }
 
     fn deliver(&self, mut received: ReceivedRecord) -> Result<()> {
-        if let Some((kind, first, last)) = told_gap(&received) {
+        if let Some((kind, first, last)) = reported_gap(&received) {
             let shard_id = received.record_ids.first().map_or(0, |id| id.shard_id);
-            self.connections.gaps.tell(ReadGap { shard_id, kind, batches: Some((first, last)) });
+            self.connections.gaps.report(ReadGap { shard_id, kind, batches: Some((first, last)) });
             return Ok(());
         }
         received.record_ids = id_runs::expanded(received.record_ids);

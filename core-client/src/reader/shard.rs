@@ -1,11 +1,11 @@
 //! Reading one shard, named by its id or as the only one of its stream.
 
 use super::bound::{Bounds, start_to_wire, to_wire};
-use super::connections::{Connections, Line};
-use super::incoming::{Incoming, asking, told_gap};
+use super::connections::{Connections, ReadConnection};
+use super::incoming::{Incoming, asking, reported_gap};
+use super::multiplex::{self, MultiplexedRead};
 use super::position::Start;
 use super::progress::Progress;
-use super::sharing::{self, SharedRead};
 use super::source::{Source, Step};
 use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
@@ -40,7 +40,7 @@ enum Batches {
     ById(Incoming<ReadShardStreamResponse>),
     ByName(Incoming<ReadSingleShardStreamResponse>),
     /// Together with those for other shards.
-    Shared(SharedRead),
+    Shared(MultiplexedRead),
 }
 
 impl Batches {
@@ -52,11 +52,11 @@ impl Batches {
         })
     }
 
-    fn tells_gaps(&self) -> bool {
+    fn reports_gaps(&self) -> bool {
         match self {
-            Batches::ById(incoming) => incoming.tells_gaps,
-            Batches::ByName(incoming) => incoming.tells_gaps,
-            Batches::Shared(read) => read.tells_gaps,
+            Batches::ById(incoming) => incoming.reports_gaps,
+            Batches::ByName(incoming) => incoming.reports_gaps,
+            Batches::Shared(read) => read.reports_gaps,
         }
     }
 }
@@ -64,7 +64,7 @@ impl Batches {
 impl ShardSource {
     /// Whether the shard is read in a call with others. Such a call passes over a shard whose end lies before its beginning, so a shard
     /// for which that is an error has a call of its own.
-    fn shares_calls(&self, line: &Line) -> bool {
+    fn shares_calls(&self, line: &ReadConnection) -> bool {
         let conflict_is_no_error = self.bounds.until.is_none() || self.bounds.frozen;
         self.is_one_of_many
             && self.left.is_none()
@@ -72,7 +72,7 @@ impl ShardSource {
             && self.connections.reads_shards(line)
     }
 
-    fn call(&self, line: &Arc<Line>, is_shared: bool) -> Batches {
+    fn call(&self, line: &Arc<ReadConnection>, is_shared: bool) -> Batches {
         let from = Some(start_to_wire(self.progress.start()));
         let until = self.bounds.until.map(to_wire);
         // The batch read last comes once more, and so does what lies before the first record in its batch.
@@ -92,7 +92,7 @@ impl ShardSource {
         let message =
             ReadShardStreamRequest { reader_id, shard_id, from, max_read_batches, until, stream_name };
         if is_shared {
-            return Batches::Shared(sharing::read(line, message));
+            return Batches::Shared(multiplex::read(line, message));
         }
         let call = async move { client.read_shard_stream(asking(message)).await };
         Batches::ById(Incoming::new(line.clone(), call))
@@ -108,9 +108,9 @@ impl ShardSource {
     }
 
     /// Delivers what is new; true when nothing more is wanted.
-    fn deliver(&mut self, mut received: ReceivedRecord, tells_gaps: bool) -> Result<bool> {
+    fn deliver(&mut self, mut received: ReceivedRecord, reports_gaps: bool) -> Result<bool> {
         let gaps = &self.connections.gaps;
-        if tells_gaps && let Some((kind, first, last)) = told_gap(&received) {
+        if reports_gaps && let Some((kind, first, last)) = reported_gap(&received) {
             self.progress.gap(kind, first, last, gaps);
             return Ok(false);
         }
@@ -121,7 +121,7 @@ impl ShardSource {
                 self.shard
             )));
         }
-        if !self.progress.take(&mut received, tells_gaps, gaps) {
+        if !self.progress.take(&mut received, reports_gaps, gaps) {
             return Ok(false);
         }
         let batch = ReceivedBatch::from_wire(received, self.connections.decoded_limit())?;
@@ -176,7 +176,7 @@ impl Source for ShardSource {
             };
             let before = self.progress.start();
             for received in received {
-                match self.deliver(received, batches.tells_gaps()) {
+                match self.deliver(received, batches.reports_gaps()) {
                     Ok(false) => {}
                     Ok(true) => return Step::Done,
                     Err(error) => return Step::Lost(error.with_node(&line.node)),

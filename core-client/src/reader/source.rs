@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 /// Longest time without an answer before a reader gives up.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
+const MAX_OUTAGE: Duration = Duration::from_secs(60);
 /// Tries without progress at what does not look like a matter of time, such as an internal error.
-const TRIES_AT_ODD_ERRORS: u32 = 3;
+const MAX_UNEXPECTED_ERRORS: u32 = 3;
 /// The class with which a lookup reports a cluster that has no node to offer, in a NOT_FOUND status.
 const NO_NODES: &str = "NodesNotFound";
 
@@ -66,10 +66,10 @@ async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
             tries = 0;
         }
         tries += 1;
-        let hopeless = match Verdict::of(&error) {
-            Verdict::Final => true,
-            Verdict::Odd => tries >= TRIES_AT_ODD_ERRORS,
-            Verdict::Transient => since.elapsed() >= GIVE_UP_AFTER,
+        let hopeless = match RetryClass::of(&error) {
+            RetryClass::Final => true,
+            RetryClass::Odd => tries >= MAX_UNEXPECTED_ERRORS,
+            RetryClass::Transient => since.elapsed() >= MAX_OUTAGE,
         };
         if hopeless {
             return Err(error.with_resource(source.resource()).with_tries(tries, since.elapsed()));
@@ -83,7 +83,7 @@ async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
 
 /// What an error says about trying again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum RetryClass {
     /// It stays as it is.
     Final,
     /// It does not look like a matter of time, but may be one.
@@ -92,10 +92,10 @@ pub(super) enum Verdict {
     Transient,
 }
 
-impl Verdict {
-    pub(super) fn of(error: &Error) -> Verdict {
+impl RetryClass {
+    pub(super) fn of(error: &Error) -> RetryClass {
         match error.kind() {
-            ErrorKind::NotFound if error.message() == NO_NODES => Verdict::Transient,
+            ErrorKind::NotFound if error.message() == NO_NODES => RetryClass::Transient,
             ErrorKind::NotFound
             | ErrorKind::InvalidArgument
             | ErrorKind::Unauthenticated
@@ -103,10 +103,10 @@ impl Verdict {
             | ErrorKind::Unimplemented
             | ErrorKind::AlreadyExists
             | ErrorKind::Closed
-            | ErrorKind::Codec => Verdict::Final,
-            ErrorKind::FailedPrecondition if !error.is_retryable() => Verdict::Final,
-            ErrorKind::Internal | ErrorKind::Overloaded => Verdict::Odd,
-            _ => Verdict::Transient,
+            | ErrorKind::Codec => RetryClass::Final,
+            ErrorKind::FailedPrecondition if !error.is_retryable() => RetryClass::Final,
+            ErrorKind::Internal | ErrorKind::Overloaded => RetryClass::Odd,
+            _ => RetryClass::Transient,
         }
     }
 }
@@ -139,13 +139,13 @@ mod tests {
 
     #[test]
     fn a_lost_connection_is_a_matter_of_time_and_a_missing_shard_is_not() {
-        let verdict = |code| Verdict::of(&Error::from_status("read", &Status::new(code, "x")));
+        let verdict = |code| RetryClass::of(&Error::from_status("read", &Status::new(code, "x")));
         for code in [Code::Unavailable, Code::Cancelled, Code::Aborted, Code::DeadlineExceeded] {
-            assert_eq!(verdict(code), Verdict::Transient, "{code:?}");
+            assert_eq!(verdict(code), RetryClass::Transient, "{code:?}");
         }
         for code in [Code::NotFound, Code::InvalidArgument, Code::Unauthenticated, Code::FailedPrecondition] {
-            assert_eq!(verdict(code), Verdict::Final, "{code:?}");
+            assert_eq!(verdict(code), RetryClass::Final, "{code:?}");
         }
-        assert_eq!(verdict(Code::Internal), Verdict::Odd);
+        assert_eq!(verdict(Code::Internal), RetryClass::Odd);
     }
 }

@@ -21,14 +21,14 @@ use std::ops::Range;
 #[derive(Debug, Clone)]
 pub struct BatchContent {
     bytes: Bytes,
-    records: Vec<RecordPlace>,
+    records: Vec<RecordLocation>,
     /// Names and values, those of a record next to each other.
     attributes: Vec<[Part; 2]>,
 }
 
 /// Where the parts of a record lie in the bytes of its [`BatchContent`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct RecordPlace {
+pub struct RecordLocation {
     payload: Part,
     key: Part,
     /// In the list of attributes.
@@ -49,7 +49,7 @@ impl Part {
     }
 }
 
-impl RecordPlace {
+impl RecordLocation {
     /// The payload.
     pub fn payload(&self) -> Range<usize> {
         self.payload.range()
@@ -78,17 +78,17 @@ impl BatchContent {
     }
 
     /// One place for each id of the batch, in the order of the ids.
-    pub fn records(&self) -> &[RecordPlace] {
+    pub fn records(&self) -> &[RecordLocation] {
         &self.records
     }
 
     /// The key of a record; empty if it has none.
-    pub fn key_of(&self, record: &RecordPlace) -> &str {
+    pub fn key_of(&self, record: &RecordLocation) -> &str {
         self.text(record.key)
     }
 
     /// The attributes of a record, ordered by name.
-    pub fn attributes_of(&self, record: &RecordPlace) -> impl ExactSizeIterator<Item = (&str, &str)> {
+    pub fn attributes_of(&self, record: &RecordLocation) -> impl ExactSizeIterator<Item = (&str, &str)> {
         let attributes = self.attributes.get(record.attributes.range()).unwrap_or_default();
         attributes.iter().map(|[name, value]| (self.text(*name), self.text(*value)))
     }
@@ -100,7 +100,7 @@ impl BatchContent {
 
     /// The records as values of their own, which share the buffer.
     pub(super) fn to_records(&self, ids: &[RecordId], publish_time_ms: i64) -> Vec<ReceivedRecord> {
-        let record = |(id, place): (&RecordId, &RecordPlace)| ReceivedRecord {
+        let record = |(id, place): (&RecordId, &RecordLocation)| ReceivedRecord {
             id: *id,
             key: self.key_of(place).to_owned(),
             attributes: self
@@ -144,8 +144,8 @@ impl BatchContent {
         Ok(())
     }
 
-    fn place(&mut self, bytes: &[u8], record: Part) -> Result<RecordPlace, &'static str> {
-        let mut place = RecordPlace { kind: PayloadKind::HRecord, ..RecordPlace::default() };
+    fn place(&mut self, bytes: &[u8], record: Part) -> Result<RecordLocation, &'static str> {
+        let mut place = RecordLocation { kind: PayloadKind::HRecord, ..RecordLocation::default() };
         let first = self.attributes.len();
         let mut fields = Fields { bytes, rest: record };
         while let Some((number, field)) = fields.next()? {
@@ -165,7 +165,7 @@ impl BatchContent {
         &mut self,
         bytes: &[u8],
         header: Part,
-        place: &mut RecordPlace,
+        place: &mut RecordLocation,
     ) -> Result<(), &'static str> {
         let mut fields = Fields { bytes, rest: header };
         while let Some((number, field)) = fields.next()? {
@@ -283,7 +283,7 @@ mod tests {
     type Plain = (String, Vec<u8>, bool, Vec<(String, String)>);
 
     fn found(content: &BatchContent) -> Vec<Plain> {
-        let plain = |place: &RecordPlace| {
+        let plain = |place: &RecordLocation| {
             let attributes = content.attributes_of(place).map(|(name, value)| (name.into(), value.into()));
             let payload = content.bytes()[place.payload()].to_vec();
             (content.key_of(place).into(), payload, place.kind() == PayloadKind::Raw, attributes.collect())

@@ -3,8 +3,8 @@
 use crate::error::{Error, ErrorKind, Result};
 use crate::field_path::FieldPath;
 use bytes::Bytes;
+use hstreamdb_proto::parse::number::Rounded;
 use hstreamdb_proto::structure::{self, Object, Refused};
-use hstreamdb_proto::written::number::Rounded;
 use prost::Message as _;
 use prost_types::Struct;
 use serde::{Serialize, de::DeserializeOwned};

@@ -10,7 +10,7 @@ mod received;
 
 pub(crate) use batch::Records;
 pub use batch::{RecordBatch, RecordView};
-pub use content::{BatchContent, RecordPlace};
+pub use content::{BatchContent, RecordLocation};
 pub use hrecord::HRecord;
 pub use id::RecordId;
 pub use offset::Offset;

@@ -2,7 +2,7 @@
 
 use super::id::RecordId;
 use crate::error::{Error, ErrorKind, Result};
-use hstreamdb_proto::written::time::{self, Zone};
+use hstreamdb_proto::parse::time::{self, Zone};
 use std::{
     str::FromStr,
     time::{SystemTime, UNIX_EPOCH},

@@ -17,7 +17,7 @@ tokio::task_local! {
 }
 
 /// How long a call that keeps to its limit may take to say how it ended.
-const LAST_WORDS: Duration = Duration::from_millis(250);
+const RESULT_GRACE: Duration = Duration::from_millis(250);
 
 /// The limit of one call.
 #[derive(Debug, Clone)]
@@ -65,7 +65,7 @@ impl CallLimit {
     pub async fn exceeded(&self) {
         sleep_until(self.end).await;
         if self.is_kept.load(Ordering::Relaxed) {
-            sleep(LAST_WORDS).await;
+            sleep(RESULT_GRACE).await;
         }
     }
 }

@@ -2,14 +2,14 @@
 //! that end by callback, waiting that lets signals through, and a bounded queue of log lines.
 
 mod cancel;
-mod changes;
 mod limit;
 mod log_queue;
+mod side_effects;
 
 pub use cancel::CancelToken;
-pub(crate) use changes::Changes;
 pub(crate) use limit::CallLimit;
 pub use log_queue::{LogLevel, LogLine, LogQueue};
+pub(crate) use side_effects::SideEffects;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
@@ -148,7 +148,7 @@ impl Runtime {
         let closed_token = self.closed.clone();
         spawn_on(&self.handle, async move {
             let result = {
-                let changes = Changes::default();
+                let changes = SideEffects::default();
                 let call_limit = limit.map(CallLimit::new);
                 let mut future = pin!(CallLimit::set_for(call_limit.clone(), changes.noted_of(future)));
                 // A panic must not swallow the answer.
@@ -309,7 +309,7 @@ fn closed(message: &'static str) -> Error {
 }
 
 /// The error of a call that was ended before it had a result.
-fn ended(kind: ErrorKind, changes: &Changes, message: impl Into<String>) -> Error {
+fn ended(kind: ErrorKind, changes: &SideEffects, message: impl Into<String>) -> Error {
     Error::new(kind, "run call").with_message(message).with_may_have_been_applied(changes.are_possible())
 }
 
@@ -383,16 +383,16 @@ mod tests {
         };
         let reads = async { std::future::pending().await };
         let writes = async {
-            Changes::begin();
+            SideEffects::begin();
             std::future::pending().await
         };
         let failed_to = async {
-            Changes::begin();
-            Changes::fail();
+            SideEffects::begin();
+            SideEffects::fail();
             std::future::pending().await
         };
-        let cleans_up = Changes::none_of(async {
-            Changes::begin();
+        let cleans_up = SideEffects::none_of(async {
+            SideEffects::begin();
             std::future::pending().await
         });
         let ended: [futures::future::BoxFuture<'static, _>; 4] =

@@ -1,8 +1,8 @@
 //! Values as every language has them, and the shapes that describe them: what calls of the table take and give.
 
-mod answer;
+mod into_value;
 
-pub(crate) use answer::{Answer, Count, Described, described, doc_line, shown, words};
+pub(crate) use into_value::{Count, Described, IntoValue, described, doc_line, shown, words};
 
 use crate::{error::Error, field_path::FieldPath, record::RecordId};
 use bytes::Bytes;

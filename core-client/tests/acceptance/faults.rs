@@ -1,13 +1,13 @@
 //! Everything ends, whatever the network does and however long.
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{Ending, Flow, Link, Way, eventually};
 use hstreamdb::{Client, Consumer, ErrorKind, Offset, Producer, Reader, Record, RecordBatch};
 use std::time::Duration;
 
 /// What happens to the network for good.
 #[derive(Debug, Clone, Copy)]
-enum Trouble {
+enum Disruption {
     BlackHole,
     HalfOpen(Way),
     Refused(Ending),
@@ -43,7 +43,7 @@ impl Program {
             .unwrap();
         // What is little time for a good network may be none at all on a busy machine.
         let client =
-            eventually("a client", PATIENCE, || async { builder.clone().connect().await.ok() }).await;
+            eventually("a client", WAIT_TIMEOUT, || async { builder.clone().connect().await.ok() }).await;
         let producer = client.producer("s").delivery_timeout(Duration::from_millis(800));
         let producer = producer.batch_max_age(Duration::ZERO).build().await.unwrap();
         let subscription = format!("sub{number}");
@@ -64,23 +64,23 @@ impl Program {
         Program { link, client, producer, patient, consumer, lasting, follower }
     }
 
-    fn suffer(&self, trouble: Trouble) {
+    fn suffer(&self, trouble: Disruption) {
         let both = |flow| [Way::ToServer, Way::ToClient].map(|way| self.link.set(way, flow));
         match trouble {
-            Trouble::BlackHole => self.link.freeze(),
-            Trouble::HalfOpen(way) => self.link.set(way, Flow { swallow: true, ..Flow::default() }),
-            Trouble::Refused(ending) => {
+            Disruption::BlackHole => self.link.freeze(),
+            Disruption::HalfOpen(way) => self.link.set(way, Flow { swallow: true, ..Flow::default() }),
+            Disruption::Refused(ending) => {
                 self.link.refuse();
                 self.link.cut(ending);
             }
-            Trouble::Crawling => {
+            Disruption::Crawling => {
                 both(Flow { bytes_per_second: Some(1), ..Flow::default() });
             }
         }
     }
 
     /// Every call there is ends, and says the right thing about what was appended.
-    async fn end(self, trouble: Trouble) {
+    async fn end(self, trouble: Disruption) {
         let Program { link: _link, client, producer, patient, consumer, lasting, follower } = self;
         let appends = async {
             let one = producer.append(Record::raw("one")).await.unwrap();
@@ -153,13 +153,13 @@ async fn p01_everything_ends_whatever_the_network_does_for_good() {
     let shard = node.stream("s", 1).await[0];
     node.append_batches("s", shard, 2, 3).await;
     let troubles = [
-        Trouble::BlackHole,
-        Trouble::HalfOpen(Way::ToServer),
-        Trouble::HalfOpen(Way::ToClient),
-        Trouble::Refused(Ending::Reset),
-        Trouble::Refused(Ending::Close),
-        Trouble::Refused(Ending::Silence),
-        Trouble::Crawling,
+        Disruption::BlackHole,
+        Disruption::HalfOpen(Way::ToServer),
+        Disruption::HalfOpen(Way::ToClient),
+        Disruption::Refused(Ending::Reset),
+        Disruption::Refused(Ending::Close),
+        Disruption::Refused(Ending::Silence),
+        Disruption::Crawling,
     ];
     for number in 0..troubles.len() {
         node.subscription(&format!("sub{number}"), "s").await;

@@ -1,6 +1,6 @@
 //! Points 16 and 20: ids, counters and how the client names itself.
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually};
 use hstreamdb::{
     Client, MetricSpec, MetricsRecorder, Record, RecordId, StartFrom, StreamOptions, SubscriptionOptions,
@@ -51,7 +51,7 @@ async fn p20_a_recorder_is_told_batches_bytes_retries_lookups_acks_and_reconnect
     // One at a time: of several, the lost replies could be refusals of what came before its predecessor.
     let producer = client.producer("s").batch_max_records(10).max_inflight_per_shard(1);
     // Only full batches leave: without an age limit the first record goes alone if it is fast.
-    let producer = producer.batch_max_age(PATIENCE).build().await.unwrap();
+    let producer = producer.batch_max_age(WAIT_TIMEOUT).build().await.unwrap();
     proxy.set(Fault::LoseReplies(2));
     let mut receipts = Vec::new();
     for number in 0..100 {
@@ -78,7 +78,7 @@ async fn p20_a_recorder_is_told_batches_bytes_retries_lookups_acks_and_reconnect
         proxy.cut_connections();
     }
     assert!(sums.get("consumer_records") >= 100 && sums.get("consumer_batches") >= 1);
-    eventually("the consumer to come back", PATIENCE, || async {
+    eventually("the consumer to come back", WAIT_TIMEOUT, || async {
         (sums.get("consumer_reconnects") >= 1 && sums.get("consumer_acks") >= 100).then_some(())
     })
     .await;

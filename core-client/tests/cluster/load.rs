@@ -26,7 +26,7 @@ const SHARDS: u32 = 3;
 /// Between two appends of one producer.
 const PAUSE: Duration = Duration::from_millis(30);
 /// Everything goes on within this time, whatever happened.
-const PATIENCE: Duration = Duration::from_secs(40);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Number of the newest record that somebody has handled, plus one.
 #[derive(Debug, Default)]
@@ -130,7 +130,7 @@ impl Load {
             if behind.is_empty() {
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE, "for {PATIENCE:?} nothing came of {behind:?}");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "for {WAIT_TIMEOUT:?} nothing came of {behind:?}");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -139,7 +139,7 @@ impl Load {
     pub async fn end(self) -> hstream_testkit::history::Summary {
         self.stop_appending.cancel();
         for task in self.appending {
-            timeout(PATIENCE, task).await.expect("a producer hangs").unwrap();
+            timeout(WAIT_TIMEOUT, task).await.expect("a producer hangs").unwrap();
         }
         let stored = everything(&self.url).await;
         let begun = Instant::now();
@@ -151,23 +151,23 @@ impl Load {
             if left == 0 {
                 break;
             }
-            assert!(begun.elapsed() < PATIENCE, "{left} of {} records were not consumed", stored.len());
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "{left} of {} records were not consumed", stored.len());
             sleep(Duration::from_millis(20)).await;
         }
         self.history.note(Event::Drained { subscription: 0 });
         self.history.keep(&stored);
         self.stop.cancel();
         for task in self.others {
-            timeout(PATIENCE, task).await.expect("a consumer or reader hangs").unwrap();
+            timeout(WAIT_TIMEOUT, task).await.expect("a consumer or reader hangs").unwrap();
         }
         // A key reader ends with what there is.
         let keyed = self.client.key_reader(STREAM, "key-0").until(Offset::Latest).open().await.unwrap();
         let mut seen = 0;
-        while let Some(batch) = timeout(PATIENCE, keyed.next_batch()).await.unwrap().unwrap() {
+        while let Some(batch) = timeout(WAIT_TIMEOUT, keyed.next_batch()).await.unwrap().unwrap() {
             seen += batch.len();
         }
         assert!(seen > 0, "the key reader gave nothing");
-        self.client.close(PATIENCE).await.unwrap();
+        self.client.close(WAIT_TIMEOUT).await.unwrap();
         self.history.check().unwrap_or_else(|violations| panic!("{violations}"))
     }
 }
@@ -221,7 +221,7 @@ async fn consume(
         records.iter().for_each(|(_, record)| mark.set(*record));
     }
     history.leave(number);
-    assert!(consumer.stop(PATIENCE).await.unwrap().clean);
+    assert!(consumer.stop(WAIT_TIMEOUT).await.unwrap().clean);
     history.confirm(number);
 }
 
@@ -282,10 +282,10 @@ async fn everything(url: &str) -> Vec<(Id, u64)> {
     let mut stored = Vec::new();
     for shard in client.list_shards(STREAM).await.unwrap() {
         let reader = client.shard_reader(STREAM, shard.id).until(Offset::Latest).open().await.unwrap();
-        while let Some(batch) = timeout(PATIENCE, reader.next_batch()).await.unwrap().unwrap() {
+        while let Some(batch) = timeout(WAIT_TIMEOUT, reader.next_batch()).await.unwrap().unwrap() {
             stored.extend(records_of(&batch));
         }
     }
-    client.close(PATIENCE).await.unwrap();
+    client.close(WAIT_TIMEOUT).await.unwrap();
     stored
 }

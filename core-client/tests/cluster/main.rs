@@ -2,9 +2,9 @@
 //! consuming and reading, and what it was told stays true.
 
 mod faults;
+mod forwarding;
 mod histories;
 mod load;
-mod passed_on;
 
 use std::sync::OnceLock;
 use tokio::sync::{Mutex, MutexGuard};

@@ -4,7 +4,7 @@ use super::{GRACE, TestNode, receive, soon};
 use hstream_testkit::eventually;
 use hstreamdb::{
     Client, Consumer, FailureAction, ReceivedBatch, RecordId, RunOptions, StartFrom, StreamOptions,
-    SubscriptionOptions, bindings::Handout,
+    SubscriptionOptions, bindings::CancelSafe,
 };
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -227,7 +227,7 @@ async fn a_run_that_is_dropped_returns_the_rest_of_its_batch() {
 async fn a_batch_that_never_reached_its_caller_in_another_language_does_not_count() {
     let mut queue = Queue::new(1, limit(1)).await;
     let ids = queue.append(2, 1).await;
-    let handout = Handout::new(queue.consumer(0).await);
+    let handout = CancelSafe::new(queue.consumer(0).await);
     soon(handout.next()).await.arrived();
     drop(soon(handout.next()).await);
     assert_eq!(queue.dead_letters(&ids[..1]).await, ids[..1]);

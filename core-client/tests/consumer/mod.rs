@@ -1,8 +1,8 @@
 //! Consumers against a real node.
 
 mod attempts;
-mod crowd;
 mod from_handlers;
+mod many_consumers;
 mod sharing;
 
 use crate::node_under_test::{TestNode, soon};
@@ -505,9 +505,9 @@ async fn gauges_show_sessions_and_acknowledgements_and_go_back_to_nothing() {
     assert_eq!((gauge("consumer_pending_acks"), gauge("consumer_sessions")), (0, 0));
 }
 
-struct Deaf;
+struct NullSink;
 
-impl ConsumerSink for Deaf {
+impl ConsumerSink for NullSink {
     fn batch(&self, _: ReceivedBatch) {}
     fn event(&self, _: ConsumerEvent) {}
     fn closed(&self, _: Option<Error>) {}
@@ -518,7 +518,7 @@ async fn a_consumer_that_feeds_a_sink_runs_no_handlers() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     node.subscription("sub", "s").await;
-    let consumer = node.client().await.consumer("sub").start_with_sink(Arc::new(Deaf)).await.unwrap();
+    let consumer = node.client().await.consumer("sub").start_with_sink(Arc::new(NullSink)).await.unwrap();
     let error = soon(consumer.run(|_, _| std::future::ready(Ok::<_, Error>(())))).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::FailedPrecondition, "{error}");
 }

@@ -18,7 +18,7 @@ use std::{
 use tokio::{sync::watch, time::timeout};
 
 /// What a consumer that leaves in order is given, at the end of everything.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A session that says nothing for so long is asked whether it still is one.
 const PROBE_MS: u32 = 200;
 /// How long a last consumer waits for what must not come.
@@ -124,7 +124,7 @@ impl Consuming {
         let mut member = Member { all: self, consumer, number, restarts, later: Vec::new() };
         let end = tokio::time::Instant::now() + QUIET;
         while tokio::time::timeout_at(end, member.next()).await == Ok(true) {}
-        member.leave(PATIENCE).await;
+        member.leave(WAIT_TIMEOUT).await;
     }
 }
 
@@ -146,7 +146,7 @@ impl Member<'_> {
                 Phase::Drain => self.ack_all(),
                 Phase::Leave => {
                     self.ack_all();
-                    return self.leave(PATIENCE).await;
+                    return self.leave(WAIT_TIMEOUT).await;
                 }
             }
             // A wait that is given up loses nothing.
@@ -224,7 +224,7 @@ impl Member<'_> {
 
     async fn leave(&mut self, limit: Duration) {
         self.all.history.leave(self.number);
-        let stopped = timeout(limit + PATIENCE, self.consumer.stop(limit)).await;
+        let stopped = timeout(limit + WAIT_TIMEOUT, self.consumer.stop(limit)).await;
         let Ok(Ok(report)) = stopped else {
             return self.all.complain(format!("consumer {} did not stop: {stopped:?}", self.number));
         };
@@ -232,7 +232,7 @@ impl Member<'_> {
             if self.restarts == self.all.restarts.count() {
                 self.all.history.confirm(self.number);
             }
-        } else if limit == PATIENCE {
+        } else if limit == WAIT_TIMEOUT {
             let complaint = format!("consumer {} did not leave cleanly: {report:?}", self.number);
             self.all.complain(complaint);
         }

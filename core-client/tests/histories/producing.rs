@@ -21,7 +21,7 @@ use std::{
 use tokio::{sync::watch, time::timeout};
 
 /// Whatever was appended is answered this long after everything works again, at the latest.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// What a producer that is closed in the middle of it all is given.
 const SHORT: Duration = Duration::from_millis(300);
 
@@ -92,7 +92,8 @@ impl Producing {
             .when_full(plan.when_full)
             .delivery_timeout(plan.delivery_timeout)
             .allow_duplicates(plan.allow_duplicates);
-        let producer = eventually("a producer", PATIENCE, || producer.clone().build().map(Result::ok)).await;
+        let producer =
+            eventually("a producer", WAIT_TIMEOUT, || producer.clone().build().map(Result::ok)).await;
         let ledger =
             Ledger { history: history.clone(), accepted: AtomicU64::new(0), open: AtomicUsize::new(0) };
         Producing { producer, number, closes_early: plan.closes_early, ledger: Arc::new(ledger) }
@@ -123,7 +124,7 @@ impl Producing {
     /// Ends a producer that is closed before everything works again.
     pub async fn close_early(&self) {
         if self.closes_early {
-            let closed = timeout(PATIENCE, self.producer.close(SHORT)).await;
+            let closed = timeout(WAIT_TIMEOUT, self.producer.close(SHORT)).await;
             closed.expect("a close with a deadline ends").unwrap();
         }
     }
@@ -131,14 +132,14 @@ impl Producing {
     /// Ends the producer, and checks that everybody was told and nothing is held.
     pub async fn finish(self) {
         // The first error of a record is none of the flush.
-        let _ = timeout(PATIENCE, self.producer.flush()).await.expect("a flush ends");
-        eventually("an answer for every append", PATIENCE, || async {
+        let _ = timeout(WAIT_TIMEOUT, self.producer.flush()).await.expect("a flush ends");
+        eventually("an answer for every append", WAIT_TIMEOUT, || async {
             (self.ledger.open.load(Ordering::Acquire) == 0).then_some(())
         })
         .await;
         let pending = self.producer.pending();
         self.ledger.history.idle(self.number, pending.records, pending.bytes);
-        let report = timeout(PATIENCE, self.producer.close(SHORT))
+        let report = timeout(WAIT_TIMEOUT, self.producer.close(SHORT))
             .await
             .expect("a close with a deadline ends")
             .unwrap();

@@ -14,7 +14,7 @@ use std::{
 use tokio::{sync::watch, time::timeout};
 
 /// A reader of what there is comes to its end this soon, whatever happens in between.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Reading {
     pub client: Client,
@@ -84,7 +84,7 @@ impl Reading {
                 }
                 Ok::<_, hstreamdb::Error>(())
             };
-            match timeout(PATIENCE, read).await.expect("a read of what there is comes to its end") {
+            match timeout(WAIT_TIMEOUT, read).await.expect("a read of what there is comes to its end") {
                 Ok(()) => {
                     self.history.note(Event::Finished { reader: number });
                     self.finished.fetch_add(1, Ordering::AcqRel);
@@ -116,7 +116,7 @@ pub async fn everything(client: &Client, stream: &str) -> Vec<(Id, u64)> {
                 all.extend(records(&batch));
             }
         };
-        timeout(PATIENCE, read).await.expect("the final look comes to its end");
+        timeout(WAIT_TIMEOUT, read).await.expect("the final look comes to its end");
     }
     all
 }

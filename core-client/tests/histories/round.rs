@@ -26,7 +26,7 @@ const DUMP: &str = "HSTREAM_HISTORY_DUMP";
 /// Rounds of each test unless told otherwise.
 const FEW: u64 = 3;
 /// Once everything works again, everything is delivered and read this soon.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const STREAM: &str = "s";
 
 /// Runs the rounds that the environment asks for.
@@ -93,7 +93,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
         let restarts = Restarts((!plan.capable).then(|| world.restarts.clone()));
         consuming.push(Consuming::new(name, number as u32, consumers.clone(), history.clone(), restarts));
     }
-    direct.close(PATIENCE).await.unwrap();
+    direct.close(WAIT_TIMEOUT).await.unwrap();
     let readers = world.client(&world.readers).await;
     let reading = Reading::new(readers.clone(), STREAM, history.clone());
     let mut producing = Vec::new();
@@ -125,10 +125,10 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
         tokio::join!(appends, chaos);
         // From here on everything works.
         join_all(producing.drain(..).map(Producing::finish)).await;
-        producers.close(PATIENCE).await.unwrap();
+        producers.close(WAIT_TIMEOUT).await.unwrap();
         // What the network still held has arrived or never will.
         world.producers.cut(Ending::Reset);
-        eventually("what was late", PATIENCE, || async { world.has_settled().then_some(()) }).await;
+        eventually("what was late", WAIT_TIMEOUT, || async { world.has_settled().then_some(()) }).await;
         phase.send_replace(Phase::Drain);
         let direct = world.direct().await;
         let mut stored = everything(&direct, STREAM).await;
@@ -146,7 +146,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
         history.keep(&stored);
         stop_reading.send_replace(true);
         phase.send_replace(Phase::Leave);
-        direct.close(PATIENCE).await.unwrap();
+        direct.close(WAIT_TIMEOUT).await.unwrap();
     };
     let ((), _, (), ()) = tokio::join!(
         main,
@@ -157,8 +157,8 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
     for subscription in &consuming {
         subscription.look_for_leftovers().await;
     }
-    consumers.close(PATIENCE).await.map_err(|error| error.to_string())?;
-    readers.close(PATIENCE).await.map_err(|error| error.to_string())?;
+    consumers.close(WAIT_TIMEOUT).await.map_err(|error| error.to_string())?;
+    readers.close(WAIT_TIMEOUT).await.map_err(|error| error.to_string())?;
 
     let complaints: Vec<String> =
         consuming.iter().flat_map(|of| std::mem::take(&mut *of.complaints.lock().unwrap())).collect();
@@ -171,7 +171,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
 
 /// Waits until consumers and the follower have had everything.
 async fn drained(consuming: &[Consuming], reading: &Reading, stored: &[(Id, u64)]) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + WAIT_TIMEOUT;
     loop {
         let followed = reading.followed.load(Ordering::Acquire);
         if followed >= stored.len() && consuming.iter().all(|of| of.has_acked(stored)) {

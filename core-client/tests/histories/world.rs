@@ -19,9 +19,9 @@ use std::{
 use tokio::{sync::Mutex, time::sleep};
 
 /// Deadline of one try where faults are, shorter than most of them.
-const IMPATIENT: Duration = Duration::from_millis(400);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 /// The same where there are none.
-const PATIENT: Duration = Duration::from_secs(20);
+const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What a full disk has left: less than the server keeps for trims and checkpoints, so that it refuses batches and nothing
 /// else. Without any of it the metadata would take nothing either, until the next start.
@@ -58,12 +58,12 @@ impl World {
 
     /// A client that goes through a link.
     pub async fn client(&self, link: &Link) -> Client {
-        self.through(link, IMPATIENT).await
+        self.through(link, SHORT_TIMEOUT).await
     }
 
     /// One that takes nothing for a fault that is none, as a busy machine.
     pub async fn calm_client(&self, link: &Link) -> Client {
-        self.through(link, PATIENT).await
+        self.through(link, LONG_TIMEOUT).await
     }
 
     async fn through(&self, link: &Link, request_timeout: Duration) -> Client {
@@ -74,7 +74,7 @@ impl World {
     /// A client of the server itself, which bears with a busy machine.
     pub async fn direct(&self) -> Client {
         let port = self.server.lock().await.1;
-        connect(&format!("hstream://127.0.0.1:{port}"), Vec::new(), PATIENT).await
+        connect(&format!("hstream://127.0.0.1:{port}"), Vec::new(), LONG_TIMEOUT).await
     }
 
     /// Does to the link what the steps say; how many there were when `ended` is over.
@@ -194,7 +194,7 @@ async fn connect(url: &str, mapping: Vec<(String, String)>, request_timeout: Dur
         .set("retry_max_ms", 100)
         .unwrap();
     let builder = match request_timeout {
-        PATIENT => builder
+        LONG_TIMEOUT => builder
             .set("silence_timeout_ms", 0)
             .and_then(|builder| builder.set("node_check_interval_ms", 0))
             .unwrap(),

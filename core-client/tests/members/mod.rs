@@ -32,10 +32,10 @@ use tower::Service;
 
 /// What the gateways of a cluster say.
 #[derive(Clone, Default)]
-pub struct Script(Arc<Mutex<Told>>);
+pub struct Script(Arc<Mutex<GatewayState>>);
 
 #[derive(Default)]
-struct Told {
+struct GatewayState {
     nodes: Vec<api::ServerNodeStatus>,
     owner: Option<api::ServerNode>,
     silent_about_the_cluster: bool,

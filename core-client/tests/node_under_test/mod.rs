@@ -13,7 +13,7 @@ use std::time::Duration;
 use tonic::transport::Channel;
 
 /// Nothing in these tests takes longer than this unless it hangs.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct TestNode {
     node: Option<Node>,
@@ -177,5 +177,5 @@ async fn start(directory: &tempfile::TempDir, port: u16, config: NodeConfig) -> 
 
 /// The future's result; a test that would hang fails instead.
 pub async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(PATIENCE, future).await.expect("nothing happened for 20 seconds")
+    tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("nothing happened for 20 seconds")
 }

@@ -18,7 +18,7 @@ use tokio::{
 };
 
 /// For the port to be free again.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What happens to connections, those that are open included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,8 +112,9 @@ impl Relay {
     /// Listens again where it did.
     pub async fn come_back(&self) {
         // A process that another test starts has a copy of the old listener until it runs its own program.
-        let listener =
-            eventually("listening again", PATIENCE, || async { TcpListener::bind(self.address).await.ok() });
+        let listener = eventually("listening again", WAIT_TIMEOUT, || async {
+            TcpListener::bind(self.address).await.ok()
+        });
         self.accept_from(listener.await);
     }
 

@@ -11,14 +11,14 @@ use crate::{
     cluster::{NodeAddress, NodeState, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
-    value::{Answer, Shape, Value, described},
+    value::{IntoValue, Shape, Value, described},
 };
 use futures::{StreamExt as _, stream};
 use hstreamdb_proto::api;
 use std::collections::BTreeMap;
 
 /// Nodes asked at a time.
-const NODES_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_NODES: usize = 16;
 
 /// A statistic of each thing it is counted about.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct StatValues {
     pub values: BTreeMap<String, i64>,
 }
 
-impl Answer for Stat {
+impl IntoValue for Stat {
     const SHAPE: Shape = Shape::Text;
 
     fn into_value(self) -> Value {
@@ -46,7 +46,7 @@ impl From<Vec<StatValues>> for ByStat {
     }
 }
 
-impl Answer for ByStat {
+impl IntoValue for ByStat {
     const SHAPE: Shape = Shape::Map(&Stat::SHAPE, &<BTreeMap<String, i64>>::SHAPE);
 
     fn into_value(self) -> Value {
@@ -151,7 +151,7 @@ impl Client {
                 }
             }
         }
-        all.totals = once_each(stats)
+        all.totals = deduplicate(stats)
             .into_iter()
             .filter_map(|stat| Some(StatValues { stat, values: sums.remove(&stat)? }))
             .collect();
@@ -182,7 +182,7 @@ impl Client {
         });
         let mut answers = Vec::new();
         let mut failures = Vec::new();
-        let mut results = stream::iter(asked).buffered(NODES_AT_ONCE);
+        let mut results = stream::iter(asked).buffered(MAX_CONCURRENT_NODES);
         while let Some((node, result)) = results.next().await {
             match result {
                 Ok(answer) => answers.push((node, answer)),
@@ -209,7 +209,7 @@ fn not_running(operation: &'static str, node: &NodeAddress, state: NodeState) ->
 }
 
 /// What was asked for, each once.
-fn once_each(stats: &[Stat]) -> Vec<Stat> {
+fn deduplicate(stats: &[Stat]) -> Vec<Stat> {
     let mut each = Vec::new();
     for stat in stats {
         if !each.contains(stat) {
@@ -234,7 +234,7 @@ fn sort(node: &NodeAddress, asked: &[Stat], answer: api::GetStatsResponse) -> No
         }
     }
     let mut sorted = NodeStats { node: node.clone(), values: Vec::new(), refusals: Vec::new() };
-    for stat in once_each(asked) {
+    for stat in deduplicate(asked) {
         match values.remove(&stat) {
             Some(values) => sorted.values.push(StatValues { stat, values }),
             None => sorted.refusals.push(StatRefusal {

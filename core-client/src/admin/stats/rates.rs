@@ -80,7 +80,7 @@ impl Client {
             target
         )
         .await?;
-        answer.stats.map(|stats| fitting(node, stream, intervals, stats)).transpose()
+        answer.stats.map(|stats| check_intervals(node, stream, intervals, stats)).transpose()
     }
 
     /// A rate of every stream that the node has counted something about; otherwise as
@@ -109,7 +109,7 @@ impl Client {
         )
         .await?;
         let fit = |(stream, stats): (String, _)| {
-            let rates = fitting(node, &stream, intervals, stats)?;
+            let rates = check_intervals(node, &stream, intervals, stats)?;
             Ok((stream, rates))
         };
         answer.stats.into_iter().map(fit).collect()
@@ -167,7 +167,7 @@ fn to_wire(intervals: &[Duration]) -> Result<api::StatsIntervalVals> {
 }
 
 /// One number for each interval, or the answer is none.
-fn fitting(
+fn check_intervals(
     node: &NodeAddress,
     stream: &str,
     intervals: &[Duration],
@@ -211,7 +211,7 @@ mod tests {
         let node = NodeAddress::new("n", 1);
         let stats = api::StatsDoubleVals { vals: vec![1.0] };
         let second = Duration::from_secs(1);
-        assert_eq!(fitting(&node, "s", &[second], stats.clone()).unwrap(), [1.0]);
-        assert_eq!(fitting(&node, "s", &[second; 2], stats).unwrap_err().kind(), ErrorKind::Codec);
+        assert_eq!(check_intervals(&node, "s", &[second], stats.clone()).unwrap(), [1.0]);
+        assert_eq!(check_intervals(&node, "s", &[second; 2], stats).unwrap_err().kind(), ErrorKind::Codec);
     }
 }

@@ -3,15 +3,15 @@
 mod reporting;
 
 use super::credit::Credit;
-use super::doubt::Doubt;
 use super::event::{ConsumerEvent, ConsumerState};
 use super::identity::Identity;
-use super::ledger::Delivery;
-use super::owner::{Answer, Owner};
-use super::quiet::{Question, Quiet, sleep_until};
+use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
+use super::incarnation_check::IncarnationCheck;
+use super::owner::{Owner, ProbeResponse};
+use super::pending_acks::Delivery;
 use super::reports::Urgency;
-use super::shared::{Control, Deadlines, Shared};
-use crate::cluster::{Capabilities, Cluster, NodeAddress, WithoutSession, Word};
+use super::shared::{ConsumerShared, Control, Deadlines};
+use crate::cluster::{Capabilities, Cluster, NodeAddress, ProbeAction, SessionOutageGuard};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use futures::future::BoxFuture;
@@ -33,19 +33,19 @@ const MAX_IDS_PER_MESSAGE: usize = 1000;
 /// The same where a run of ids takes no more room than two.
 const MAX_SHORT_IDS_PER_MESSAGE: usize = 20_000;
 /// While acknowledgements leave as they come: the least time between two messages, in which they gather.
-const ACKS_APART: Duration = Duration::from_millis(2);
+const MIN_ACK_MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
 /// How often the committed checkpoints are asked for while acknowledgements are unconfirmed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 /// The same when the ledger is more than half full.
 const CHECKPOINT_INTERVAL_FULL: Duration = Duration::from_secs(1);
 /// How long a session that is being left says nothing until what it has not delivered again is taken as known to the
 /// server.
-const AWAITED_REDELIVERY: Duration = Duration::from_secs(1);
+const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a session that is being left says nothing until its connection is looked at, at most. What it has not handed in
 /// needs another one while there is time.
-const LEAVING_PROBE: Duration = Duration::from_secs(1);
+const MAX_CLOSING_PROBE_DELAY: Duration = Duration::from_secs(1);
 /// How long the end of a call may take to arrive after its request side was seen to be gone.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a session ended.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Incoming {
 }
 
 pub(super) struct Session {
-    pub shared: Arc<Shared>,
+    pub shared: Arc<ConsumerShared>,
     pub control: watch::Receiver<Control>,
     pub owner: Owner,
     pub requests: mpsc::Sender<StreamingFetchRequest>,
@@ -102,11 +102,11 @@ pub(super) struct Session {
     /// Set once a batch has come: the connection is a working one.
     pub delivered: bool,
     /// How long the server has said nothing.
-    pub quiet: Quiet,
+    pub idle_probe: IdleProbe,
     /// Counted as attached; taken back when the session ends.
     pub attached: Option<Attached>,
     /// What has to be looked at before an acknowledgement may go out.
-    pub doubt: Doubt,
+    pub incarnation_check: IncarnationCheck,
     /// When the call was made.
     pub began: Instant,
     /// Batches that the server may send ahead.
@@ -114,7 +114,7 @@ pub(super) struct Session {
     /// When acknowledgements left last.
     pub acked_at: Option<Instant>,
     /// The consumer counts as one without a session until this one is attached.
-    pub without: Option<WithoutSession>,
+    pub without: Option<SessionOutageGuard>,
 }
 
 /// One attached session in the gauge.
@@ -131,13 +131,13 @@ impl Session {
     pub async fn run(&mut self) -> End {
         let mut due: Option<Instant> = None;
         let mut asked_at = Instant::now();
-        let mut question: Option<BoxFuture<'static, Result<Answer>>> = None;
-        let mut word = self.owner.owes_a_word();
+        let mut question: Option<BoxFuture<'static, Result<ProbeResponse>>> = None;
+        let mut word = self.owner.next_probe_action();
         loop {
             let control = *self.control.borrow_and_update();
             let mut give_up_at = None;
             if let Control::Stop(deadlines) = control {
-                if !self.doubt.is_open() {
+                if !self.incarnation_check.is_open() {
                     return self.leave(deadlines).await;
                 }
                 give_up_at = Some(deadlines.session);
@@ -145,23 +145,25 @@ impl Session {
             let (unsent, unconfirmed, fill) = self.settle();
             let now = Instant::now();
             due = (unsent > 0).then(|| due.unwrap_or_else(|| self.acks_due(now)));
-            let doubt = self.doubt.is_open();
-            let worth_saying = self.credit.worth_saying();
-            let send_now = !doubt
+            let incarnation_check = self.incarnation_check.is_open();
+            let update_threshold = self.credit.update_threshold();
+            let send_now = !incarnation_check
                 && (unsent >= self.shared.settings.ack_max_records
                     || (unsent > 0 && self.shared.flush_is_wanted())
                     || due.is_some_and(|due| due <= now)
-                    || worth_saying.is_some_and(|batches| self.shared.prefetch.vacancies(0) >= batches));
+                    || update_threshold.is_some_and(|batches| self.shared.prefetch.vacancies(0) >= batches));
             let interval = if fill > 50 { CHECKPOINT_INTERVAL_FULL } else { CHECKPOINT_INTERVAL };
             // What the server tells by itself waits behind batches while there is no room for those.
-            let ask = unconfirmed > 0 && question.is_none() && !doubt && (!self.confirms || fill > 50);
+            let ask =
+                unconfirmed > 0 && question.is_none() && !incarnation_check && (!self.confirms || fill > 50);
             let ask_at = ask.then_some(asked_at + interval);
-            let probe_at = if question.is_none() && !doubt { self.quiet.due() } else { None };
-            let check_at = if question.is_none() { self.doubt.due() } else { None };
+            let probe_at =
+                if question.is_none() && !incarnation_check { self.idle_probe.due() } else { None };
+            let check_at = if question.is_none() { self.incarnation_check.due() } else { None };
             // The call is made also while nothing of it may be taken in: because it is not known which subscription it is, or
             // because the application has not yet taken what came before. Acknowledgements need it.
             let opening = matches!(self.incoming, Incoming::Opening(_));
-            let room = opening || (!doubt && self.may_read());
+            let room = opening || (!incarnation_check && self.may_read());
             let report_at = self.next_report(now);
             let report_now = report_at.is_some_and(|at| at <= now);
             let shared = Arc::clone(&self.shared);
@@ -176,7 +178,7 @@ impl Session {
                     Ok(permit) if report_now => _ = self.send_reports(permit),
                     // A message does not hold all of them; those that are left are as late.
                     Ok(permit) => due = self.send_acks(permit, Vec::new()).then_some(now),
-                    Err(_) => return self.last_words().await,
+                    Err(_) => return self.drain_responses().await,
                 },
                 answer = pending_or(&mut question) => {
                     question = None;
@@ -186,30 +188,30 @@ impl Session {
                 }
                 () = sleep_until(ask_at) => {
                     asked_at = Instant::now();
-                    question = Some(self.owner.ask_in_session(Question::Subscription, shared.name()));
+                    question = Some(self.owner.ask_in_session(ProbeKind::Subscription, shared.name()));
                 }
                 () = sleep_until(probe_at) => {
-                    question = Some(self.owner.ask_in_session(self.quiet.ask(opening), shared.name()));
+                    question = Some(self.owner.ask_in_session(self.idle_probe.ask(opening), shared.name()));
                     self.cluster.metrics().consumer_probes.add(1);
                 }
                 what = &mut word, if question.is_none() => {
-                    if let Word::Leave(error) = what {
+                    if let ProbeAction::Leave(error) = what {
                         return End::Lost(error.with_operation("consume").with_resource(&*shared.subscription));
                     }
-                    question = Some(self.owner.ask_in_session(Question::Alive, shared.name()));
-                    word = self.owner.owes_a_word();
+                    question = Some(self.owner.ask_in_session(ProbeKind::Alive, shared.name()));
+                    word = self.owner.next_probe_action();
                     self.cluster.metrics().consumer_probes.add(1);
                 }
                 () = sleep_until(check_at) => {
-                    question = Some(self.owner.ask_in_session(self.doubt.ask(), shared.name()));
+                    question = Some(self.owner.ask_in_session(self.incarnation_check.ask(), shared.name()));
                 }
-                () = sleep_until(due), if !send_now && !doubt => {}
+                () = sleep_until(due), if !send_now && !incarnation_check => {}
                 () = shared.acks.notified(), if !send_now => {}
                 () = sleep_until(report_at), if !report_now => {}
                 () = shared.reports.changed.notified(), if !report_now => {}
-                true = shared.prefetch.room(0), if !room && !doubt => {}
-                () = shared.prefetch.vacant(0, worth_saying.unwrap_or(usize::MAX)),
-                    if room && !send_now && !doubt && worth_saying.is_some() => {}
+                true = shared.prefetch.room(0), if !room && !incarnation_check => {}
+                () = shared.prefetch.vacant(0, update_threshold.unwrap_or(usize::MAX)),
+                    if room && !send_now && !incarnation_check && update_threshold.is_some() => {}
                 arrival = self.incoming.next(), if room => match arrival {
                     Ok(Arrival::Opened(keys)) => self.opened(&keys),
                     Ok(Arrival::Message(message)) => self.receive(message),
@@ -223,40 +225,40 @@ impl Session {
     /// When acknowledgements are to leave of which the first is there now.
     fn acks_due(&self, now: Instant) -> Instant {
         let age = self.shared.settings.ack_max_age;
-        let apart = self.acked_at.filter(|_| age.is_zero()).map(|before| before + ACKS_APART);
+        let apart = self.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
         apart.map_or(now + age, |apart| apart.max(now))
     }
 
     /// Publishes a flush that has come to its end; what is left to send, what is unconfirmed, how full it is.
     fn settle(&self) -> (u64, u64, usize) {
-        let book = self.shared.book();
-        let ledger = &book.ledger;
-        if ledger.unsent() == 0 {
-            self.shared.publish_flushed(ledger.generation());
+        let ack_state = self.shared.ack_state();
+        let pending_acks = &ack_state.pending_acks;
+        if pending_acks.unsent() == 0 {
+            self.shared.publish_flushed(pending_acks.generation());
         }
-        let state = (ledger.unsent(), ledger.unconfirmed(), ledger.fill_percent());
-        drop(book);
+        let state = (pending_acks.unsent(), pending_acks.unconfirmed(), pending_acks.fill_percent());
+        drop(ack_state);
         self.shared.show_pending(state.0 + state.1);
         state
     }
 
     /// Takes in what the owner said, or that it did not; what it says about the session, if that is its end.
-    fn note_answer(&mut self, answer: Result<Answer>) -> Option<Error> {
+    fn note_answer(&mut self, answer: Result<ProbeResponse>) -> Option<Error> {
         let now = Instant::now();
         match answer {
-            Ok(Answer::Subscription(answer)) => note_subscription(&self.shared, &answer),
+            Ok(ProbeResponse::Subscription(answer)) => note_subscription(&self.shared, &answer),
             // It says nothing about this session.
-            Ok(Answer::Alive) => return None,
-            Ok(Answer::Attached(true) | Answer::PassesOn) => {}
-            Ok(Answer::Attached(false)) if self.doubt.not_yet(now) => return None,
+            Ok(ProbeResponse::Alive) => return None,
+            Ok(ProbeResponse::Attached(true) | ProbeResponse::PassesOn) => {}
+            Ok(ProbeResponse::Attached(false)) if self.incarnation_check.not_yet(now) => return None,
             // A busy server may still be about to take it.
-            Ok(Answer::Attached(false)) if now < self.began + self.owner.timeout => {}
+            Ok(ProbeResponse::Attached(false)) if now < self.began + self.owner.timeout => {}
             // Nothing will ever come of this session.
-            Ok(Answer::Attached(false)) => {
+            Ok(ProbeResponse::Attached(false)) => {
                 return Some(self.lost("the server does not list the consumer any more"));
             }
             Err(error) if error.kind() == ErrorKind::Timeout => {
-                return self.quiet.unanswered(now).then_some(error);
+                return self.idle_probe.unanswered(now).then_some(error);
             }
             // The connection broke, or its node fell silent and another one is there.
             Err(error) if error.is_transport() => return Some(error),
@@ -267,21 +269,21 @@ impl Session {
             // It does not know the call, or not now. It is there.
             Err(_) => {}
         }
-        self.doubt.answered(now);
-        self.quiet.answered(now);
+        self.incarnation_check.answered(now);
+        self.idle_probe.answered(now);
         None
     }
 
     fn opened(&mut self, keys: &MetadataMap) {
-        self.quiet.heard(Instant::now());
+        self.idle_probe.heard(Instant::now());
         self.cluster.metrics().consumer_sessions.change(1);
         self.attached = Some(Attached(self.cluster.clone()));
         self.without = None;
-        self.note_abilities(keys);
+        self.note_capabilities(keys);
         let incarnation = Identity::incarnation_in(keys);
         self.shared.note_identity(Identity { created: None, incarnation });
         if incarnation.is_some() {
-            self.doubt = Doubt::none();
+            self.incarnation_check = IncarnationCheck::none();
         }
         self.shared.set_state(ConsumerState::Connected);
         self.shared.event(ConsumerEvent::Connected {
@@ -290,7 +292,7 @@ impl Session {
         });
     }
 
-    fn note_abilities(&mut self, keys: &MetadataMap) {
+    fn note_capabilities(&mut self, keys: &MetadataMap) {
         let able = Capabilities::from_metadata(keys).unwrap_or_default();
         self.confirms = able.ack_confirmation;
         self.credit.is_kept = able.batch_credit;
@@ -309,7 +311,7 @@ impl Session {
     }
 
     /// Names each record of a batch that came with its ids in short.
-    fn lengthen(&self, received: &mut ReceivedRecord) {
+    fn expand_id_runs(&self, received: &mut ReceivedRecord) {
         if self.short_ids {
             received.record_ids = id_runs::expanded(std::mem::take(&mut received.record_ids));
         }
@@ -319,22 +321,22 @@ impl Session {
     fn note_confirmation(&self, received: &ReceivedRecord) -> bool {
         let is_one = self.confirms && received.record.is_none();
         if is_one {
-            let mut book = self.shared.book();
+            let mut ack_state = self.shared.ack_state();
             for id in &received.record_ids {
-                book.ledger.checkpoint(id.shard_id, id.batch_id);
+                ack_state.pending_acks.checkpoint(id.shard_id, id.batch_id);
             }
         }
         is_one
     }
 
     fn receive(&mut self, message: StreamingFetchResponse) {
-        self.quiet.heard(Instant::now());
+        self.idle_probe.heard(Instant::now());
         let Some(mut received) = message.received_records else { return };
         let warning = self.take_directives(&mut received);
         if self.note_confirmation(&received) {
             return;
         }
-        self.lengthen(&mut received);
+        self.expand_id_runs(&mut received);
         self.delivered = true;
         self.credit.came();
         let Some(batch) = self.unpack(received) else { return };
@@ -343,9 +345,9 @@ impl Session {
         metrics.consumer_records.add(batch.len() as u64);
         metrics.consumer_bytes.add(batch.encoded_bytes() as u64);
         let (delivery, again) = {
-            let mut book = self.shared.book();
-            book.session.note(batch.ids());
-            (book.ledger.delivered(batch.ids()), book.seen.note(batch.ids()))
+            let mut ack_state = self.shared.ack_state();
+            ack_state.session.note(batch.ids());
+            (ack_state.pending_acks.delivered(batch.ids()), ack_state.seen.note(batch.ids()))
         };
         let acked = match delivery {
             Delivery::Fresh => 0,
@@ -395,26 +397,27 @@ impl Session {
     async fn leave(&mut self, deadlines: Deadlines) -> End {
         self.shared.set_state(ConsumerState::Stopping);
         let shared = Arc::clone(&self.shared);
-        let mut silent = self.owner.falls_silent(shared.settings.probe_interval.min(LEAVING_PROBE));
+        let mut silent =
+            self.owner.until_unresponsive(shared.settings.probe_interval.min(MAX_CLOSING_PROBE_DELAY));
         // An earlier deadline may still come.
         let mut deadlines = deadlines;
         // Records of earlier sessions may be on their way to us, to be acknowledged once more.
-        let mut awaited = Some(Instant::now() + AWAITED_REDELIVERY);
+        let mut awaited = Some(Instant::now() + REDELIVERY_TIMEOUT);
         loop {
             if let Control::Stop(now) = *self.control.borrow_and_update() {
                 deadlines = now;
             }
             let settled = shared.handlers.settled();
             let unsent = {
-                let mut book = shared.book();
-                let unsent = book.ledger.unsent() > 0;
-                if !book.ledger.reaches_beyond(&book.session) {
+                let mut ack_state = shared.ack_state();
+                let unsent = ack_state.pending_acks.unsent() > 0;
+                if !ack_state.pending_acks.reaches_beyond(&ack_state.session) {
                     awaited = None;
                 }
                 let overdue = awaited.is_none_or(|until| until <= Instant::now());
                 if settled && !unsent && overdue {
                     // From here on nothing could be sent any more.
-                    book.closed = true;
+                    ack_state.closed = true;
                     break;
                 }
                 unsent
@@ -429,14 +432,14 @@ impl Session {
                     Ok(permit) => {
                         self.send_acks(permit, Vec::new());
                     }
-                    Err(_) => return self.last_words().await,
+                    Err(_) => return self.drain_responses().await,
                 },
                 () = shared.handlers.settle(deadlines.handlers), if !settled => {}
                 () = shared.acks.notified(), if !unsent => {}
                 // What is read now is thrown away; others may have it while our handlers finish.
                 () = sleep_until(awaited), if settled && !unsent => {}
                 arrival = self.incoming.next(), if settled => match self.discard(arrival) {
-                    Ok(true) => awaited = awaited.map(|_| Instant::now() + AWAITED_REDELIVERY),
+                    Ok(true) => awaited = awaited.map(|_| Instant::now() + REDELIVERY_TIMEOUT),
                     Ok(false) => {}
                     Err(end) => return end,
                 },
@@ -445,7 +448,7 @@ impl Session {
         }
         self.settle();
         // The call may not have been answered yet; who announces incarnations understands it, too.
-        let understands = self.confirms || shared.book().identity.incarnation.is_some();
+        let understands = self.confirms || shared.ack_state().identity.incarnation.is_some();
         // The server returns all records that are not reported by the end as unseen.
         let mut has_reports = self.takes_reports && shared.reports.urgency() != Urgency::None;
         while has_reports {
@@ -477,7 +480,7 @@ impl Session {
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
                 arrival = self.incoming.next() => match arrival {
                     Ok(Arrival::Ended) => {
-                        shared.book().ledger.confirm_sent();
+                        shared.ack_state().pending_acks.confirm_sent();
                         return End::Left;
                     }
                     Err(status) => return End::Lost(self.error(&status)),
@@ -498,10 +501,10 @@ impl Session {
     ) -> bool {
         self.acked_at = Some(Instant::now());
         let (ids, all_up_to) = {
-            let mut book = self.shared.book();
+            let mut ack_state = self.shared.ack_state();
             let most = if self.short_ids { MAX_SHORT_IDS_PER_MESSAGE } else { MAX_IDS_PER_MESSAGE };
-            let ids = book.ledger.take_unsent(most);
-            (ids, (book.ledger.unsent() == 0).then(|| book.ledger.generation()))
+            let ids = ack_state.pending_acks.take_unsent(most);
+            (ids, (ack_state.pending_acks.unsent() == 0).then(|| ack_state.pending_acks.generation()))
         };
         let mut message = ack_message(&self.shared, &ids);
         if self.short_ids {
@@ -528,7 +531,7 @@ impl Session {
     fn discard(&mut self, arrival: Result<Arrival, Status>) -> Result<bool, End> {
         match arrival {
             Ok(Arrival::Opened(keys)) => {
-                self.note_abilities(&keys);
+                self.note_capabilities(&keys);
                 Ok(false)
             }
             Ok(Arrival::Message(message)) => {
@@ -537,12 +540,14 @@ impl Session {
                 if self.note_confirmation(&received) {
                     return Ok(false);
                 }
-                self.lengthen(&mut received);
+                self.expand_id_runs(&mut received);
                 let ids: Vec<RecordId> = received.record_ids.into_iter().map(RecordId::from).collect();
-                let mut book = self.shared.book();
-                book.session.note(&ids);
-                book.ledger.delivered(&ids);
-                Ok(ids.first().is_some_and(|id| book.ledger.reaches_beyond_in(id.shard_id, &book.session)))
+                let mut ack_state = self.shared.ack_state();
+                ack_state.session.note(&ids);
+                ack_state.pending_acks.delivered(&ids);
+                Ok(ids.first().is_some_and(|id| {
+                    ack_state.pending_acks.reaches_beyond_in(id.shard_id, &ack_state.session)
+                }))
             }
             Ok(Arrival::Ended) => Err(End::Lost(self.ended())),
             Err(status) => Err(End::Lost(self.error(&status))),
@@ -551,7 +556,7 @@ impl Session {
 
     /// The request side is gone, so the call is over: takes what has arrived and learns why. The peer can send
     /// nothing more, so this is bounded by what HTTP/2 had let in.
-    async fn last_words(&mut self) -> End {
+    async fn drain_responses(&mut self) -> End {
         let listen = async {
             loop {
                 match self.incoming.next().await {
@@ -562,7 +567,7 @@ impl Session {
                 }
             }
         };
-        match tokio::time::timeout(LAST_WORDS, listen).await {
+        match tokio::time::timeout(DRAIN_TIMEOUT, listen).await {
             Ok(error) => End::Lost(error),
             Err(_) => End::Lost(self.ended()),
         }
@@ -589,7 +594,7 @@ impl Session {
 }
 
 /// Takes in which subscription there is now, and what its committed checkpoints cover.
-pub(super) fn note_subscription(shared: &Shared, answer: &Response<GetSubscriptionResponse>) {
+pub(super) fn note_subscription(shared: &ConsumerShared, answer: &Response<GetSubscriptionResponse>) {
     let incarnation = Identity::incarnation_in(answer.metadata());
     let answer = answer.get_ref();
     if let Some(subscription) = &answer.subscription {
@@ -598,33 +603,33 @@ pub(super) fn note_subscription(shared: &Shared, answer: &Response<GetSubscripti
     }
     let time = answer.subscription.as_ref().and_then(|subscription| subscription.creation_time.as_ref());
     shared.note_identity(Identity { created: time.map(|time| (time.seconds, time.nanos)), incarnation });
-    let mut book = shared.book();
+    let mut ack_state = shared.ack_state();
     for offset in &answer.offsets {
         // 0 stands for nothing committed.
         if offset.batch_id != 0 {
-            book.ledger.checkpoint(offset.shard_id, offset.batch_id);
+            ack_state.pending_acks.checkpoint(offset.shard_id, offset.batch_id);
         }
     }
 }
 
 /// The message that attaches a consumer. With it go acknowledgements, so that their records do not come again, if the server refuses
 /// the call should they be for another subscription.
-pub(super) fn first_message(shared: &Shared) -> StreamingFetchRequest {
+pub(super) fn first_message(shared: &ConsumerShared) -> StreamingFetchRequest {
     let ids = {
-        let mut book = shared.book();
-        let is_sure = book.identity.incarnation.is_some();
-        if is_sure { book.ledger.take_unsent(MAX_IDS_PER_MESSAGE) } else { Vec::new() }
+        let mut ack_state = shared.ack_state();
+        let is_sure = ack_state.identity.incarnation.is_some();
+        if is_sure { ack_state.pending_acks.take_unsent(MAX_IDS_PER_MESSAGE) } else { Vec::new() }
     };
     shared.metrics.consumer_acks.add(ids.len() as u64);
     ack_message(shared, &ids)
 }
 
 /// A message without acknowledgements behind the first one says that none will follow.
-fn last_message(shared: &Shared) -> StreamingFetchRequest {
+fn last_message(shared: &ConsumerShared) -> StreamingFetchRequest {
     ack_message(shared, &[])
 }
 
-fn ack_message(shared: &Shared, ids: &[RecordId]) -> StreamingFetchRequest {
+fn ack_message(shared: &ConsumerShared, ids: &[RecordId]) -> StreamingFetchRequest {
     StreamingFetchRequest {
         subscription_id: shared.subscription.to_string(),
         consumer_name: shared.name(),

@@ -44,8 +44,9 @@ impl Session {
             self.reports_due = None;
         }
         {
-            let book = self.shared.book();
-            let is_acked = |run: Run| book.ledger.has_run(run.shard_id, run.batch_id, run.first, run.last);
+            let ack_state = self.shared.ack_state();
+            let is_acked =
+                |run: Run| ack_state.pending_acks.has_run(run.shard_id, run.batch_id, run.first, run.last);
             reports.retain(|(_, run)| !run.is_some_and(is_acked));
         }
         let mut entries = Vec::new();

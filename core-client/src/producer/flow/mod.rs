@@ -67,7 +67,7 @@ struct Append {
 }
 
 /// Where the numbers of appends that wait begin. Those below belong to appends that go before them.
-const FIRST: u64 = 1 << 63;
+const FIRST_WAITER_ID: u64 = 1 << 63;
 
 impl Queue {
     /// Takes room for an append that need not wait.
@@ -124,12 +124,12 @@ pub(super) struct Permit {
 /// The place of an append in the queue. Later appends stay behind it until it is dropped, so it is held until the records are handed
 /// over.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct QueueSlot {
     flow: Arc<FlowControl>,
     number: u64,
 }
 
-impl Drop for Turn {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         let left = self.flow.change(|queue| queue.remove(self.number));
         if left.is_some_and(|append| append.post.is_some()) {
@@ -145,7 +145,7 @@ impl FlowControl {
             free_records: max_records,
             free_bytes: max_bytes,
             appends: BTreeMap::new(),
-            next: FIRST,
+            next: FIRST_WAITER_ID,
             next_ahead: 0,
             posted: PostedRecords::default(),
         };
@@ -173,7 +173,11 @@ impl FlowControl {
     ///
     /// # Errors
     /// `InvalidArgument` when there can never be room, `Closed` after [`end`](Self::end) and [`close`](Self::close).
-    pub async fn acquire(self: &Arc<Self>, records: usize, bytes: usize) -> Result<(Option<Turn>, Permit)> {
+    pub async fn acquire(
+        self: &Arc<Self>,
+        records: usize,
+        bytes: usize,
+    ) -> Result<(Option<QueueSlot>, Permit)> {
         self.check(records, bytes)?;
         let waiting = {
             let mut queue = self.lock();
@@ -181,13 +185,13 @@ impl FlowControl {
             (!is_free).then(|| queue.push(Append { records, bytes, ..Append::default() }))
         };
         if let Some(number) = waiting {
-            let turn = Turn { flow: self.clone(), number };
+            let turn = QueueSlot { flow: self.clone(), number };
             let permit = self.room(number).await?;
             return Ok((Some(turn), permit));
         }
         let permit = Permit { flow: self.clone(), bytes, records };
         // tokio makes a task pause that has run for long.
-        let turn = (!has_budget_remaining()).then(|| self.go_ahead());
+        let turn = (!has_budget_remaining()).then(|| self.slot_at_front());
         consume_budget().await;
         Ok((turn, permit))
     }
@@ -213,12 +217,12 @@ impl FlowControl {
     }
 
     /// A place before all appends that wait, for one that has room and waits for something else.
-    pub fn go_ahead(self: &Arc<Self>) -> Turn {
+    pub fn slot_at_front(self: &Arc<Self>) -> QueueSlot {
         let mut queue = self.lock();
         let number = queue.next_ahead;
         queue.next_ahead += 1;
         queue.appends.insert(number, Append { has_room: true, ..Append::default() });
-        Turn { flow: self.clone(), number }
+        QueueSlot { flow: self.clone(), number }
     }
 
     /// Waits until the append of this number has room.
@@ -451,7 +455,7 @@ mod tests {
         Drop(usize),
     }
 
-    type Waiting<'a> = BoxFuture<'a, Result<(Option<Turn>, Permit)>>;
+    type Waiting<'a> = BoxFuture<'a, Result<(Option<QueueSlot>, Permit)>>;
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
         let (records, bytes, place) = (0..12usize, 0..110usize, 0..20usize);

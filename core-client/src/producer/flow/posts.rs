@@ -1,6 +1,6 @@
 //! Posted records in the queue.
 
-use super::{Append, FlowControl, Permit, Queue, Stage, Turn};
+use super::{Append, FlowControl, Permit, Queue, QueueSlot, Stage};
 use crate::{
     error::{Error, ErrorKind, Result},
     producer::{
@@ -114,9 +114,9 @@ impl FlowControl {
     }
 
     /// Takes a post out to hand it over, unless it was taken back.
-    pub fn take_post(self: &Arc<Self>, post: &FirstPost) -> Option<(Part, Turn)> {
+    pub fn take_post(self: &Arc<Self>, post: &FirstPost) -> Option<(Part, QueueSlot)> {
         let part = self.lock().take_part(post.number)?;
-        Some((part, Turn { flow: self.clone(), number: post.number }))
+        Some((part, QueueSlot { flow: self.clone(), number: post.number }))
     }
 
     /// Takes back the posts of these numbers that are not being handed over, and tells their tickets why.

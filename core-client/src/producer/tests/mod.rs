@@ -20,13 +20,13 @@ use std::{collections::HashMap, pin::pin, sync::atomic::Ordering::SeqCst, time::
 use tokio::time::sleep;
 
 /// What was appended in one call and what became of it.
-struct Told {
+struct CallOutcome {
     first: usize,
     outcome: AppendOutcome,
 }
 
 /// Appends `count` numbered records in calls of several sizes and waits for all of them.
-async fn append_numbered(producer: &Producer, count: usize, seed: u64, poison: bool) -> Vec<Told> {
+async fn append_numbered(producer: &Producer, count: usize, seed: u64, poison: bool) -> Vec<CallOutcome> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut receipts = Vec::new();
     let mut next = 0;
@@ -45,13 +45,13 @@ async fn append_numbered(producer: &Producer, count: usize, seed: u64, poison: b
     }
     let mut told = Vec::new();
     for (first, receipt) in receipts {
-        told.push(Told { first, outcome: receipt.await });
+        told.push(CallOutcome { first, outcome: receipt.await });
     }
     told
 }
 
 /// Checks receipts against what the server holds.
-fn check(model: &Model, told: &[Told], ordered: bool, context: &str) {
+fn check(model: &Model, told: &[CallOutcome], ordered: bool, context: &str) {
     let shards = model.shards.lock().unwrap();
     let mut stored: HashMap<usize, Vec<RecordId>> = HashMap::new();
     for log in shards.values() {
@@ -70,7 +70,7 @@ fn check(model: &Model, told: &[Told], ordered: bool, context: &str) {
     for (number, ids) in &stored {
         assert_eq!(ids.len(), 1, "{context}: record {number} is stored several times");
     }
-    for Told { first, outcome } in told {
+    for CallOutcome { first, outcome } in told {
         let mut failed = vec![None; outcome.ids.len()];
         for (range, error) in &outcome.errors {
             for position in range.clone() {
@@ -97,7 +97,7 @@ fn check(model: &Model, told: &[Told], ordered: bool, context: &str) {
     }
 }
 
-fn acknowledged(told: &[Told]) -> usize {
+fn acknowledged(told: &[CallOutcome]) -> usize {
     told.iter().map(|told| told.outcome.ids.iter().flatten().count()).sum()
 }
 

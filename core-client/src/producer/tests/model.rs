@@ -3,10 +3,10 @@
 
 use super::super::{
     Producer,
-    journey::Journey,
+    batch_progress::BatchProgress,
     settings::ProducerSettings,
-    shared::{Identity, Shared},
-    transport::{Answer, Stamp, Transport},
+    shared::{Identity, ProducerShared},
+    transport::{AppendAck, SequenceStamp, Transport},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -98,7 +98,7 @@ impl Model {
     }
 
     /// What the server does with a request that reaches it.
-    fn store(&self, request: &AppendRequest, stamp: Option<Stamp>) -> Result<Answer> {
+    fn store(&self, request: &AppendRequest, stamp: Option<SequenceStamp>) -> Result<AppendAck> {
         let refuse = |code, class: &str| {
             let body = format!(r#"{{"error":0,"message":"{class}","extra":null}}"#);
             Err(Error::from_status("append", &Status::new(code, body)))
@@ -130,7 +130,7 @@ impl Model {
                 (*epoch, *stored) = (stamp.epoch, BTreeMap::new());
             }
             if let Some(ids) = stored.get(&stamp.sequence) {
-                return Ok(Answer { ids: ids.clone(), honours_stamps: true });
+                return Ok(AppendAck { ids: ids.clone(), honours_stamps: true });
             }
             if stamp.sequence > stored.len() as u64 {
                 return refuse(Code::Aborted, producer_error::SEQUENCE_GAP);
@@ -150,7 +150,7 @@ impl Model {
         {
             stored.insert(stamp.sequence, ids.clone());
         }
-        Ok(Answer { ids, honours_stamps: self.honours_stamps })
+        Ok(AppendAck { ids, honours_stamps: self.honours_stamps })
     }
 }
 
@@ -164,10 +164,10 @@ impl Transport for Network {
     fn append<'a>(
         &'a self,
         request: AppendRequest,
-        stamp: Option<Stamp>,
+        stamp: Option<SequenceStamp>,
         _repeatable: bool,
-        journey: &'a Journey,
-    ) -> BoxFuture<'a, Result<Answer>> {
+        batch_progress: &'a BatchProgress,
+    ) -> BoxFuture<'a, Result<AppendAck>> {
         let model = self.0.clone();
         Box::pin(async move {
             model.appends.fetch_add(1, SeqCst);
@@ -194,7 +194,7 @@ impl Transport for Network {
             if happens(faults.slow) {
                 sleep(Duration::from_millis(u64::from(model.percent()))).await;
             }
-            journey.sets_out();
+            batch_progress.mark_sent();
             if happens(faults.request_lost) {
                 return Err(lost(ErrorKind::Unavailable));
             }
@@ -272,7 +272,7 @@ pub fn producer_with_map(model: &Arc<Model>, settings: ProducerSettings, map: Sh
     let identity = Identity { producer_id: 77, stamps: model.honours_stamps };
     let transport = Arc::new(Network(model.clone()));
     let runtime = tokio::runtime::Handle::current();
-    Producer::new(Shared::new(
+    Producer::new(ProducerShared::new(
         "s".into(),
         identity,
         settings,

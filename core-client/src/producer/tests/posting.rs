@@ -1,7 +1,7 @@
 //! Appends that no caller waits for.
 
 use super::{
-    Told, check,
+    CallOutcome, check,
     model::{Faults, Model, producer, producer_with_map, small_batches},
 };
 use crate::{
@@ -173,12 +173,12 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
                 given_up += usize::from(error.kind() == ErrorKind::Closed);
                 assert_eq!(outcome.errors.is_empty(), records.is_empty(), "{context}: {records:?}");
             }
-            told.push(Told { first: records.start, outcome });
+            told.push(CallOutcome { first: records.start, outcome });
         }
         for (first, append) in appends {
             // Aborted ones may have been accepted, or not.
             if let Ok(Some(outcome)) = append.await {
-                told.push(Told { first, outcome });
+                told.push(CallOutcome { first, outcome });
             }
         }
         let stored = told.iter().map(|told| told.outcome.ids.iter().flatten().count() as u64).sum::<u64>();

@@ -1,22 +1,22 @@
 //! Settings of a polled reader, and opening it.
 
 use super::session::{Session, Spec};
-use super::{PolledReader, calls::Remains};
+use super::{PolledReader, calls::OrphanedReaders};
 use crate::client::Client;
-use crate::cluster::AtHome;
+use crate::cluster::BoundCall;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::{OptionScope, OptionValue, Setting};
 use crate::reader::gap::Gaps;
 use crate::reader::opening;
 use crate::reader::position::{ReadFrom, Start};
 use crate::record::Offset;
-use crate::runtime::Changes;
+use crate::runtime::SideEffects;
 use crate::spelling::advice;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest wait of one poll; a longer wait is made of several, so that a dead connection is noticed in time.
-const LONGEST_POLL: Duration = Duration::from_secs(30);
+const MAX_POLL_WAIT: Duration = Duration::from_secs(30);
 
 /// Builds a [`PolledReader`]; made by [`Client::polled_reader`].
 #[derive(Debug, Clone)]
@@ -123,20 +123,20 @@ impl PolledReaderBuilder {
         self.opening().await
     }
 
-    fn opening(self) -> AtHome<'static, Result<PolledReader>> {
+    fn opening(self) -> BoundCall<'static, Result<PolledReader>> {
         let cluster = self.client.cluster.clone();
-        cluster.at_home(self.open_at_home())
+        cluster.on_client_runtime(self.open_inner())
     }
 
-    async fn open_at_home(self) -> Result<PolledReader> {
+    async fn open_inner(self) -> Result<PolledReader> {
         let from = self.start().await?;
         // As many polls as it takes, each as long as the others.
-        let polls = self.options.timeout.as_millis().div_ceil(LONGEST_POLL.as_millis()).max(1);
+        let polls = self.options.timeout.as_millis().div_ceil(MAX_POLL_WAIT.as_millis()).max(1);
         let wait = self.options.timeout / u32::try_from(polls).unwrap_or(u32::MAX);
         let session = self.session(from, wait);
         // What goes wrong from here on, dropping this future included, deletes what was created.
         let reader = PolledReader::new(self.client.cluster, session)?;
-        Changes::none_of(async { reader.0.session.lock().await.open().await }).await?;
+        SideEffects::none_of(async { reader.0.session.lock().await.open().await }).await?;
         Ok(reader)
     }
 
@@ -150,7 +150,7 @@ impl PolledReaderBuilder {
             let from = self.start().await?;
             self.session(from, self.options.timeout).create_for_others().await
         };
-        self.client.cluster.at_home(creating).await
+        self.client.cluster.on_client_runtime(creating).await
     }
 
     /// Where "from" is now.
@@ -174,7 +174,14 @@ impl PolledReaderBuilder {
         let gaps = Arc::new(Gaps::new(self.resource(), cluster.shared_metrics()));
         let spec =
             Spec { stream: self.stream.clone(), shard: self.shard, timeout: self.options.timeout, wait };
-        Session::new(cluster, spec, from, self.options.reader_id.clone(), gaps, Arc::<Remains>::default())
+        Session::new(
+            cluster,
+            spec,
+            from,
+            self.options.reader_id.clone(),
+            gaps,
+            Arc::<OrphanedReaders>::default(),
+        )
     }
 
     fn resource(&self) -> String {

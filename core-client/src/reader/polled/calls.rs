@@ -1,10 +1,10 @@
 //! The calls about readers that a server keeps.
 
-use crate::cluster::{Cluster, NodeAddress, Patience, Target, unary};
+use crate::cluster::{Cluster, NodeAddress, SilencePolicy, Target, unary};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use crate::retry::Operation;
-use crate::runtime::Changes;
+use crate::runtime::SideEffects;
 use futures::future::join_all;
 use hstreamdb_proto::api::{
     CreateShardReaderRequest, DeleteShardReaderRequest, ListShardReadersRequest, LookupShardReaderRequest,
@@ -17,9 +17,9 @@ use tonic::metadata::MetadataValue;
 /// The class that says that there is no reader of this id, in a FAILED_PRECONDITION status.
 const NO_READER: &str = "EmptyShardReader";
 /// Owners asked one after another while the reader moves.
-const OWNERS: u32 = 3;
+const MAX_OWNER_ATTEMPTS: u32 = 3;
 /// Ids kept for deletion. More can only come together while a server takes creations and refuses deletions.
-const MAX_REMAINS: usize = 100;
+const MAX_ORPHANS: usize = 100;
 
 /// Whether the error says that the server has no such reader.
 pub(crate) fn is_gone(error: &Error) -> bool {
@@ -53,8 +53,8 @@ pub(super) async fn owner(cluster: &Cluster, id: &str) -> Result<NodeAddress> {
         unary!(cluster, lookup_shard_reader(request), Operation::read("look up shard reader"), Some(id));
     let owner = cluster.address_of(answer.await?.server_node.as_ref())?;
     // A lone node that this client reaches under another address only.
-    let stand_in = if cluster.has_other(&owner) { None } else { cluster.stand_in(&owner) };
-    Ok(stand_in.unwrap_or(owner))
+    let forwarding_node = if cluster.has_other(&owner) { None } else { cluster.forwarding_node(&owner) };
+    Ok(forwarding_node.unwrap_or(owner))
 }
 
 /// One poll, tried once: it moves the reader.
@@ -70,7 +70,7 @@ pub(super) async fn poll(
     let call = async {
         let contact = cluster.channel_with_deadline(node, limit).await?;
         let mut client = contact.client.clone();
-        let answer = cluster.answered(node, &contact, Patience::Brief, client.read_shard(request)).await;
+        let answer = cluster.answered(node, &contact, SilencePolicy::Brief, client.read_shard(request)).await;
         answer
             .map_err(|silent| silent.with_operation("read"))?
             .map_err(|status| Error::from_status("read", &status))
@@ -103,16 +103,16 @@ pub(crate) async fn read(
     loop {
         asked += 1;
         let node = owner(cluster, id).await?;
-        Changes::begin();
+        SideEffects::begin();
         let error = match poll(cluster, &node, id, max_batches, wait).await {
             Ok(received) => return Ok(received),
             Err(error) => error.with_resource(id),
         };
         if !error.is_transport() {
-            Changes::fail();
+            SideEffects::fail();
         }
         // It has moved to another node, and did not answer.
-        if error.kind() == ErrorKind::Routing && asked < OWNERS {
+        if error.kind() == ErrorKind::Routing && asked < MAX_OWNER_ATTEMPTS {
             continue;
         }
         let unclear = error.is_transport();
@@ -164,7 +164,7 @@ pub(crate) async fn delete(cluster: &Cluster, id: &str) -> Result<()> {
         unclear |= error.may_have_been_applied();
         let error = error.with_may_have_been_applied(unclear);
         let moved = error.kind() == ErrorKind::Routing || error.is_transport();
-        if !moved || asked == OWNERS {
+        if !moved || asked == MAX_OWNER_ATTEMPTS {
             return Err(if is_gone(&error) { error.with_kind(ErrorKind::NotFound) } else { error });
         }
         last = Some(error);
@@ -173,15 +173,15 @@ pub(crate) async fn delete(cluster: &Cluster, id: &str) -> Result<()> {
 
 /// Readers that may be on the server because of us, the newest last.
 #[derive(Debug, Default)]
-pub(super) struct Remains(Mutex<Vec<String>>);
+pub(super) struct OrphanedReaders(Mutex<Vec<String>>);
 
-impl Remains {
+impl OrphanedReaders {
     pub fn add(&self, id: &str) {
         let mut ids = self.0.lock();
         if ids.iter().any(|known| known == id) {
             return;
         }
-        if ids.len() >= MAX_REMAINS {
+        if ids.len() >= MAX_ORPHANS {
             let id = ids.remove(0);
             tracing::warn!(id, "a polled reader is left on the server: too many could not be deleted");
         }
@@ -211,11 +211,11 @@ impl Remains {
 }
 
 /// Deletes these; what cannot be deleted now stays in `remains`.
-pub(super) async fn delete_these(cluster: &Cluster, remains: &Remains, ids: &[String]) -> Result<()> {
+pub(super) async fn delete_these(cluster: &Cluster, orphans: &OrphanedReaders, ids: &[String]) -> Result<()> {
     let deletions = ids.iter().map(|id| async move {
         match delete(cluster, id).await {
-            Ok(()) => remains.remove(id),
-            Err(error) if error.kind() == ErrorKind::NotFound => remains.remove(id),
+            Ok(()) => orphans.remove(id),
+            Err(error) if error.kind() == ErrorKind::NotFound => orphans.remove(id),
             Err(error) => return Err(error),
         }
         Ok(())
@@ -226,14 +226,14 @@ pub(super) async fn delete_these(cluster: &Cluster, remains: &Remains, ids: &[St
 /// Deletes all that remains, within the time.
 pub(super) async fn delete_all(
     cluster: Cluster,
-    remains: std::sync::Arc<Remains>,
+    orphans: std::sync::Arc<OrphanedReaders>,
     timeout: Duration,
 ) -> Result<()> {
-    let ids = remains.all();
-    match tokio::time::timeout(timeout, delete_these(&cluster, &remains, &ids)).await {
+    let ids = orphans.all();
+    match tokio::time::timeout(timeout, delete_these(&cluster, &orphans, &ids)).await {
         Ok(result) => result,
         Err(_) => Err(Error::new(ErrorKind::Timeout, "delete shard reader")
-            .with_resource(remains.all().join(", "))
+            .with_resource(orphans.all().join(", "))
             .with_message(format!("not done within {timeout:?}; delete_shard_reader can do it later"))
             .with_may_have_been_applied(true)),
     }

@@ -14,11 +14,11 @@ pub(crate) use builder::PolledReaderOptions;
 
 use super::gap::{Gaps, ReadGap};
 use super::position::StreamPosition;
-use crate::cluster::{AtHome, Closable, Cluster};
+use crate::cluster::{BoundCall, Closable, Cluster};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::ReceivedBatch;
-use crate::runtime::{CallLimit, Changes};
-use calls::Remains;
+use crate::runtime::{CallLimit, SideEffects};
+use calls::OrphanedReaders;
 use futures::future::BoxFuture;
 use session::Session;
 use std::fmt;
@@ -43,9 +43,9 @@ struct Inner {
     resource: String,
     /// Held by one read at a time.
     session: Mutex<Session>,
-    place: Arc<session::Place>,
+    place: Arc<session::SharedPosition>,
     gaps: Arc<Gaps>,
-    remains: Arc<Remains>,
+    orphans: Arc<OrphanedReaders>,
     closed: CancellationToken,
 }
 
@@ -75,12 +75,12 @@ impl PolledReader {
         self.reading(max_batches).await
     }
 
-    fn reading(&self, max_batches: u32) -> AtHome<'_, Result<Vec<ReceivedBatch>>> {
-        let late = || self.0.cluster.trouble().explain(self.error(ErrorKind::Timeout));
-        self.0.cluster.at_home(CallLimit::keep(self.read_at_home(max_batches), late))
+    fn reading(&self, max_batches: u32) -> BoundCall<'_, Result<Vec<ReceivedBatch>>> {
+        let late = || self.0.cluster.outage_cause().explain(self.error(ErrorKind::Timeout));
+        self.0.cluster.on_client_runtime(CallLimit::keep(self.read_inner(max_batches), late))
     }
 
-    async fn read_at_home(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
+    async fn read_inner(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
         tokio::select! {
             biased;
             () = self.0.closed.cancelled() => {
@@ -90,7 +90,7 @@ impl PolledReader {
                 Err(self.error(ErrorKind::Closed).with_message("the client is closed"))
             }
             // What it creates on the server on the way is deleted again.
-            result = Changes::none_of(async { self.0.session.lock().await.read(max_batches).await }) => result,
+            result = SideEffects::none_of(async { self.0.session.lock().await.read(max_batches).await }) => result,
         }
     }
 
@@ -102,7 +102,7 @@ impl PolledReader {
     /// The id the server knows the reader by now; another one whenever it had to be created anew. `None` while it has
     /// none.
     pub fn reader_id(&self) -> Option<String> {
-        self.0.remains.newest()
+        self.0.orphans.newest()
     }
 
     /// What was missing so far and was passed over, as [`Reader::gaps`](crate::Reader::gaps).
@@ -124,9 +124,9 @@ impl PolledReader {
         self.closing().await
     }
 
-    fn closing(&self) -> AtHome<'_, Result<()>> {
+    fn closing(&self) -> BoundCall<'_, Result<()>> {
         let cluster = &self.0.cluster;
-        cluster.at_home(self.0.end(cluster.request_timeout()))
+        cluster.on_client_runtime(self.0.end(cluster.request_timeout()))
     }
 
     fn error(&self, kind: ErrorKind) -> Error {
@@ -137,7 +137,7 @@ impl PolledReader {
 impl Inner {
     fn end(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
         self.closed.cancel();
-        Box::pin(calls::delete_all(self.cluster.clone(), self.remains.clone(), timeout))
+        Box::pin(calls::delete_all(self.cluster.clone(), self.orphans.clone(), timeout))
     }
 }
 
@@ -149,11 +149,11 @@ impl Closable for Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        if self.remains.is_empty() || self.cluster.is_closed() {
+        if self.orphans.is_empty() || self.cluster.is_closed() {
             return;
         }
         let ending = self.end(self.cluster.request_timeout());
-        self.cluster.home().spawn(async move {
+        self.cluster.background().spawn(async move {
             if let Err(error) = ending.await {
                 tracing::warn!(%error, "a polled reader was dropped and is left on the server");
             }
@@ -167,7 +167,7 @@ impl PolledReader {
             resource: session.resource(),
             place: session.place.clone(),
             gaps: session.gaps.clone(),
-            remains: session.remains.clone(),
+            orphans: session.orphans.clone(),
             cluster,
             session: Mutex::new(session),
             closed: CancellationToken::new(),

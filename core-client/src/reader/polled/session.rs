@@ -1,6 +1,6 @@
 //! The reader on the server, as far as it is known where it is.
 
-use super::calls::{self, Remains};
+use super::calls::{self, OrphanedReaders};
 use crate::cluster::{Cluster, NodeAddress};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
@@ -8,7 +8,7 @@ use crate::reader::bound::{start_to_wire, to_wire};
 use crate::reader::gap::{GapKind, Gaps, ReadGap};
 use crate::reader::position::{Start, StreamPosition};
 use crate::reader::progress::Progress;
-use crate::reader::source::Verdict;
+use crate::reader::source::RetryClass;
 use crate::record::{Offset, ReceivedBatch, RecordId};
 use hstreamdb_proto::api::{CreateShardReaderRequest, ErrorCode, ReceivedRecord};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 /// Gaps passed over within one read; then the application has its turn.
-const GAPS_PER_READ: u32 = 16;
+const MAX_GAPS_PER_READ: u32 = 16;
 /// Readers that are created one after another until the owner of one is a node that answers.
-const OTHER_OWNERS: u32 = 8;
+const MAX_CREATE_ATTEMPTS: u32 = 8;
 /// How long one read takes answers that hold nothing new. A reader that was set back far gets this far in it.
-const REPEATS_FOR: Duration = Duration::from_secs(60);
+const MAX_DUPLICATE_SKIP_TIME: Duration = Duration::from_secs(60);
 
 /// What is read, and how.
 #[derive(Debug, Clone)]
@@ -36,9 +36,9 @@ pub(super) struct Spec {
 
 /// Where the reader is, readable while a read is under way.
 #[derive(Debug)]
-pub(super) struct Place(Mutex<StreamPosition>);
+pub(super) struct SharedPosition(Mutex<StreamPosition>);
 
-impl Place {
+impl SharedPosition {
     pub fn position(&self) -> StreamPosition {
         self.0.lock().clone()
     }
@@ -60,9 +60,9 @@ struct OnServer {
 pub(super) struct Session {
     cluster: Cluster,
     spec: Spec,
-    pub place: Arc<Place>,
+    pub place: Arc<SharedPosition>,
     pub gaps: Arc<Gaps>,
-    pub remains: Arc<Remains>,
+    pub orphans: Arc<OrphanedReaders>,
     progress: Progress,
     /// Taken out before every poll and put back after an answer: whatever happens in between, a dropped future included,
     /// leaves none.
@@ -76,7 +76,7 @@ pub(super) struct Session {
 }
 
 /// What becomes of a failed poll.
-enum Fate {
+enum PollAction {
     /// It told of a gap; the reader is behind it.
     Gap(GapKind),
     /// The same, but only once.
@@ -89,23 +89,23 @@ enum Fate {
     Final,
 }
 
-fn fate(error: &Error) -> Fate {
+fn poll_action(error: &Error) -> PollAction {
     let is = |code: ErrorCode| error.code() == Some(code as i32);
     if is(ErrorCode::ShardReaderDataLossGap) {
-        Fate::Gap(GapKind::Lost)
+        PollAction::Gap(GapKind::Lost)
     } else if is(ErrorCode::ShardReaderAccessGap) {
-        Fate::Gap(GapKind::Forbidden)
+        PollAction::Gap(GapKind::Forbidden)
     } else if is(ErrorCode::ShardReaderUnknownGap) {
-        Fate::OddGap
+        PollAction::OddGap
     } else if calls::is_gone(error) {
-        Fate::Anew
+        PollAction::Anew
     } else if error.kind() == ErrorKind::Overloaded && !error.is_retryable() {
         // Too large for our side to take; the server has moved on all the same.
-        Fate::Smaller
+        PollAction::Smaller
     } else {
-        match Verdict::of(error) {
-            Verdict::Final => Fate::Final,
-            Verdict::Odd | Verdict::Transient => Fate::Anew,
+        match RetryClass::of(error) {
+            RetryClass::Final => PollAction::Final,
+            RetryClass::Odd | RetryClass::Transient => PollAction::Anew,
         }
     }
 }
@@ -127,7 +127,7 @@ impl Session {
         start: Start,
         name: Option<String>,
         gaps: Arc<Gaps>,
-        remains: Arc<Remains>,
+        orphans: Arc<OrphanedReaders>,
     ) -> Self {
         let mut position = StreamPosition::new();
         position.begin(spec.shard, start);
@@ -135,9 +135,9 @@ impl Session {
         Session {
             cluster,
             spec,
-            place: Arc::new(Place(Mutex::new(position))),
+            place: Arc::new(SharedPosition(Mutex::new(position))),
             gaps,
-            remains,
+            orphans,
             progress,
             on_server: None,
             name,
@@ -156,7 +156,7 @@ impl Session {
             let request = self.request(&name);
             match calls::create(&self.cluster, &request, false).await {
                 Ok(()) => {
-                    self.remains.add(&name);
+                    self.orphans.add(&name);
                     let node = calls::owner(&self.cluster, &name).await?;
                     self.on_server = Some(OnServer { id: name, node });
                     return Ok(());
@@ -203,7 +203,7 @@ impl Session {
     async fn create(&mut self) -> Result<OnServer> {
         let mut reader = self.create_one().await?;
         // The cluster may not have noticed yet that a node is gone; it gives others to other ids.
-        for _ in 0..OTHER_OWNERS {
+        for _ in 0..MAX_CREATE_ATTEMPTS {
             if !(self.cluster.is_suspect(&reader.node) && self.cluster.has_other(&reader.node)) {
                 break;
             }
@@ -214,7 +214,7 @@ impl Session {
 
     async fn create_one(&mut self) -> Result<OnServer> {
         let id = self.creating.get_or_insert_with(|| new_id(self.name.as_deref())).clone();
-        self.remains.add(&id);
+        self.orphans.add(&id);
         let request = self.request(&id);
         calls::create(&self.cluster, &request, true).await?;
         let node = calls::owner(&self.cluster, &id).await?;
@@ -226,15 +226,15 @@ impl Session {
 
     /// Deletes in the background what was given up: the cluster answers again.
     fn sweep(&self, in_use: &str) {
-        let ids = self.remains.abandoned(in_use);
+        let ids = self.orphans.abandoned(in_use);
         if ids.is_empty() {
             return;
         }
-        let (cluster, remains) = (self.cluster.clone(), self.remains.clone());
+        let (cluster, orphans) = (self.cluster.clone(), self.orphans.clone());
         let limit = self.cluster.request_timeout();
-        self.cluster.home().spawn(async move {
+        self.cluster.background().spawn(async move {
             // What is left is tried again when the reader is closed.
-            let _ = tokio::time::timeout(limit, calls::delete_these(&cluster, &remains, &ids)).await;
+            let _ = tokio::time::timeout(limit, calls::delete_these(&cluster, &orphans, &ids)).await;
         });
     }
 
@@ -288,7 +288,7 @@ impl Session {
                     if !batches.is_empty() {
                         return Ok(batches);
                     }
-                    if Instant::now() >= deadline.max(started + REPEATS_FOR) {
+                    if Instant::now() >= deadline.max(started + MAX_DUPLICATE_SKIP_TIME) {
                         return Err(Error::new(ErrorKind::Internal, "read")
                             .with_resource(self.resource())
                             .with_message("the server gives what was read before, again and again"));
@@ -297,36 +297,36 @@ impl Session {
                 }
                 Err(error) => {
                     // It said so itself, and is behind the gap.
-                    if matches!(fate(&error), Fate::Gap(_) | Fate::OddGap) {
+                    if matches!(poll_action(&error), PollAction::Gap(_) | PollAction::OddGap) {
                         self.on_server = Some(reader);
                     }
                     error
                 }
             };
-            let hopeless = match fate(&error) {
-                Fate::Gap(kind) => {
-                    self.tell(kind);
+            let hopeless = match poll_action(&error) {
+                PollAction::Gap(kind) => {
+                    self.report(kind);
                     gaps += 1;
-                    if gaps == GAPS_PER_READ {
+                    if gaps == MAX_GAPS_PER_READ {
                         return Ok(Vec::new());
                     }
                     continue;
                 }
-                Fate::OddGap => {
-                    self.tell(GapKind::Unknown);
+                PollAction::OddGap => {
+                    self.report(GapKind::Unknown);
                     odd_gaps += 1;
                     if odd_gaps == 1 {
                         continue;
                     }
                     true
                 }
-                Fate::Anew => false,
-                Fate::Smaller => {
+                PollAction::Anew => false,
+                PollAction::Smaller => {
                     let asked = max_batches.min(self.most);
                     self.most = (asked / 2).max(1);
                     asked == 1
                 }
-                Fate::Final => true,
+                PollAction::Final => true,
             };
             tries += 1;
             let pause = if hopeless { None } else { pauses.next() };
@@ -339,8 +339,8 @@ impl Session {
         }
     }
 
-    fn tell(&self, kind: GapKind) {
-        self.gaps.tell(ReadGap { shard_id: self.spec.shard, kind, batches: None });
+    fn report(&self, kind: GapKind) {
+        self.gaps.report(ReadGap { shard_id: self.spec.shard, kind, batches: None });
     }
 
     /// What is new in an answer, and whether that is all of it: behind a batch that makes no sense it is asked for again.
@@ -387,9 +387,9 @@ mod tests {
     use hstreamdb_proto::error_body::ErrorBody;
     use tonic::{Code, Status};
 
-    fn fate_of(code: Code, error: ErrorCode, class: &str) -> Fate {
+    fn fate_of(code: Code, error: ErrorCode, class: &str) -> PollAction {
         let body = ErrorBody::new(error, class, "").to_json();
-        fate(&Error::from_status("read", &Status::new(code, body)))
+        poll_action(&Error::from_status("read", &Status::new(code, body)))
     }
 
     #[test]
@@ -397,17 +397,20 @@ mod tests {
         use ErrorCode as E;
         assert!(matches!(
             fate_of(Code::DataLoss, E::ShardReaderDataLossGap, "DataLossGapError"),
-            Fate::Gap(GapKind::Lost)
+            PollAction::Gap(GapKind::Lost)
         ));
         assert!(matches!(
             fate_of(Code::PermissionDenied, E::ShardReaderAccessGap, "AccessGapError"),
-            Fate::Gap(GapKind::Forbidden)
+            PollAction::Gap(GapKind::Forbidden)
         ));
         assert!(matches!(
             fate_of(Code::NotFound, E::ShardReaderNotInConfigGap, "NotInConfigGapError"),
-            Fate::Final
+            PollAction::Final
         ));
-        assert!(matches!(fate_of(Code::Unknown, E::ShardReaderUnknownGap, "UnknownGapError"), Fate::OddGap));
+        assert!(matches!(
+            fate_of(Code::Unknown, E::ShardReaderUnknownGap, "UnknownGapError"),
+            PollAction::OddGap
+        ));
     }
 
     #[test]
@@ -415,18 +418,18 @@ mod tests {
         use ErrorCode as E;
         assert!(matches!(
             fate_of(Code::FailedPrecondition, E::InternalError, "EmptyShardReader"),
-            Fate::Anew
+            PollAction::Anew
         ));
-        assert!(matches!(fate_of(Code::FailedPrecondition, E::InternalError, "other"), Fate::Final));
-        let plain = |code| fate(&Error::from_status("read", &Status::new(code, "x")));
+        assert!(matches!(fate_of(Code::FailedPrecondition, E::InternalError, "other"), PollAction::Final));
+        let plain = |code| poll_action(&Error::from_status("read", &Status::new(code, "x")));
         for code in
             [Code::Unavailable, Code::Cancelled, Code::DeadlineExceeded, Code::Aborted, Code::Internal]
         {
-            assert!(matches!(plain(code), Fate::Anew), "{code:?}");
+            assert!(matches!(plain(code), PollAction::Anew), "{code:?}");
         }
-        assert!(matches!(plain(Code::OutOfRange), Fate::Smaller));
+        assert!(matches!(plain(Code::OutOfRange), PollAction::Smaller));
         for code in [Code::Unauthenticated, Code::PermissionDenied, Code::InvalidArgument, Code::NotFound] {
-            assert!(matches!(plain(code), Fate::Final), "{code:?}");
+            assert!(matches!(plain(code), PollAction::Final), "{code:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Point 12, where nodes are: names, both families of addresses, rewritten ones.
 
-use crate::node_under_test::{PATIENCE, soon};
+use crate::node_under_test::{WAIT_TIMEOUT, soon};
 use crate::relay::{Network, Relay};
 use hstream_server::node::{Node, NodeConfig};
 use hstream_testkit::eventually;
@@ -177,7 +177,7 @@ async fn p12_several_connections_per_node_are_used_in_turn_and_replaced_when_the
     assert_eq!(relay.frames().connections.load(Ordering::SeqCst), 6);
     assert_eq!(client.metrics().get("node_suspects"), Some(0));
     relay.set(Network::Well);
-    eventually("the connections", PATIENCE, || async {
+    eventually("the connections", WAIT_TIMEOUT, || async {
         (client.metrics().get("connects") == Some(6)).then_some(())
     })
     .await;

@@ -1,7 +1,7 @@
 //! Point 7: every call ends by its deadline, and one that is given up is given up on the wire.
 
 use crate::{
-    node_under_test::{PATIENCE, TestNode, soon},
+    node_under_test::{TestNode, WAIT_TIMEOUT, soon},
     relay::{Network, Relay},
     wire_peer::{Reply, WirePeer},
 };
@@ -164,7 +164,7 @@ async fn run_all(client: &Client) -> Vec<(&'static str, Error)> {
     let calls = every_call().into_iter().map(|(name, call)| {
         let client = client.clone();
         async move {
-            let ended = tokio::time::timeout(PATIENCE, call(client)).await;
+            let ended = tokio::time::timeout(WAIT_TIMEOUT, call(client)).await;
             (name, ended.unwrap_or_else(|_| panic!("{name} goes on and on")).expect_err(name))
         }
     });
@@ -316,10 +316,10 @@ async fn p07_a_call_that_is_dropped_is_reset_on_the_wire() {
         let client = client.clone();
         async move { client.echo("x").await }
     });
-    eventually("the call to arrive", PATIENCE, || async { peer.seen("Echo").pop() }).await;
+    eventually("the call to arrive", WAIT_TIMEOUT, || async { peer.seen("Echo").pop() }).await;
     call.abort();
     let reset =
-        eventually("the end of the call", PATIENCE, || async { peer.seen("Echo").pop()?.reset }).await;
+        eventually("the end of the call", WAIT_TIMEOUT, || async { peer.seen("Echo").pop()?.reset }).await;
     assert_eq!(reset, h2::Reason::CANCEL);
     assert_eq!(peer.seen("Echo").len(), 1, "nobody waits for it, so it is not repeated");
 }
@@ -336,7 +336,7 @@ async fn p07_headers_without_an_answer_are_no_answer() {
     let client = soon(client.connect()).await.unwrap();
     let error = soon(client.echo("x")).await.unwrap_err();
     assert_eq!((error.kind(), error.tries()), (ErrorKind::Timeout, 2));
-    let resets = eventually("both ends", PATIENCE, || async {
+    let resets = eventually("both ends", WAIT_TIMEOUT, || async {
         let resets: Option<Vec<_>> = peer.seen("Echo").into_iter().map(|seen| seen.reset).collect();
         resets
     });

@@ -1,7 +1,7 @@
 //! Point 12, who is there: the list of nodes, suspicion and how it ends, and that nobody waits for a dead node.
 
 use crate::members::{Member, Script};
-use crate::node_under_test::{PATIENCE, soon};
+use crate::node_under_test::{WAIT_TIMEOUT, soon};
 use crate::relay::Network;
 use futures::future::join_all;
 use hstream_testkit::{Port, eventually};
@@ -92,7 +92,7 @@ async fn p12_the_list_is_refreshed_in_the_background_and_never_on_the_way_of_a_c
     // From now on a refresh takes ten minutes; a call that waited for it would, too.
     script.silent_about_the_cluster(true);
     let asked = one.calls("DescribeCluster");
-    eventually("a refresh", PATIENCE, || async { (one.calls("DescribeCluster") > asked).then_some(()) })
+    eventually("a refresh", WAIT_TIMEOUT, || async { (one.calls("DescribeCluster") > asked).then_some(()) })
         .await;
     for _ in 0..50 {
         soon(client.list_streams()).await.unwrap();
@@ -173,7 +173,7 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
         let (address, error) = suspect.await;
         assert!(is_at(&address, &one) && error.is_retryable(), "{error}");
         let (probes, calls) = (client.metrics().get("node_probes"), client.metrics().get("calls"));
-        eventually("a probe in vain", PATIENCE, || async {
+        eventually("a probe in vain", WAIT_TIMEOUT, || async {
             (client.metrics().get("node_probes") > probes).then_some(())
         })
         .await;
@@ -283,7 +283,7 @@ async fn p12_clients_that_were_given_one_address_spread_over_the_cluster() {
     // With 40 clients one in ten million runs leaves a node out.
     let clients = join_all((0..40).map(|_| quiet(url(&[members[0].address()])).connect()));
     let clients: Vec<Client> = soon(clients).await.into_iter().map(Result::unwrap).collect();
-    eventually("calls at every node", PATIENCE, || async {
+    eventually("calls at every node", WAIT_TIMEOUT, || async {
         for client in &clients {
             client.echo("x").await.unwrap();
         }

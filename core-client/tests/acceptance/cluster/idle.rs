@@ -1,7 +1,7 @@
 //! Point 11: an idle connection is left in peace, and large answers pass.
 
 use crate::{
-    node_under_test::{PATIENCE, TestNode, soon},
+    node_under_test::{TestNode, WAIT_TIMEOUT, soon},
     relay::Relay,
     wire_peer::{Reply, WirePeer},
 };
@@ -29,7 +29,7 @@ async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -
         .unwrap();
     let client = soon(change(builder).connect()).await.unwrap();
     let consumer = soon(client.consumer("c").start()).await.unwrap();
-    eventually("the consumer", PATIENCE, || async {
+    eventually("the consumer", WAIT_TIMEOUT, || async {
         let consumers = client.list_consumers("c").await.unwrap();
         (consumers.len() == 1).then_some(())
     })

@@ -4,7 +4,7 @@
 
 mod batches;
 
-use crate::node_under_test::{PATIENCE, TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_server::limits::Limits;
 use hstream_testkit::{Fault, RpcProxy, eventually};
 use hstreamdb::{
@@ -95,7 +95,7 @@ async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Pro
         async move { producer.flush().await }
     });
     // The first batch is on its way by then.
-    eventually("sending", PATIENCE, || async { (proxy.late() == 1).then_some(()) }).await;
+    eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
     end(client, producer).await;
     let mut kinds = Vec::new();
     for receipt in receipts {
@@ -105,7 +105,7 @@ async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Pro
     assert!(kinds[1..].iter().all(|kind| *kind == ErrorKind::Closed), "they were not: {kinds:?}");
     let outcome = soon(many).await;
     assert_eq!(outcome.errors[0].1.kind(), ErrorKind::Closed);
-    eventually("the completions", PATIENCE, || async { (completions.load(SeqCst) == 10).then_some(()) })
+    eventually("the completions", WAIT_TIMEOUT, || async { (completions.load(SeqCst) == 10).then_some(()) })
         .await;
     // Cancelled with its runtime, or told.
     assert!(!matches!(soon(flush).await, Ok(Ok(()))));
@@ -157,9 +157,9 @@ async fn p01_receipts_resolve_once_when_the_runtime_dies() {
         (client, producer, receipts)
     });
     alive.await.unwrap();
-    eventually("sending", PATIENCE, || async { (proxy.late() == 1).then_some(()) }).await;
+    eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
     let (_client, producer, receipts) = soon(inner).await.unwrap();
-    tokio::task::spawn_blocking(move || runtime.shutdown_timeout(PATIENCE)).await.unwrap();
+    tokio::task::spawn_blocking(move || runtime.shutdown_timeout(WAIT_TIMEOUT)).await.unwrap();
     let mut kinds = Vec::new();
     for receipt in receipts {
         kinds.push(soon(receipt).await.unwrap_err().kind());
@@ -231,11 +231,11 @@ async fn p02_a_shard_that_hangs_holds_up_itself_only_and_keeps_its_order() {
     let client = connect(&proxy.url()).await;
     let [slow, quick] = keys_of_two_shards(&client, "s").await;
     let producer = client.producer("s").batch_max_records(5).batch_max_age(Duration::ZERO);
-    let producer = producer.request_timeout(PATIENCE * 10).build().await.unwrap();
+    let producer = producer.request_timeout(WAIT_TIMEOUT * 10).build().await.unwrap();
     // The first batch of the shard goes nowhere until its connection breaks.
     proxy.set(Fault::Hang);
     let mut hanging = soon(producer.append_many(numbered(0..5, &slow))).await.unwrap();
-    eventually("sending", PATIENCE, || async { (proxy.late() == 1).then_some(()) }).await;
+    eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
     proxy.set(Fault::None);
     let behind = soon(producer.append_many(numbered(5..30, &slow))).await.unwrap();
     for start in (0..100).step_by(10) {
@@ -306,7 +306,7 @@ async fn p03_close_stops_the_intake_sends_the_rest_and_waits_for_it() {
         producer.append_many(numbered(0..70, &one)).await.unwrap(),
         producer.append_many(numbered(0..30, &other)).await.unwrap(),
     ];
-    let report = soon(producer.close(PATIENCE)).await.unwrap();
+    let report = soon(producer.close(WAIT_TIMEOUT)).await.unwrap();
     assert_eq!((report.acknowledged, report.failed, report.unresolved), (100, 0, 0), "{report}");
     for receipt in receipts.drain(..) {
         // It is there already: the close has waited for it.
@@ -328,12 +328,12 @@ async fn p03_close_ends_by_its_deadline_and_says_where_records_are_unresolved() 
     let [one, other] = keys_of_two_shards(&client, "s").await;
     let map = soon(client.shard_map("s")).await.unwrap();
     let producer = client.producer("s").batch_max_records(10).max_inflight_per_shard(2);
-    let producer = producer.request_timeout(PATIENCE * 10).build().await.unwrap();
+    let producer = producer.request_timeout(WAIT_TIMEOUT * 10).build().await.unwrap();
     soon(producer.append_many(numbered(0..10, &one)).await.unwrap()).await.into_result().unwrap();
     proxy.set(Fault::Hang);
     let first = producer.append_many(numbered(10..45, &one)).await.unwrap();
     let second = producer.append_many(numbered(0..10, &other)).await.unwrap();
-    eventually("sending", PATIENCE, || async { (proxy.late() == 3).then_some(()) }).await;
+    eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 3).then_some(()) }).await;
     // Without the deadline this would hang for minutes.
     let report = soon(producer.close(Duration::from_millis(100))).await.unwrap();
     assert_eq!((report.acknowledged, report.failed, report.unresolved), (10, 0, 45));
@@ -440,7 +440,7 @@ async fn p08_a_node_that_takes_fewer_calls_than_there_are_shards_gets_every_reco
         }
     };
     soon(until_refused).await;
-    soon(producer.close(PATIENCE)).await.unwrap();
+    soon(producer.close(WAIT_TIMEOUT)).await.unwrap();
     let stored = stored(&client, "s").await.into_values().flatten();
     let mut numbers = numbers(&stored.collect::<Vec<_>>());
     numbers.sort_unstable();

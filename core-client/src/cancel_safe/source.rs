@@ -1,0 +1,101 @@
+//! What gives batches one at a time.
+
+use crate::{
+    consumer::{Consumer, is_late},
+    error::{Error, ErrorKind, Result},
+    push_query::PushQuery,
+    reader::{PolledReader, Reader, StreamPosition},
+    record::ReceivedBatch,
+};
+
+/// A reader, a consumer or a push query.
+pub trait Source: Send + Sync {
+    /// The smallest number of batches that it can be asked for.
+    const LEAST: u32 = 1;
+
+    /// Up to so many batches; none at the end, or when there is nothing. Dropping the future loses nothing.
+    fn pull(&self, max_batches: u32) -> impl Future<Output = Result<Vec<ReceivedBatch>>> + Send;
+
+    /// Whether asking again would not give this error again.
+    fn is_reported_once(error: &Error) -> bool;
+
+    /// Where it begins.
+    fn position(&self) -> Option<StreamPosition>;
+
+    /// The function to call for each batch that has reached the application, if the source needs to know.
+    fn on_arrival(&self) -> Option<OnArrival> {
+        None
+    }
+}
+
+/// See [`Source::on_arrival`].
+pub type OnArrival = Box<dyn Fn(&ReceivedBatch) + Send + Sync>;
+
+impl Source for Consumer {
+    async fn pull(&self, _: u32) -> Result<Vec<ReceivedBatch>> {
+        Ok(self.next_unreported().await?.into_iter().collect())
+    }
+
+    fn on_arrival(&self) -> Option<OnArrival> {
+        Some(Box::new(self.reporter()))
+    }
+
+    fn is_reported_once(error: &Error) -> bool {
+        !is_late(error)
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        None
+    }
+}
+
+impl Source for Reader {
+    async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
+        let first = self.next_batch().await?;
+        let more = usize::try_from(max_batches.saturating_sub(1)).unwrap_or(usize::MAX);
+        // Nothing follows the end.
+        let more = if first.is_some() { more } else { 0 };
+        Ok(first.into_iter().chain(std::iter::from_fn(|| self.try_next_batch()).take(more)).collect())
+    }
+
+    fn is_reported_once(error: &Error) -> bool {
+        // It says only that one call was given nothing in its time.
+        error.kind() != ErrorKind::Timeout
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        Some(Reader::position(self))
+    }
+}
+
+impl Source for PolledReader {
+    // Which it refuses.
+    const LEAST: u32 = 0;
+
+    async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
+        self.read(max_batches).await
+    }
+
+    fn is_reported_once(_: &Error) -> bool {
+        false
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        Some(PolledReader::position(self))
+    }
+}
+
+impl Source for PushQuery {
+    async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
+        self.next_batches(usize::try_from(max_batches).unwrap_or(usize::MAX)).await
+    }
+
+    fn is_reported_once(error: &Error) -> bool {
+        // It says only that one call was given nothing in its time.
+        error.kind() != ErrorKind::Timeout
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        None
+    }
+}

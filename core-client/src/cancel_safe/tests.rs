@@ -1,0 +1,195 @@
+//! Handing out, with callers that stop waiting.
+
+use super::*;
+use crate::error::ErrorKind;
+use futures::poll;
+use hstreamdb_proto::api;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use std::pin::pin;
+use tokio::time::{sleep, timeout};
+
+/// Numbered batches, then an error, then nothing.
+struct Numbers {
+    next: Mutex<u64>,
+    end: u64,
+    pause: Duration,
+    asked: tokio::sync::Mutex<()>,
+}
+
+impl Source for Numbers {
+    async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
+        let _asked = self.asked.try_lock().expect("one call asks at a time");
+        sleep(self.pause).await;
+        let mut next = self.next.lock();
+        let first = *next;
+        *next = match first {
+            first if first < self.end => self.end.min(first + u64::from(max_batches)),
+            first => self.end.max(first) + 1,
+        };
+        match first {
+            first if first < self.end => Ok((first..*next).map(batch).collect()),
+            first if first == self.end => Err(Error::new(ErrorKind::NotFound, "read")),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    fn is_reported_once(_: &Error) -> bool {
+        true
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        Some(StreamPosition::new())
+    }
+}
+
+fn batch(batch_id: u64) -> ReceivedBatch {
+    let received = api::ReceivedRecord {
+        record_ids: vec![api::RecordId { shard_id: 1, batch_id, batch_index: 0 }],
+        record: Some(api::BatchedRecord { batch_size: 1, ..Default::default() }),
+    };
+    ReceivedBatch::from_wire(received, 1000).unwrap()
+}
+
+fn numbers(end: u64, pause: Duration) -> CancelSafe<Numbers> {
+    CancelSafe::new(Numbers { next: Mutex::new(0), end, pause, asked: Default::default() })
+}
+
+fn ids(handed: &PendingDelivery) -> Vec<u64> {
+    handed.result().unwrap().iter().map(|batch| batch.ids()[0].batch_id).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn whatever_callers_give_up_everything_arrives_once_and_in_order() {
+    for seed in 0..50 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let handout = numbers(60, Duration::from_millis(3));
+        let mut got = Vec::new();
+        let error = loop {
+            let wanted = random.random_range(1..4);
+            let patience = Duration::from_millis(random.random_range(0..8));
+            // It stops waiting before there is something, or when it is on its way.
+            let Ok(handed) = timeout(patience, handout.hand(wanted)).await else { continue };
+            if random.random_range(0..3) == 0 {
+                continue;
+            }
+            assert_eq!(handout.state.position().last_read(1).map(|id| id.batch_id), got.last().copied());
+            match handed.take() {
+                Ok(batches) => {
+                    assert!((1..=wanted as usize).contains(&batches.len()), "seed {seed}");
+                    got.extend(batches.iter().map(|batch| batch.ids()[0].batch_id));
+                }
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(got, (0..60).collect::<Vec<_>>(), "seed {seed}");
+        assert_eq!(error.kind(), ErrorKind::NotFound);
+        assert!(handout.next().await.take().unwrap().is_empty(), "the error is told once");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_call_waits_for_a_batch_on_its_way_but_not_for_a_lost_caller() {
+    let handout = numbers(10, Duration::ZERO);
+    let first = handout.next().await;
+    let mut second = pin!(handout.next());
+    assert!(poll!(&mut second).is_pending());
+    drop(first);
+    assert_eq!(ids(&second.await), [0], "it came back");
+    assert_eq!(ids(&handout.read(0).await), [0], "a reader gives one at least");
+
+    let lost = handout.next().await;
+    let started = Instant::now();
+    let third = handout.next().await;
+    assert_eq!((ids(&lost), ids(&third)), (vec![0], vec![1]));
+    assert!(
+        started.elapsed() >= DELIVERY_TIMEOUT
+            && started.elapsed() < 2 * DELIVERY_TIMEOUT + Duration::from_secs(1)
+    );
+    third.arrived();
+    let started = Instant::now();
+    handout.next().await.arrived();
+    assert_eq!(started.elapsed(), Duration::ZERO, "it is waited for once");
+    drop(lost);
+    assert_eq!(ids(&handout.next().await), [0], "it was heard of again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_that_takes_long_is_no_lost_caller() {
+    let handout = numbers(10, 4 * DELIVERY_TIMEOUT);
+    let (first, second) = tokio::join!(
+        async {
+            let handed = handout.next().await;
+            let got = ids(&handed);
+            sleep(DELIVERY_TIMEOUT / 2).await;
+            handed.arrived();
+            got
+        },
+        async { ids(&handout.next().await) }
+    );
+    assert_eq!((first, second), (vec![0], vec![1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_keep_their_order_however_long_the_source_takes() {
+    let handout = numbers(10, DELIVERY_TIMEOUT * 13 / 10);
+    let call = async |after| {
+        sleep(Duration::from_secs(after)).await;
+        let handed = handout.next().await;
+        let got = ids(&handed);
+        handed.arrived();
+        got
+    };
+    assert_eq!(tokio::join!(call(0), call(1), call(2)), (vec![0], vec![1], vec![2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_caller_that_is_heard_of_again_changes_no_order() {
+    let handout = numbers(10, Duration::ZERO);
+    let lost = handout.next().await;
+    let mut second = pin!(handout.next());
+    assert!(poll!(&mut second).is_pending());
+    sleep(DELIVERY_TIMEOUT / 2).await;
+    let mut third = pin!(handout.next());
+    assert!(poll!(&mut third).is_pending());
+    let second = second.await;
+    assert_eq!(ids(&second), [1]);
+    lost.arrived();
+    assert!(poll!(&mut third).is_pending(), "another batch is on its way");
+    drop(second);
+    assert_eq!(ids(&third.await), [1]);
+
+    let (lost, late) = (handout.next().await, handout.next().await);
+    assert_eq!((ids(&lost), ids(&late)), (vec![1], vec![2]));
+    drop(lost);
+    drop(late);
+    assert_eq!(ids(&handout.next().await), [1]);
+}
+
+#[tokio::test]
+async fn nothing_is_kept_after_the_close() {
+    let handout = numbers(10, Duration::ZERO);
+    let in_flight = handout.next().await;
+    handout.close();
+    drop(in_flight);
+    assert_eq!(ids(&handout.next().await), [1]);
+}
+
+#[tokio::test]
+async fn a_caller_that_asks_at_once_is_told_the_position_behind_its_batch() {
+    let handout = numbers(3, Duration::ZERO);
+    for last in 0..3 {
+        let (state, (begun, has_begun)) = (handout.state.clone(), std::sync::mpsc::channel());
+        let mut asking = None;
+        handout.next().await.deliver(|_| {
+            asking = Some(std::thread::spawn(move || {
+                begun.send(()).unwrap();
+                state.position()
+            }));
+            has_begun.recv().is_ok()
+        });
+        let position = asking.unwrap().join().unwrap();
+        assert_eq!(position.last_read(1).map(|id| id.batch_id), Some(last));
+    }
+    handout.next().await.deliver(|_| false);
+    assert!(handout.next().await.result().is_err(), "what was not delivered comes again");
+}

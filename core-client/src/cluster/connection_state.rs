@@ -1,0 +1,260 @@
+//! What is known of the connections to a node from the outside of their bytes: whether one is open, whether the node
+//! has answered on it, and when it went.
+
+use super::{
+    address::NodeAddress,
+    event::{ClientEvent, EventSender},
+    last_heard::LastHeard,
+};
+use crate::lock::Mutex;
+use std::{
+    collections::HashMap,
+    io,
+    pin::Pin,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// Counts answered connections by node and tells when one comes or goes.
+#[derive(Debug)]
+pub(crate) struct ConnectionTracker {
+    answered: Mutex<HashMap<NodeAddress, usize>>,
+    /// What is heard of each node over all its lines.
+    nodes: Mutex<HashMap<NodeAddress, Weak<LastHeard>>>,
+    events: EventSender,
+}
+
+impl ConnectionTracker {
+    pub(crate) fn new(events: EventSender) -> Self {
+        ConnectionTracker { answered: Mutex::default(), nodes: Mutex::default(), events }
+    }
+
+    fn last_heard_of(&self, address: &NodeAddress) -> Arc<LastHeard> {
+        let mut nodes = self.nodes.lock();
+        if let Some(known) = nodes.get(address).and_then(Weak::upgrade) {
+            return known;
+        }
+        nodes.retain(|_, last_heard| last_heard.strong_count() > 0);
+        let last_heard = Arc::new(LastHeard::new());
+        nodes.insert(address.clone(), Arc::downgrade(&last_heard));
+        last_heard
+    }
+
+    /// Something failed on the way to the node. Unless it was heard on some line within `lately`, all lines to it may be dead.
+    pub(crate) fn mark_unconfirmed(&self, address: &NodeAddress, lately: Duration) {
+        let nodes = self.nodes.lock();
+        if let Some(last_heard) = nodes.get(address).and_then(Weak::upgrade)
+            && last_heard.heard().elapsed() >= lately
+        {
+            last_heard.mark_unconfirmed();
+        }
+    }
+
+    fn connection_opened(&self, address: &NodeAddress) {
+        let mut answered = self.answered.lock();
+        let connections = answered.entry(address.clone()).or_default();
+        *connections += 1;
+        // Under the lock, so that the counts come in order; sending never waits.
+        self.events.send(ClientEvent::Connected { address: address.clone(), connections: *connections });
+    }
+
+    fn connection_closed(&self, address: &NodeAddress) {
+        let mut answered = self.answered.lock();
+        let left = answered.get(address).map_or(0, |connections| connections.saturating_sub(1));
+        if left == 0 {
+            answered.remove(address);
+        } else {
+            answered.insert(address.clone(), left);
+        }
+        self.events.send(ClientEvent::Disconnected { address: address.clone(), connections: left });
+    }
+}
+
+/// The sockets under one gRPC channel: one at a time, as the channel connects again when its socket is gone.
+#[derive(Debug)]
+pub(crate) struct ConnectionState {
+    address: NodeAddress,
+    lines: Arc<ConnectionTracker>,
+    open: AtomicUsize,
+    opened: AtomicUsize,
+    trusted: AtomicBool,
+    last_heard: LastHeard,
+    node: Arc<LastHeard>,
+    /// Least time an answer took, in microseconds: never less than a round trip.
+    fastest: AtomicU64,
+}
+
+/// Until something was answered on a line.
+const UNKNOWN_ROUND_TRIP: u64 = u64::MAX;
+
+impl ConnectionState {
+    /// `tls`: what the node says counts as an answer only after [`ConnectionState::trust`].
+    pub(crate) fn new(address: NodeAddress, lines: Arc<ConnectionTracker>, tls: bool) -> Arc<Self> {
+        Arc::new(ConnectionState {
+            last_heard: LastHeard::new(),
+            node: lines.last_heard_of(&address),
+            fastest: AtomicU64::new(UNKNOWN_ROUND_TRIP),
+            address,
+            lines,
+            open: AtomicUsize::new(0),
+            opened: AtomicUsize::new(0),
+            trusted: AtomicBool::new(!tls),
+        })
+    }
+
+    /// The TLS handshake is over: it is the node that speaks.
+    pub(crate) fn trust(&self) {
+        self.trusted.store(true, Ordering::Relaxed);
+    }
+
+    /// What is heard on this line.
+    pub(crate) fn last_heard(&self) -> &LastHeard {
+        &self.last_heard
+    }
+
+    /// What is heard of its node, on whatever line.
+    pub(crate) fn node_last_heard(&self) -> &Arc<LastHeard> {
+        &self.node
+    }
+
+    /// Connecting, or an answer, took this long.
+    pub(crate) fn took(&self, time: Duration) {
+        self.fastest
+            .fetch_min(u64::try_from(time.as_micros()).unwrap_or(UNKNOWN_ROUND_TRIP), Ordering::Relaxed);
+    }
+
+    /// What the network takes at most; zero while nothing is known.
+    pub(crate) fn round_trip(&self) -> Duration {
+        match self.fastest.load(Ordering::Relaxed) {
+            UNKNOWN_ROUND_TRIP => Duration::ZERO,
+            micros => Duration::from_micros(micros),
+        }
+    }
+
+    /// Whether there was a socket and is none.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.opened.load(Ordering::Acquire) > 0 && self.open.load(Ordering::Acquire) == 0
+    }
+
+    /// Watches a socket. Also tells whether it is the first one.
+    pub(crate) fn watch<S>(self: &Arc<Self>, socket: S) -> (MonitoredSocket<S>, bool) {
+        self.open.fetch_add(1, Ordering::AcqRel);
+        let first = self.opened.fetch_add(1, Ordering::AcqRel) == 0;
+        (MonitoredSocket { socket, line: self.clone(), answered: false }, first)
+    }
+}
+
+/// A socket whose first answer and whose end are told.
+#[derive(Debug)]
+pub(crate) struct MonitoredSocket<S> {
+    socket: S,
+    line: Arc<ConnectionState>,
+    answered: bool,
+}
+
+impl<S> Drop for MonitoredSocket<S> {
+    fn drop(&mut self) {
+        self.line.open.fetch_sub(1, Ordering::AcqRel);
+        if self.answered {
+            self.line.lines.connection_closed(&self.line.address);
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for MonitoredSocket<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let result = Pin::new(&mut self.socket).poll_read(cx, buffer);
+        if buffer.filled().len() > before {
+            self.line.last_heard.mark_heard();
+            self.line.node.mark_heard();
+            if !self.answered && self.line.trusted.load(Ordering::Relaxed) {
+                self.answered = true;
+                self.line.lines.connection_opened(&self.line.address);
+            }
+        }
+        result
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for MonitoredSocket<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(cx, pieces)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    async fn told(events: &mut super::super::event::Events) -> String {
+        format!("{:?}", events.next().await.unwrap()).split(' ').next().unwrap().to_owned()
+    }
+
+    #[tokio::test]
+    async fn a_connection_counts_from_the_first_answer_to_its_end() {
+        let sender = EventSender::new();
+        let mut events = sender.subscribe();
+        let lines = Arc::new(ConnectionTracker::new(sender));
+        let line = ConnectionState::new(NodeAddress::new("a", 1), lines, false);
+        assert!(!line.is_broken(), "nothing was there that could break");
+        let (mut far, near) = tokio::io::duplex(64);
+        let (mut near, first) = line.watch(near);
+        assert!(first && !line.is_broken());
+        far.write_all(b"hello").await.unwrap();
+        near.read_u8().await.unwrap();
+        near.read_u8().await.unwrap();
+        drop(near);
+        assert!(line.is_broken());
+        assert_eq!(told(&mut events).await, "Connected");
+        assert_eq!(told(&mut events).await, "Disconnected");
+        let (silent, first) = line.watch(tokio::io::duplex(64).0);
+        assert!(!first && !line.is_broken());
+        drop((silent, line));
+        assert!(events.next().await.is_none(), "what never answered is not told");
+    }
+
+    #[tokio::test]
+    async fn bytes_before_the_end_of_a_tls_handshake_are_no_answer() {
+        let sender = EventSender::new();
+        let mut events = sender.subscribe();
+        let line =
+            ConnectionState::new(NodeAddress::new("a", 1), Arc::new(ConnectionTracker::new(sender)), true);
+        let (mut far, near) = tokio::io::duplex(64);
+        let (mut near, _) = line.watch(near);
+        far.write_all(b"hello").await.unwrap();
+        near.read_u8().await.unwrap();
+        drop((near, line));
+        assert!(events.next().await.is_none());
+    }
+}

@@ -1,0 +1,150 @@
+//! When something was last heard of somebody, and when it was last asked for a word.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// Questions to one node are at least this far apart, however many want to know: a thousand consumers that doubt their
+/// connections take five seconds over it, and the node and this client hardly notice.
+const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(5);
+
+/// One line, or one node over all its lines. Written for every piece that is read, so it takes no lock.
+#[derive(Debug)]
+pub(crate) struct LastHeard {
+    base: Instant,
+    /// Microseconds after `base`.
+    heard: AtomicU64,
+    /// The same plus one; 0 is never.
+    asked: AtomicU64,
+    /// The same: when the next question may be asked.
+    turn: AtomicU64,
+    /// The same plus one: when the node as a whole was last in doubt.
+    unconfirmed_at: AtomicU64,
+}
+
+impl LastHeard {
+    /// Counts as heard now.
+    pub(crate) fn new() -> Self {
+        LastHeard {
+            base: Instant::now(),
+            heard: AtomicU64::new(0),
+            asked: AtomicU64::new(0),
+            turn: AtomicU64::new(0),
+            unconfirmed_at: AtomicU64::new(0),
+        }
+    }
+
+    fn micros(&self) -> u64 {
+        u64::try_from(self.base.elapsed().as_micros()).unwrap_or(u64::MAX - 1)
+    }
+
+    fn at(&self, micros: u64) -> Instant {
+        self.base + Duration::from_micros(micros)
+    }
+
+    /// Something came.
+    pub(crate) fn mark_heard(&self) {
+        self.heard.fetch_max(self.micros(), Ordering::AcqRel);
+    }
+
+    /// When something came last.
+    pub(crate) fn heard(&self) -> Instant {
+        self.at(self.heard.load(Ordering::Acquire))
+    }
+
+    /// Of all who want to ask after `since` one is told to do it; everybody is told when that was.
+    pub(crate) fn claim_probe(&self, since: Instant) -> (Instant, bool) {
+        let mut known = self.asked.load(Ordering::Acquire);
+        loop {
+            if let Some(asked) = known.checked_sub(1)
+                && self.at(asked) >= since
+            {
+                return (self.at(asked), false);
+            }
+            let now = self.micros();
+            match self.asked.compare_exchange(known, now + 1, Ordering::AcqRel, Ordering::Acquire) {
+                Ok(_) => return (self.at(now), true),
+                Err(other) => known = other,
+            }
+        }
+    }
+
+    /// Takes the next turn to ask the node something.
+    pub(crate) fn turn(&self) -> Instant {
+        let (now, apart) = (self.micros(), MIN_PROBE_INTERVAL.as_micros() as u64);
+        let mut next = self.turn.load(Ordering::Acquire);
+        loop {
+            let mine = next.max(now);
+            match self.turn.compare_exchange(next, mine + apart, Ordering::AcqRel, Ordering::Acquire) {
+                Ok(_) => return self.at(mine),
+                Err(other) => next = other,
+            }
+        }
+    }
+
+    /// Nothing is heard of the node, and something failed on the way to it.
+    pub(crate) fn mark_unconfirmed(&self) {
+        self.unconfirmed_at.store(self.micros() + 1, Ordering::Release);
+    }
+
+    /// When that was last.
+    pub(crate) fn unconfirmed_at(&self) -> Option<Instant> {
+        self.unconfirmed_at.load(Ordering::Acquire).checked_sub(1).map(|micros| self.at(micros))
+    }
+
+    /// When it was last heard or asked, whichever came later.
+    pub(crate) fn heard_or_asked(&self) -> Instant {
+        let asked = self.asked.load(Ordering::Acquire).saturating_sub(1);
+        self.at(asked.max(self.heard.load(Ordering::Acquire)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::advance;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn one_of_all_who_want_to_know_asks() {
+        let last_heard = LastHeard::new();
+        let start = Instant::now();
+        assert_eq!(last_heard.claim_probe(start), (start, true));
+        assert_eq!(last_heard.claim_probe(start), (start, false));
+        advance(SECOND).await;
+        assert_eq!(last_heard.claim_probe(start), (start, false), "asked since then");
+        assert_eq!(last_heard.claim_probe(start + SECOND / 2), (start + SECOND, true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_questions_come_one_after_the_other() {
+        let last_heard = LastHeard::new();
+        let start = Instant::now();
+        let turns: Vec<_> = (0..4).map(|_| last_heard.turn() - start).collect();
+        assert_eq!(turns, [0, 1, 2, 3].map(|before| MIN_PROBE_INTERVAL * before));
+        advance(SECOND).await;
+        assert_eq!(last_heard.turn(), start + SECOND, "a lone one does not wait");
+        assert_eq!(last_heard.unconfirmed_at(), None);
+        last_heard.mark_unconfirmed();
+        assert_eq!(last_heard.unconfirmed_at(), Some(start + SECOND));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_came_last_counts() {
+        let last_heard = LastHeard::new();
+        let start = Instant::now();
+        assert_eq!((last_heard.heard(), last_heard.heard_or_asked()), (start, start));
+        advance(SECOND).await;
+        last_heard.claim_probe(start);
+        assert_eq!((last_heard.heard(), last_heard.heard_or_asked()), (start, start + SECOND));
+        advance(SECOND).await;
+        last_heard.mark_heard();
+        assert_eq!(
+            (last_heard.heard(), last_heard.heard_or_asked()),
+            (start + 2 * SECOND, start + 2 * SECOND)
+        );
+    }
+}

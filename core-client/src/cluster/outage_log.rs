@@ -1,0 +1,187 @@
+//! What a log needs to know of a failure that lasts: when it begins, now and then how it stands, and when it is over.
+
+use super::{Cluster, NodeAddress};
+use crate::error::Error;
+use crate::lock::Mutex;
+use crate::retry::ExactBackoff;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Before the first summary; each further one comes after twice the time.
+const MIN_SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
+/// Longest time between two summaries.
+const MAX_SUMMARY_INTERVAL: Duration = Duration::from_secs(30 * 60);
+
+/// What keeps a client from a node, until that node answers.
+#[derive(Debug, Default)]
+pub(crate) struct OutageCause(Mutex<Option<(NodeAddress, Error)>>);
+
+impl OutageCause {
+    /// Something failed on the way to the node.
+    pub(super) fn begins(&self, address: &NodeAddress, error: &Error) {
+        *self.0.lock() = Some((address.clone(), error.clone()));
+    }
+
+    /// The node has answered.
+    pub(super) fn ends(&self, address: &NodeAddress) {
+        self.0.lock().take_if(|(failed, _)| failed == address);
+    }
+
+    /// The error of a caller whose time was over before anything came, with the reason if it is known.
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        let told = "nothing came in the time that the caller set";
+        error.with_retryable(true).with_message(match &*self.0.lock() {
+            Some((_, failure)) => format!("{told}; the last failure was {failure}"),
+            None => told.to_owned(),
+        })
+    }
+}
+
+/// One kind of failure of one client, over all its calls and consumers. Pure: the clock is passed in.
+#[derive(Debug, Default)]
+pub(crate) struct Outage(Option<Ongoing>);
+
+#[derive(Debug)]
+struct Ongoing {
+    since: Instant,
+    failures: u64,
+    summary: Instant,
+    intervals: ExactBackoff,
+}
+
+/// What is worth a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OutageEvent {
+    /// The first failure.
+    Began,
+    /// It has lasted so long, and failed so often.
+    Lasts(Duration, u64),
+}
+
+impl Outage {
+    /// Takes in a failure.
+    pub(crate) fn failed(&mut self, now: Instant) -> Option<OutageEvent> {
+        let Some(ongoing) = &mut self.0 else {
+            let mut intervals = ExactBackoff::doubling(MIN_SUMMARY_INTERVAL, MAX_SUMMARY_INTERVAL);
+            let summary = now + intervals.next_delay();
+            self.0 = Some(Ongoing { since: now, failures: 1, summary, intervals });
+            return Some(OutageEvent::Began);
+        };
+        ongoing.failures += 1;
+        if now < ongoing.summary {
+            return None;
+        }
+        ongoing.summary = now + ongoing.intervals.next_delay();
+        Some(OutageEvent::Lasts(now - ongoing.since, ongoing.failures))
+    }
+
+    /// It works again; how long it did not, if it did not.
+    pub(crate) fn over(&mut self, now: Instant) -> Option<Duration> {
+        self.0.take().map(|ongoing| now - ongoing.since)
+    }
+}
+
+/// The outages of one client. Many consumers that lose the same node are one.
+#[derive(Debug, Default)]
+pub(super) struct OutageLog(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    discovery: Outage,
+    sessions: Outage,
+    /// Consumers without a session.
+    lost: usize,
+}
+
+impl OutageLog {}
+
+impl Cluster {
+    /// No node described the cluster.
+    pub(super) fn discovery_fails(&self, error: &Error) {
+        let news = self.0.outages.0.lock().discovery.failed(Instant::now());
+        match news {
+            Some(OutageEvent::Began) => tracing::warn!(%error, "no node answers; the client goes on trying"),
+            Some(OutageEvent::Lasts(since, tries)) => {
+                tracing::warn!(%error, ?since, tries, "still no node answers; the client goes on trying");
+            }
+            None => tracing::debug!(%error, "no node answers"),
+        }
+    }
+
+    /// A node described the cluster.
+    pub(super) fn discovery_works(&self) {
+        let over = self.0.outages.0.lock().discovery.over(Instant::now());
+        if let Some(after) = over {
+            tracing::info!(?after, "a node answers again");
+        }
+    }
+
+    /// A consumer has no session. It counts as one without until what is returned is dropped.
+    pub(crate) fn without_session(&self) -> SessionOutageGuard {
+        self.0.outages.0.lock().lost += 1;
+        SessionOutageGuard(self.clone())
+    }
+}
+
+/// A consumer that has lost its session and has no other one yet.
+#[derive(Debug)]
+pub(crate) struct SessionOutageGuard(Cluster);
+
+impl SessionOutageGuard {
+    /// Its session was lost, or a try to get another one failed.
+    pub(crate) fn failed(&self, subscription: &str, error: &Error, pause: Duration) {
+        let (news, consumers) = {
+            let mut state = self.0.0.outages.0.lock();
+            (state.sessions.failed(Instant::now()), state.lost)
+        };
+        match news {
+            Some(OutageEvent::Began) => {
+                tracing::warn!(subscription, %error, ?pause, "a consumer lost its session and attaches again");
+            }
+            Some(OutageEvent::Lasts(since, tries)) => tracing::warn!(
+                consumers, ?since, tries, subscription, %error,
+                "consumers are without a session and go on trying; the error is of the last try"
+            ),
+            None => tracing::debug!(subscription, %error, ?pause, "a consumer attaches again"),
+        }
+    }
+}
+
+impl Drop for SessionOutageGuard {
+    fn drop(&mut self) {
+        let mut state = self.0.0.outages.0.lock();
+        state.lost -= 1;
+        let over = if state.lost == 0 { state.sessions.over(Instant::now()) } else { None };
+        drop(state);
+        if let Some(after) = over {
+            tracing::info!(?after, "no consumer is without a session any more");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lasting_failure_is_told_ever_more_seldom() {
+        let (mut outage, start) = (Outage::default(), Instant::now());
+        assert_eq!(outage.over(start), None);
+        let mut told = Vec::new();
+        // Twice a second for three hours.
+        for half_seconds in 0..3 * 3600 * 2 {
+            let at = Duration::from_millis(500 * half_seconds);
+            match outage.failed(start + at) {
+                Some(OutageEvent::Began) => told.push(0),
+                Some(OutageEvent::Lasts(lasted, failures)) => {
+                    assert_eq!((lasted, failures), (at, half_seconds + 1));
+                    told.push(lasted.as_secs() / 60);
+                }
+                None => {}
+            }
+        }
+        assert_eq!(told, [0, 1, 3, 7, 15, 31, 61, 91, 121, 151]);
+        assert_eq!(outage.over(start + Duration::from_secs(9)), Some(Duration::from_secs(9)));
+        assert_eq!(outage.failed(start), Some(OutageEvent::Began), "the next one is told at once");
+    }
+}

@@ -1,0 +1,283 @@
+//! One batch through its handler: tries, failures and what follows from them.
+
+use super::context::HandlerContext;
+use super::failure::{Failure, FailureAction, FailureReason};
+use super::options::RunOptions;
+use super::scope::HandlerScope;
+use crate::consumer::acker::Acker;
+use crate::consumer::handover::Handover;
+use crate::consumer::shared::ConsumerShared;
+use crate::error::{Error, ErrorKind, Result};
+use crate::record::{ReceivedBatch, ReceivedRecord, RecordId};
+use futures::FutureExt as _;
+use std::error::Error as StdError;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Records handled one by one are acknowledged at once, unless others were this short a time ago: then together.
+const MIN_ACK_INTERVAL: Duration = Duration::from_millis(5);
+/// Pause before acknowledgements are tried again that the ledger had no room for.
+const ACKS_FULL_DELAY: Duration = Duration::from_millis(50);
+
+/// How a batch or record has ended.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// Handled, or to be passed over for good.
+    Acknowledge,
+    /// Left unacknowledged.
+    Leave,
+    /// The consumer was stopped before the application's handler began.
+    Unseen,
+    /// The consumer is to stop.
+    Stop(Error),
+}
+
+/// Tries batches and records. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Attempts {
+    shared: Arc<ConsumerShared>,
+    options: Arc<RunOptions>,
+}
+
+impl Attempts {
+    pub fn new(shared: &Arc<ConsumerShared>, options: &RunOptions) -> Self {
+        Attempts { shared: Arc::clone(shared), options: Arc::new(options.clone()) }
+    }
+
+    /// The whole batch at once.
+    pub async fn batch<H, F, E>(&self, mut handover: Handover, handler: &H) -> Outcome
+    where
+        H: Fn(ReceivedBatch, HandlerContext) -> F + Sync,
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        let batch = handover.batch().clone();
+        if !handover.begin(batch.len()).await {
+            return Outcome::Unseen;
+        }
+        let verdict = self.tries(batch.ids(), Some(&batch), |context| handler(batch.clone(), context)).await;
+        match verdict {
+            Outcome::Acknowledge => self.acknowledge(batch.ids()).await,
+            Outcome::Unseen => handover.withdraw(batch.len()),
+            Outcome::Leave | Outcome::Stop(_) => {}
+        }
+        verdict
+    }
+
+    /// The records of a batch, one after the other.
+    pub async fn records<H, F, E>(&self, mut handover: Handover, handler: &H) -> Outcome
+    where
+        H: Fn(ReceivedRecord, HandlerContext) -> F + Sync,
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        let batch = handover.batch().clone();
+        let records = match batch.decoded() {
+            Ok(records) => records,
+            Err(error) => {
+                if !handover.begin(batch.len()).await {
+                    return Outcome::Unseen;
+                }
+                let verdict = self.give_up_on(Failure::unreadable(batch.ids(), error)).await;
+                if matches!(verdict, Outcome::Acknowledge) {
+                    self.acknowledge(batch.ids()).await;
+                }
+                return verdict;
+            }
+        };
+        let mut done = UnackedRecords::default();
+        for record in records {
+            if self.shared.handlers.stopping.is_cancelled() || !handover.begin(1).await {
+                break;
+            }
+            let handled = async {
+                match self.options.expect {
+                    Some(kind) if kind != record.kind => {
+                        self.give_up_on(Failure::unexpected(&self.shared, record.id, kind, record.kind)).await
+                    }
+                    _ => self.tries(&[record.id], None, |context| handler(record.clone(), context)).await,
+                }
+            };
+            let verdict = self.with_timely_acks(&mut done, handled).await;
+            match verdict {
+                Outcome::Acknowledge => done.ids.push(record.id),
+                Outcome::Leave => {}
+                Outcome::Unseen => {
+                    handover.withdraw(1);
+                    break;
+                }
+                Outcome::Stop(error) => {
+                    self.acknowledge(&done.take()).await;
+                    return Outcome::Stop(error);
+                }
+            }
+            // A suspect may kill the process, so the acknowledgements before it leave with the report of its start.
+            if done.is_due() || batch.warning().is_some() {
+                self.acknowledge(&done.take()).await;
+            }
+        }
+        self.acknowledge(&done.take()).await;
+        Outcome::Leave
+    }
+
+    /// Handles a record, and acknowledges those before it in time should that take long.
+    async fn with_timely_acks(
+        &self,
+        done: &mut UnackedRecords,
+        handled: impl Future<Output = Outcome>,
+    ) -> Outcome {
+        tokio::pin!(handled);
+        while let Some(due) = done.due() {
+            tokio::select! {
+                biased;
+                verdict = &mut handled => return verdict,
+                () = tokio::time::sleep_until(due) => {}
+            }
+            // The handler must not wait for room in the ledger.
+            match self.shared.ack(&done.ids) {
+                Err(error) if error.kind() == ErrorKind::Overloaded => done.taken = Some(Instant::now()),
+                Ok(()) | Err(_) => drop(done.take()),
+            }
+        }
+        handled.await
+    }
+
+    /// Calls the handler until it succeeds or nothing more is to be tried.
+    async fn tries<F, E>(
+        &self,
+        ids: &[RecordId],
+        batch: Option<&ReceivedBatch>,
+        call: impl Fn(HandlerContext) -> F + Send + Sync,
+    ) -> Outcome
+    where
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        let mut pauses = self.options.pauses();
+        let mut tries = 0u32;
+        loop {
+            tries = tries.saturating_add(1);
+            let at_work = Arc::new(AtomicBool::new(false));
+            let scope = HandlerScope::new(&self.shared, &at_work);
+            let context = HandlerContext {
+                acker: Acker::new(&self.shared),
+                stopping: self.shared.handlers.stopping.clone(),
+                tries,
+                scope: scope.clone(),
+            };
+            let result = {
+                let _working = self.shared.handlers.begin_work();
+                // The call itself is inside, since it may panic before there is a future.
+                AssertUnwindSafe(scope.run(async { call(context).await })).catch_unwind().await
+            };
+            let is_declined = at_work.load(Ordering::Acquire);
+            drop(at_work);
+            if is_declined {
+                return if tries == 1 { Outcome::Unseen } else { Outcome::Leave };
+            }
+            let mut failure = match result {
+                Ok(Ok(())) => return Outcome::Acknowledge,
+                Ok(Err(error)) => Failure::of_handler(&self.shared, ids, tries, error.into()),
+                Err(panic) => Failure::of_panic(&self.shared, ids, tries, &*panic),
+            };
+            if batch.is_some_and(ReceivedBatch::is_known_unreadable) {
+                failure.reason = FailureReason::Unreadable;
+            }
+            let action = self.decide(&failure, || pauses.next());
+            if let Some(verdict) = self.follow(failure, action).await {
+                return verdict;
+            }
+        }
+    }
+
+    /// A failure that trying again does not cure, unless the user's callback thinks otherwise.
+    async fn give_up_on(&self, failure: Failure) -> Outcome {
+        loop {
+            let action = self.decide(&failure, || None);
+            if let Some(verdict) = self.follow(failure.clone(), action).await {
+                return verdict;
+            }
+        }
+    }
+
+    fn decide(&self, failure: &Failure, next_pause: impl FnOnce() -> Option<Duration>) -> FailureAction {
+        self.shared.metrics.consumer_handler_failures.add(1);
+        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
+        if let Some(decide) = &self.options.on_failure {
+            return catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop);
+        }
+        let pause = match failure.reason {
+            FailureReason::Error | FailureReason::Panic => next_pause(),
+            FailureReason::Unreadable | FailureReason::UnexpectedKind => None,
+        };
+        pause.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
+    }
+
+    /// Does it; `None` to try again.
+    async fn follow(&self, failure: Failure, action: FailureAction) -> Option<Outcome> {
+        let stopping = &self.shared.handlers.stopping;
+        let error = &failure.error;
+        match action {
+            FailureAction::Retry(pause) => {
+                tracing::debug!(subscription = %self.shared.subscription, %error, ?pause, "handling is tried again");
+                // Always a turn for others, also without a pause.
+                tokio::task::yield_now().await;
+                tokio::select! {
+                    biased;
+                    () = stopping.cancelled() => Some(Outcome::Leave),
+                    () = tokio::time::sleep(pause) => None,
+                }
+            }
+            // A consumer that is stopping lets go of what it did not manage.
+            FailureAction::Skip => {
+                tracing::warn!(subscription = %self.shared.subscription, %error, "left unacknowledged");
+                Some(Outcome::Leave)
+            }
+            FailureAction::Acknowledge => {
+                tracing::warn!(subscription = %self.shared.subscription, %error, "passed over");
+                Some(Outcome::Acknowledge)
+            }
+            FailureAction::Stop => Some(Outcome::Stop(failure.error)),
+        }
+    }
+
+    /// Acknowledges, and waits while the ledger is full. Once the consumer is over there is nothing to be done: the
+    /// records will be delivered again.
+    async fn acknowledge(&self, ids: &[RecordId]) {
+        while let Err(error) = self.shared.ack(ids) {
+            if error.kind() != ErrorKind::Overloaded {
+                tracing::debug!(subscription = %self.shared.subscription, %error, "handled too late");
+                return;
+            }
+            tokio::time::sleep(ACKS_FULL_DELAY).await;
+        }
+    }
+}
+
+/// Records handled and not acknowledged yet.
+#[derive(Default)]
+struct UnackedRecords {
+    ids: Vec<RecordId>,
+    /// When others were acknowledged last.
+    taken: Option<Instant>,
+}
+
+impl UnackedRecords {
+    /// When these are to be acknowledged, if there are any.
+    fn due(&self) -> Option<Instant> {
+        let due = || self.taken.map_or_else(Instant::now, |taken| taken + MIN_ACK_INTERVAL);
+        (!self.ids.is_empty()).then(due)
+    }
+
+    fn is_due(&self) -> bool {
+        self.due().is_some_and(|due| due <= Instant::now())
+    }
+
+    fn take(&mut self) -> Vec<RecordId> {
+        self.taken = Some(Instant::now());
+        std::mem::take(&mut self.ids)
+    }
+}

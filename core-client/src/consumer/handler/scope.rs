@@ -1,0 +1,62 @@
+//! Calls that a handler makes. `stop` of its consumer and `close` of its client wait for handlers, so in a handler they would wait
+//! for their own caller.
+
+use crate::consumer::shared::ConsumerShared;
+use crate::runtime::spawn_on;
+use futures::future::BoxFuture;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use tokio::runtime::Handle;
+
+tokio::task_local! {
+    /// The handler that the task runs.
+    static HANDLER: HandlerScope;
+}
+
+/// One call of a handler.
+#[derive(Debug, Clone)]
+pub(super) struct HandlerScope {
+    consumer: Weak<ConsumerShared>,
+    /// Upgrades while the handler is at work. Set if the call is declined, see [`HandlerScope::admit`].
+    at_work: Weak<AtomicBool>,
+}
+
+impl HandlerScope {
+    /// Of a handler of this consumer, which is at work until `at_work` is dropped.
+    pub fn new(consumer: &Arc<ConsumerShared>, at_work: &Arc<AtomicBool>) -> Self {
+        HandlerScope { consumer: Arc::downgrade(consumer), at_work: Arc::downgrade(at_work) }
+    }
+
+    /// Whether the application's handler may begin. After a stop it may not, and the call counts as not made.
+    pub fn admit(&self) -> bool {
+        let is_stopped = self.consumer.upgrade().is_none_or(|shared| shared.handlers.is_stop_requested());
+        if is_stopped && let Some(declined) = self.at_work.upgrade() {
+            declined.store(true, Ordering::Release);
+        }
+        !is_stopped
+    }
+
+    /// Runs calls as part of the handler.
+    pub fn run<F: Future>(&self, calls: F) -> impl Future<Output = F::Output> + use<F> {
+        HANDLER.scope(self.clone(), calls)
+    }
+}
+
+/// Whether a handler of this consumer is the caller.
+pub(in crate::consumer) fn is_called_by_handler_of(consumer: &Arc<ConsumerShared>) -> bool {
+    let is_caller = |handler: &HandlerScope| {
+        handler.at_work.strong_count() > 0 && std::ptr::eq(handler.consumer.as_ptr(), Arc::as_ptr(consumer))
+    };
+    HANDLER.try_with(is_caller).unwrap_or(false)
+}
+
+/// Completes a call of the current handler in the background. `run` returns after that.
+pub(in crate::consumer) fn spawn_for_handler(call: BoxFuture<'static, ()>) {
+    let consumer = HANDLER.try_with(|handler| handler.consumer.upgrade()).ok().flatten();
+    // Made here: a task that never runs drops it, too.
+    let counted = consumer.map(|shared| (shared.handlers.begin_call(), shared));
+    spawn_on(&Handle::current(), async move {
+        let _counted = counted;
+        call.await;
+    });
+}

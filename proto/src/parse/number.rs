@@ -1,0 +1,198 @@
+//! Numbers: which of them a double holds, and their one spelling as a key.
+
+use std::borrow::Cow;
+use std::fmt;
+
+/// A number of JSON that a double would change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rounded {
+    /// The member that holds it, alone or in a list; empty if there is none.
+    pub member: String,
+    /// The number as it was written.
+    pub number: String,
+}
+
+/// `the number 9007199254740993 in "id"`.
+impl fmt::Display for Rounded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the number {}", shortened(&self.number))?;
+        if self.member.is_empty() { Ok(()) } else { write!(f, " in {}", super::quoted(&self.member)) }
+    }
+}
+
+fn shortened(number: &str) -> Cow<'_, str> {
+    match number.get(..40) {
+        Some(start) if number.len() > 40 => format!("{start}… ({} digits)", number.len()).into(),
+        _ => number.into(),
+    }
+}
+
+/// Every number of this many digits has a double of its own.
+const EXACT_DIGITS: usize = 15;
+
+/// Whether a double holds a whole number, which is written without a fraction or an exponent.
+pub fn is_exact(number: &str) -> bool {
+    number.len() <= EXACT_DIGITS
+        || number.parse().is_ok_and(|double: f64| format!("{double:.0}") == number || double == 0.0)
+}
+
+/// The first whole number in a text that is JSON which a double does not hold.
+pub fn rounded(json: &str) -> Option<Rounded> {
+    // Most records have no number as long as that, and looking for one is quick.
+    if !has_long_number(json.as_bytes()) {
+        return None;
+    }
+    let mut member = "";
+    let mut rest = json;
+    while let Some(at) = rest.find(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
+        rest = rest.get(at..)?;
+        if let Some(text) = rest.strip_prefix('"') {
+            let behind = end_of_string(text)?;
+            if behind.trim_start().starts_with(':') {
+                member = text.get(..text.len() - behind.len() - 1).unwrap_or_default();
+            }
+            rest = behind;
+            continue;
+        }
+        let end =
+            rest.find(|c: char| !matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')).unwrap_or(rest.len());
+        let number;
+        (number, rest) = rest.split_at_checked(end)?;
+        if !number.contains(['.', 'e', 'E']) && !is_exact(number) {
+            let member = serde_json::from_str(&format!("\"{member}\"")).unwrap_or_else(|_| member.to_owned());
+            return Some(Rounded { member, number: number.to_owned() });
+        }
+    }
+    None
+}
+
+fn has_long_number(json: &[u8]) -> bool {
+    let mut digits = 0;
+    json.iter().any(|byte| {
+        digits = if byte.is_ascii_digit() { digits + 1 } else { 0 };
+        digits > EXACT_DIGITS
+    })
+}
+
+fn end_of_string(text: &str) -> Option<&str> {
+    let mut bytes = text.bytes().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'\\' => drop(bytes.next()),
+            b'"' => return text.get(at + 1..),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// The key that a number of JSON stands for: one text for each value, however it was written. `7.0` and `7e0` are `7`.
+pub fn key(number: &str) -> Cow<'_, str> {
+    if !number.contains(['.', 'e', 'E']) {
+        return if number == "-0" { "0".into() } else { number.into() };
+    }
+    match number.parse::<f64>() {
+        Ok(0.0) => "0".into(),
+        // The digits that the record itself shows.
+        Ok(double) if double.fract() == 0.0 && double.abs() < 1.8e19 => format!("{double:.0}").into(),
+        Ok(double) if (1e-7..1e21).contains(&double.abs()) => double.to_string().into(),
+        Ok(double) if double.is_finite() => format!("{double:e}").into(),
+        _ => number.into(),
+    }
+}
+
+/// The key that a cell of a table stands for. Programs write whole numbers of a column that has gaps as `7.0`, and pad them with spaces: that
+/// is `7`, as in a table without gaps. Any other text is a key as it is.
+pub fn key_of_cell(cell: &str) -> &str {
+    let trimmed = cell.trim();
+    let whole = match trimmed.split_once('.') {
+        Some((whole, fraction)) if !fraction.is_empty() && fraction.bytes().all(|digit| digit == b'0') => {
+            whole
+        }
+        Some(_) => return cell,
+        None => trimmed,
+    };
+    let digits = whole.strip_prefix('-').unwrap_or(whole);
+    // A code such as 007 is not a number.
+    let is_number = !digits.is_empty()
+        && digits.bytes().all(|digit| digit.is_ascii_digit())
+        && (digits == "0" || !digits.starts_with('0'));
+    if is_number { whole } else { cell }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_one_key_however_it_is_written() {
+        for (number, expected) in [
+            ("7", "7"),
+            ("7.0", "7"),
+            ("7e0", "7"),
+            ("1e3", "1000"),
+            ("-7.00", "-7"),
+            ("-0", "0"),
+            ("-0.0", "0"),
+            ("7.50", "7.5"),
+            ("1.5e-3", "0.0015"),
+            ("9007199254740993", "9007199254740993"),
+            ("7.331451071417549e+16", "73314510714175488"),
+            ("1e300", "1e300"),
+            ("123456789012345678901234567890", "123456789012345678901234567890"),
+        ] {
+            assert_eq!(key(number), expected, "{number}");
+        }
+    }
+
+    #[test]
+    fn a_cell_is_a_number_only_if_it_can_be_nothing_else() {
+        for (cell, expected) in [
+            ("7", "7"),
+            (" 7", "7"),
+            ("7.0", "7"),
+            ("-7.00 ", "-7"),
+            ("0.0", "0"),
+            ("9007199254740993.0", "9007199254740993"),
+            ("007", "007"),
+            (" 007", " 007"),
+            ("7.5", "7.5"),
+            ("7.", "7."),
+            ("1e3", "1e3"),
+            (" Ann", " Ann"),
+            ("", ""),
+            ("-", "-"),
+            (".0", ".0"),
+        ] {
+            assert_eq!(key_of_cell(cell), expected, "{cell:?}");
+        }
+    }
+
+    #[test]
+    fn numbers_that_would_change_are_found_with_their_member() {
+        for (json, member, number) in [
+            (r#"{"id":9007199254740993}"#, "id", "9007199254740993"),
+            (r#"{"a":[1,{"\u00fc\"" : -9007199254740993}]}"#, "ü\"", "-9007199254740993"),
+            (
+                r#"{"a":"x","ids":["1",123456789012345678901234567890]}"#,
+                "ids",
+                "123456789012345678901234567890",
+            ),
+            ("9007199254740993", "", "9007199254740993"),
+        ] {
+            let expected = Rounded { member: member.to_owned(), number: number.to_owned() };
+            assert_eq!(rounded(json), Some(expected), "{json}");
+        }
+        for json in [
+            r#"{"id":9007199254740992,"b":"9007199254740993\\","c":0.1234567890123456789}"#,
+            r#"{"id":1152921504606846976,"b":1e300,"c":-0,"d":0000000000000000000}"#,
+            r#"{"9007199254740993":1}"#,
+            "{",
+            "\"9007199254740993",
+        ] {
+            assert_eq!(rounded(json), None, "{json}");
+        }
+        let long = Rounded { member: "id".into(), number: "9".repeat(900_000) };
+        assert!(long.to_string().len() < 100, "{long}");
+    }
+}

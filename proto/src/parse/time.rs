@@ -1,0 +1,261 @@
+//! Points in time: ISO 8601, milliseconds since 1970, and spans back from now such as `-10m`.
+
+use super::{duration, quoted};
+use chrono::{
+    DateTime, Local, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone, Utc,
+};
+use std::ops::RangeInclusive;
+
+/// What the accepted spellings are, for the end of an error message.
+pub const SPELLINGS: &str =
+    "a time such as 2026-01-31T13:00:00Z, milliseconds since 1970, or a span back from now such as -10m";
+
+/// Where a time without an offset from UTC is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Zone {
+    /// The time zone of this machine, as ISO 8601 has it: for programs that run where their user is.
+    Local,
+    /// UTC: for servers.
+    Utc,
+}
+
+/// Seconds since 1970 from 1973 to 2100. Taken for milliseconds they are days in 1970, when no record was appended.
+const SECONDS: RangeInclusive<i64> = 100_000_000..=4_102_444_800;
+
+/// Units that clocks give, with their number per second.
+const OTHER_UNITS: [(&str, i64); 3] =
+    [("seconds", 1), ("microseconds", 1_000_000), ("nanoseconds", 1_000_000_000)];
+
+/// Milliseconds since 1970 out of any accepted spelling. `None` for a text that does not look like a time.
+///
+/// # Errors
+/// Why it is not a time that records can have.
+pub fn parse(text: &str, zone: Zone) -> Option<Result<i64, String>> {
+    let text = text.trim();
+    parse_ago(text, Utc::now().timestamp_millis()).or_else(|| parse_absolute(text, zone))
+}
+
+/// A span back from now: `-10m`, `-1h 30m`. `None` for other texts; -5 is a time in 1969.
+fn parse_ago(text: &str, now_ms: i64) -> Option<Result<i64, String>> {
+    let back = text.strip_prefix('-')?;
+    if !back.trim_start().starts_with(|first: char| first.is_ascii_digit()) || is_number(back) {
+        return None;
+    }
+    let ago = duration::parse(back).and_then(|back| {
+        let ms = i64::try_from(back.as_millis()).ok().and_then(|back| now_ms.checked_sub(back));
+        ms.ok_or_else(|| format!("{} is before all times", quoted(text)))
+    });
+    Some(ago)
+}
+
+/// A date with or without a time of day, or a number of milliseconds. `None` for other texts.
+///
+/// # Errors
+/// Why it is not a time that records can have.
+pub fn parse_absolute(text: &str, zone: Zone) -> Option<Result<i64, String>> {
+    if starts_with_date(text) {
+        return Some(match zone {
+            Zone::Local => parse_in(text, &Local),
+            Zone::Utc => parse_in(text, &Utc),
+        });
+    }
+    if !is_number(text.strip_prefix('-').unwrap_or(text)) {
+        return None;
+    }
+    if let Ok(ms) = text.parse() {
+        return Some(check(ms).map(|()| ms));
+    }
+    // As languages write `time() * 1000`.
+    let ms = text.parse::<f64>().ok()?.floor();
+    if ms.abs() >= i64::MAX as f64 {
+        let text = quoted(text);
+        return Some(Err(format!("{text} is outside of all times; milliseconds since 1970 are expected")));
+    }
+    Some(check(ms as i64).map(|()| ms as i64))
+}
+
+fn is_number(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_digit()) && text.parse::<f64>().is_ok()
+}
+
+/// Refuses a number of milliseconds that can only be a time in another unit.
+///
+/// # Errors
+/// The words for it, with the number in milliseconds.
+pub fn check(ms: i64) -> Result<(), String> {
+    match OTHER_UNITS.iter().find(|(_, per_second)| SECONDS.contains(&(ms / per_second))) {
+        None => Ok(()),
+        Some((unit, per_second)) => {
+            let right = i128::from(ms) * 1000 / i128::from(*per_second);
+            Err(format!("{ms} looks like {unit} since 1970, milliseconds since 1970 are expected: {right}"))
+        }
+    }
+}
+
+/// Whether a text is a date, or begins with one: `2026-01-31`. Record ids and positions do not look like that, as
+/// batches have 19 digits.
+pub fn starts_with_date(text: &str) -> bool {
+    let shape = |(at, byte): (usize, &u8)| match at {
+        4 | 7 => *byte == b'-',
+        _ => byte.is_ascii_digit(),
+    };
+    let bytes = text.as_bytes();
+    bytes.len() >= 10
+        && bytes.iter().take(10).enumerate().all(shape)
+        && matches!(bytes.get(10), None | Some(b'T' | b't' | b' '))
+}
+
+/// A text without an offset is a time in `zone`.
+fn parse_in<Z: TimeZone>(text: &str, zone: &Z) -> Result<i64, String> {
+    // The shape was checked: it is ASCII up to there.
+    let text = match text.get(11..) {
+        // In the query of a URL a plus sign means a space.
+        Some(time) => format!("{}T{}", text.get(..10).unwrap_or_default(), time.replacen(' ', "+", 1)),
+        None => text.to_owned(),
+    };
+    for format in ["%Y-%m-%dT%H:%M:%S%.f%#z", "%Y-%m-%dT%H:%M%#z"] {
+        if let Ok(time) = DateTime::parse_from_str(&text, format) {
+            return Ok(time.timestamp_millis());
+        }
+    }
+    let naive = NaiveDateTime::parse_from_str(&text, "%Y-%m-%dT%H:%M:%S%.f")
+        .or_else(|_| NaiveDateTime::parse_from_str(&text, "%Y-%m-%dT%H:%M"))
+        .or_else(|_| NaiveDate::parse_from_str(&text, "%Y-%m-%d").map(|date| date.and_time(NaiveTime::MIN)));
+    let wrong = |reason: &str| {
+        format!("{} is not a time in ISO 8601, such as 2026-01-31T13:00:00Z: {reason}", quoted(&text))
+    };
+    let naive = naive.map_err(|error| wrong(&error.to_string()))?;
+    // An hour that clocks skip is the one after it.
+    [TimeDelta::zero(), TimeDelta::hours(1)]
+        .into_iter()
+        .find_map(|skipped| {
+            first(zone.offset_from_local_datetime(&naive.checked_add_signed(skipped)?), naive + skipped)
+        })
+        .ok_or_else(|| wrong("the clock skips it"))
+}
+
+/// Of an hour that comes twice the first one. Zones name the two in different orders: the earlier one is ahead of UTC by more.
+fn first<O: chrono::Offset>(offsets: MappedLocalTime<O>, naive: NaiveDateTime) -> Option<i64> {
+    let ahead = match offsets {
+        MappedLocalTime::None => return None,
+        MappedLocalTime::Single(offset) => offset.fix().local_minus_utc(),
+        MappedLocalTime::Ambiguous(one, other) => {
+            one.fix().local_minus_utc().max(other.fix().local_minus_utc())
+        }
+    };
+    Some(naive.and_utc().timestamp_millis() - i64::from(ahead) * 1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chrono::FixedOffset;
+
+    const NOON: i64 = 1_769_860_800_000;
+
+    /// The accepted spellings of points in time; those without an offset are in UTC+1.
+    const ACCEPTED: [(&str, i64); 21] = [
+        ("2026-01-31T12:00:00Z", NOON),
+        ("2026-01-31 12:00:00z", NOON),
+        ("2026-01-31 12:00:00Z", NOON),
+        ("2026-01-31T12:00:00.250Z", NOON + 250),
+        ("2026-01-31T12:00:00.123456+00:00", NOON + 123),
+        ("2026-01-31T05:30:00-0630", NOON),
+        ("2026-01-31T14:00+02", NOON),
+        ("2026-01-31T14:00:00+02:00", NOON),
+        ("2026-01-31T14:00:00 02:00", NOON),
+        ("2026-01-31T13:00:00", NOON),
+        ("2026-01-31t13:00:00.5", NOON + 500),
+        ("2026-01-31 13:00", NOON),
+        ("2026-01-31", NOON - 13 * 3_600_000),
+        ("1969-12-31T23:59:59.999Z", -1),
+        ("0", 0),
+        ("-5", -5),
+        ("86400000", 86_400_000),
+        ("1769860800000", NOON),
+        ("1769860800000.75", NOON),
+        ("-0.5", -1),
+        ("9223372036854775807", i64::MAX),
+    ];
+
+    #[test]
+    fn times_are_read_as_people_and_programs_write_them() {
+        let zone = FixedOffset::east_opt(3600).unwrap();
+        for (text, ms) in ACCEPTED {
+            let found = match starts_with_date(text) {
+                true => parse_in(text, &zone),
+                false => parse_absolute(text, Zone::Utc).unwrap(),
+            };
+            assert_eq!(found, Ok(ms), "{text}");
+        }
+        assert_eq!(parse(" 2026-01-31T12:00 ", Zone::Utc), Some(Ok(NOON)));
+    }
+
+    #[test]
+    fn a_span_counts_back_from_now() {
+        for (text, ms) in
+            [("-10m", 600_000), ("-250ms", 250), ("-1h 30m", 5_400_000), ("-2 days", 172_800_000)]
+        {
+            assert_eq!(parse_ago(text, NOON), Some(Ok(NOON - ms)), "{text}");
+        }
+        for text in ["-5", "-5.5", "-", "-soon", "10m", "--1s", "-+1s"] {
+            assert_eq!(parse_ago(text, NOON), None, "{text}");
+        }
+        for text in ["-10x", "-10 parsecs", "-99999999999999999999999999d"] {
+            assert!(parse_ago(text, NOON).unwrap().is_err(), "{text}");
+        }
+        assert!(parse_ago("-500000000y", i64::MIN).unwrap().unwrap_err().contains("before all times"));
+    }
+
+    #[test]
+    fn impossible_times_are_refused_with_an_example() {
+        for text in
+            ["2026-02-30", "2026-01-31T24:01Z", "2026-01-31T", "2026-01-31T12:00 Paris", "2026-01-31Tß"]
+        {
+            let reason = parse(text, Zone::Local).unwrap().unwrap_err();
+            assert!(reason.contains("such as 2026-01-31T13:00:00Z"), "{text}: {reason}");
+        }
+        assert!(parse("1e300", Zone::Utc).unwrap().is_err());
+        for text in ["", "-", "soon", "nan", "-inf", "1-2-3", "7:t5", "+5", "2026/01/31"] {
+            assert_eq!(parse(text, Zone::Utc), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn times_in_other_units_are_refused_with_the_right_number() {
+        for (text, unit) in [
+            ("1769860800", "seconds"),
+            ("1769860800.75", "seconds"),
+            ("1769860800000000", "microseconds"),
+            ("1769860800000000000", "nanoseconds"),
+        ] {
+            let reason = parse(text, Zone::Utc).unwrap().unwrap_err();
+            let wanted =
+                format!(" looks like {unit} since 1970, milliseconds since 1970 are expected: {NOON}");
+            assert!(reason.ends_with(&wanted), "{reason}");
+        }
+    }
+
+    /// The zone of a process is read from its environment, so a process of its own looks at it.
+    #[test]
+    fn of_an_hour_that_comes_twice_it_is_the_first_and_of_a_skipped_one_the_next() {
+        const NAME: &str =
+            "parse::time::tests::of_an_hour_that_comes_twice_it_is_the_first_and_of_a_skipped_one_the_next";
+        if std::env::var_os("HSTREAM_TEST_ZONE").is_some() {
+            let utc = |text| parse(text, Zone::Utc).unwrap();
+            // As in Berlin.
+            assert_eq!(parse("2026-10-25T02:30", Zone::Local), Some(utc("2026-10-25T00:30Z")));
+            assert_eq!(parse("2026-10-25T03:30", Zone::Local), Some(utc("2026-10-25T02:30Z")));
+            assert_eq!(parse("2026-03-29T02:30", Zone::Local), Some(utc("2026-03-29T01:30Z")));
+            return;
+        }
+        let run = std::process::Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", NAME])
+            .env("HSTREAM_TEST_ZONE", "1")
+            .env("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&run.stdout);
+        assert!(run.status.success() && said.contains("1 passed"), "{said}");
+    }
+}
