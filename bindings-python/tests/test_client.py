@@ -118,9 +118,10 @@ class Options(ServerTestCase):
     def test_the_stub_names_every_option_of_streams_and_subscriptions(self):
         import os
 
-        stub = os.path.join(os.path.dirname(hstreamdb.__file__), "_native.pyi")
-        with open(stub, encoding="utf-8") as file:
-            text = file.read()
+        text = ""
+        for stub in ("_native.pyi", "_calls.pyi"):
+            with open(os.path.join(os.path.dirname(hstreamdb.__file__), stub), encoding="utf-8") as file:
+                text += file.read()
         table = hstreamdb.option_table()
         self.assertGreater(len(table), 20)
         for option in table:

@@ -335,8 +335,11 @@ class Parity(unittest.TestCase):
             self.assertIs(getattr(hstreamdb.sync, "Sync" + name), there)
 
     def test_stubs_differ_in_what_is_awaited_only(self):
-        stub = os.path.join(os.path.dirname(hstreamdb.__file__), "_native.pyi")
-        classes = self.classes_of(stub)
+        package = os.path.dirname(hstreamdb.__file__)
+        classes = self.classes_of(os.path.join(package, "_native.pyi"))
+        calls = self.classes_of(os.path.join(package, "_calls.pyi"))
+        for name in ("Client", "SyncClient"):
+            classes[name].update(calls[name + "Calls"])
         for name in self.PAIRS:
             here, there = classes[name], classes["Sync" + name]
             for method in set(here) & set(there):

@@ -1,8 +1,8 @@
 //! `docs/calls.md`: every call with its spelling in every language, and the options that some take. `docs/options.md`: all options.
 
 use crate::{
-    Written,
     node::POLLED,
+    output::GeneratedFile,
     text::{camel, lines},
 };
 use hstreamdb::bindings::{
@@ -49,7 +49,7 @@ const PUSH_QUERIES: &str = "
   servers keep them.
 ";
 
-pub fn written() -> Vec<Written> {
+pub fn files() -> Vec<GeneratedFile> {
     let mut page = HEAD.to_owned();
     let mut group = None;
     for call in call_table() {
@@ -94,7 +94,7 @@ pub fn written() -> Vec<Written> {
             let _ = writeln!(page, "| `{}` | {default} | {} |", option.name, option.doc.replace('|', "\\|"));
         }
     }
-    vec![Written::File("docs/calls.md", page), Written::File("docs/options.md", all_options())]
+    vec![GeneratedFile::new("docs/calls.md", &page), GeneratedFile::new("docs/options.md", &all_options())]
 }
 
 const OPTIONS_HEAD: &str = "\

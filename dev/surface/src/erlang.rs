@@ -1,7 +1,7 @@
 //! Erlang: functions with their specifications and texts, and the types of what they give.
 
 use crate::{
-    Written,
+    output::GeneratedFile,
     text::{lines, wrap},
 };
 use hstreamdb::bindings::{
@@ -9,11 +9,11 @@ use hstreamdb::bindings::{
 };
 use std::fmt::Write as _;
 
-const MODULE: &str = "bindings-erlang/hstreamdb_erl/src/hstreamdb.erl";
+const HEAD: &str = "%% Management calls of the module `hstreamdb', which includes this file.\n";
 /// Columns of a line of documentation behind its `%% `.
 const WIDTH: usize = 115;
 /// Columns of a line.
-const LINE: usize = 120;
+const MAX_LINE_WIDTH: usize = 120;
 
 /// What a function gives where it is not what the table says: these are older than the table.
 enum Answer {
@@ -33,17 +33,17 @@ const ANSWERS: &[(&str, Answer)] = &[
 /// These take the prefix alone in place of the options, too.
 const PREFIXED: &[&str] = &["list_streams", "list_subscriptions"];
 
-pub fn written() -> Vec<Written> {
+pub fn files() -> Vec<GeneratedFile> {
     let (mut exports, mut types, mut functions) = (String::new(), String::new(), String::new());
     let mut structs = Vec::new();
     let mut group = None;
     for call in call_table() {
-        described(call.answer, &mut structs);
+        collect_structs(call.answer, &mut structs);
         if group != Some(call.group) {
             group = Some(call.group);
             let _ = writeln!(functions, "\n%% == {} ==", call.group.title());
         }
-        let arity = placed(call).count() + 1;
+        let arity = positional(call).count() + 1;
         let comma = if exports.is_empty() { "" } else { ",\n" };
         let _ = write!(exports, "{comma}    {0}/{arity},\n    {0}/{1}", call.name, arity + 1);
         functions.push_str(&function(call));
@@ -55,11 +55,8 @@ pub fn written() -> Vec<Written> {
         types.push_str(&type_of(spec));
     }
     let exports = format!("-export([\n{exports}\n]).\n-export_type([\n{}\n]).\n", names.join(",\n"));
-    vec![
-        Written::Part(MODULE, "exports of managing calls", exports),
-        Written::Part(MODULE, "types of managing calls", types),
-        Written::Part(MODULE, "managing calls", functions),
-    ]
+    let body = format!("{HEAD}\n{exports}{types}{functions}");
+    vec![GeneratedFile::new("bindings-erlang/hstreamdb_erl/src/hstreamdb_calls.hrl", &body)]
 }
 
 fn function(call: &CallSpec) -> String {
@@ -70,8 +67,8 @@ fn function(call: &CallSpec) -> String {
         (Some(Answer::Field(_)), _) => "{ok, [binary()]}".to_owned(),
         (None, shape) => format!("{{ok, {}}}", shape_type(shape)),
     };
-    let variables: Vec<_> = placed(call).map(|argument| variable(argument.name)).collect();
-    let types: Vec<_> = placed(call).map(|argument| argument_type(argument.kind)).collect();
+    let variables: Vec<_> = positional(call).map(|argument| variable(argument.name)).collect();
+    let types: Vec<_> = positional(call).map(|argument| argument_type(argument.kind)).collect();
     let head = |extra: &str| {
         let each = std::iter::once("Client").chain(variables.iter().map(String::as_str));
         format!("{}({}{extra})", call.name, each.collect::<Vec<_>>().join(", "))
@@ -81,7 +78,7 @@ fn function(call: &CallSpec) -> String {
         let taken = each.collect::<Vec<_>>().join(", ");
         let (begin, end) =
             (format!("-spec {}({taken}{extra}) ->", call.name), format!("{given} | {{error, error()}}.\n"));
-        let between = if begin.len() + end.len() > LINE { "\n    " } else { " " };
+        let between = if begin.len() + end.len() > MAX_LINE_WIDTH { "\n    " } else { " " };
         format!("{begin}{between}{end}")
     };
     let (last, options) = if PREFIXED.contains(&call.name) {
@@ -89,7 +86,7 @@ fn function(call: &CallSpec) -> String {
     } else {
         ("options()", "Options")
     };
-    let arguments: Vec<_> = placed(call)
+    let arguments: Vec<_> = positional(call)
         .zip(&variables)
         .map(|(argument, variable)| {
             format!("{{{}, {}}}", atom(argument.name), converted(argument.kind, variable))
@@ -97,7 +94,7 @@ fn function(call: &CallSpec) -> String {
         .collect();
     let form = if has_scope(call) { "options" } else { "named" };
     let one_line = format!("manage(Client, {}, [{}], {form}, {options})", call.name, arguments.join(", "));
-    let run = if one_line.len() > LINE - 16 {
+    let run = if one_line.len() > MAX_LINE_WIDTH - 16 {
         let each = arguments.join(",\n            ");
         format!(
             "manage(\n        Client,\n        {},\n        [\n            {each}\n        ],\n        {form},\n        {options}\n    )",
@@ -160,10 +157,10 @@ fn with_default(name: &str, default: &str) -> String {
 
 /// A paragraph of EDoc: names stand between a backquote and an apostrophe there.
 fn paragraph(begin: &str, text: &str) -> String {
-    let quoted = text.split('`').enumerate().fold(String::new(), |mut all, (place, part)| {
-        match place {
+    let quoted = text.split('`').enumerate().fold(String::new(), |mut all, (index, part)| {
+        match index {
             0 => {}
-            _ if place % 2 == 1 => all.push('`'),
+            _ if index % 2 == 1 => all.push('`'),
             _ => all.push('\''),
         }
         all + &part.replace('@', "@@")
@@ -172,7 +169,7 @@ fn paragraph(begin: &str, text: &str) -> String {
     wrapped.iter().fold(String::new(), |all, line| all + "%% " + line + "\n")
 }
 
-fn placed(call: &CallSpec) -> impl Iterator<Item = &ArgumentSpec> {
+fn positional(call: &CallSpec) -> impl Iterator<Item = &ArgumentSpec> {
     call.arguments.iter().filter(|argument| !argument.is_named)
 }
 
@@ -261,8 +258,8 @@ fn type_name(spec: &StructSpec) -> String {
     if spec.name == "Node" {
         return "node_info".into();
     }
-    spec.name.chars().enumerate().fold(String::new(), |mut name, (place, letter)| {
-        if letter.is_ascii_uppercase() && place > 0 {
+    spec.name.chars().enumerate().fold(String::new(), |mut name, (index, letter)| {
+        if letter.is_ascii_uppercase() && index > 0 {
             name.push('_');
         }
         name.push(letter.to_ascii_lowercase());
@@ -279,16 +276,16 @@ fn atom(name: &str) -> String {
     if RESERVED.contains(&name) { format!("'{name}'") } else { name.to_owned() }
 }
 
-fn described(shape: Shape, found: &mut Vec<&'static StructSpec>) {
+fn collect_structs(shape: Shape, found: &mut Vec<&'static StructSpec>) {
     match shape {
         Shape::Struct(spec) => {
             found.push(spec);
-            spec.fields.iter().for_each(|field| described(field.shape, found));
+            spec.fields.iter().for_each(|field| collect_structs(field.shape, found));
         }
-        Shape::Optional(of) | Shape::List(of) => described(*of, found),
+        Shape::Optional(of) | Shape::List(of) => collect_structs(*of, found),
         Shape::Map(name, value) => {
-            described(*name, found);
-            described(*value, found);
+            collect_structs(*name, found);
+            collect_structs(*value, found);
         }
         _ => {}
     }

@@ -1,7 +1,7 @@
 //! TypeScript: the class of managing calls, the interfaces of what they take and give, and those of all options.
 
 use crate::{
-    Written,
+    output::GeneratedFile,
     text::{camel, lines, respell, wrap},
 };
 use hstreamdb::bindings::{
@@ -28,16 +28,16 @@ const HIDDEN: &[&str] = &["url", "user_agent_lang"];
 /// What a polled reader takes of the options of readers.
 pub const POLLED: &[&str] = &["from", "timeout_ms", "reader_id"];
 
-pub fn written() -> Vec<Written> {
+pub fn files() -> Vec<GeneratedFile> {
     vec![
-        Written::File("bindings-node/ts/resources.ts", resources()),
-        Written::File("bindings-node/ts/calls.ts", calls()),
-        Written::File("bindings-node/ts/options.ts", options()),
+        GeneratedFile::new("bindings-node/ts/resources.ts", &resources()),
+        GeneratedFile::new("bindings-node/ts/calls.ts", &calls()),
+        GeneratedFile::new("bindings-node/ts/options.ts", &options()),
     ]
 }
 
 const RESOURCES_HEAD: &str = "\
-/** What managing calls give. Written by `cargo run -p hstreamdb-surface` from the core's table of calls: do not change it here. */
+/** What managing calls give. */
 import type { HStreamError } from './errors.js'
 
 /** A row of a query: names and JSON values. */
@@ -47,7 +47,7 @@ export interface Row {
 ";
 
 const CALLS_HEAD: &str = "\
-/** Calls that manage. Written by `cargo run -p hstreamdb-surface` from the core's table of calls: do not change it here. */
+/** Calls that manage. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
 import type { RecordId } from './record.js'
@@ -251,7 +251,7 @@ fn given(shape: Shape) -> String {
 }
 
 const OPTIONS_HEAD: &str = "\
-/** Options. Written by `cargo run -p hstreamdb-surface` from the core's table of options: do not change them here. */
+/** Options. */
 import type { StreamPosition } from './position.js'
 import type { RecordId } from './record.js'
 

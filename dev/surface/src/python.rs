@@ -1,8 +1,8 @@
 //! Python: methods of the native client with their texts, their stubs, and the classes of what they give.
 
 use crate::{
-    Written,
     node::{POLLED, structs},
+    output::GeneratedFile,
     text::{lines, wrap},
 };
 use hstreamdb::bindings::{
@@ -51,32 +51,51 @@ const MEMBERS: &[(&str, &str)] = &[
     ),
 ];
 
-pub fn written() -> Vec<Written> {
-    let stub = "bindings-python/python/hstreamdb/_native.pyi";
+pub fn files() -> Vec<GeneratedFile> {
     vec![
-        Written::File("bindings-python/src/client/calls.rs", methods()),
-        Written::File("bindings-python/src/classes.rs", names_of_classes()),
-        Written::Part(stub, "managing calls of Client", stubs(|result| format!("Awaitable[{result}]"))),
-        Written::Part(stub, "managing calls of SyncClient", stubs(str::to_owned)),
-        Written::Part(
-            "bindings-python/python/hstreamdb/resources.py",
-            "classes of managing calls",
-            classes(),
-        ),
+        GeneratedFile::new("bindings-python/src/client/calls.rs", &methods()),
+        GeneratedFile::new("bindings-python/src/classes.rs", &names_of_classes()),
+        GeneratedFile::new("bindings-python/python/hstreamdb/_calls.pyi", &stub_file()),
+        GeneratedFile::new("bindings-python/python/hstreamdb/_result_types.py", &classes()),
     ]
 }
 
-const METHODS_HEAD: &str = "\
-//! Calls that manage. Written by `cargo run -p hstreamdb-surface` from the core's table of calls: do not change it here.
+const STUBS_HEAD: &str = r#""""Signatures of the management calls. These base classes exist for type checkers only."""
 
-use super::{ClientBase, given::*};
+from datetime import timedelta
+from typing import Any, Awaitable, Dict, Iterable, List, Mapping, Optional, Sequence, Tuple, Union
+
+from . import resources
+from ._native import Id, Offset, Option
+from .record_id import RecordId
+from .resources import Node
+"#;
+
+const CLASSES_HEAD: &str = r#""""Results of the management calls. `hstreamdb.resources` exports them."""
+
+from typing import Any, Dict, List, NamedTuple, Optional
+
+from .errors import HStreamError
+
+
+"#;
+
+const CLASSES_TAIL: &str = r#"
+# Documentation and pickles use the public module.
+for _name in __all__:
+    globals()[_name].__module__ = "hstreamdb.resources"
+"#;
+
+const METHODS_HEAD: &str = "\
+//! Management calls.
+
+use super::{ClientBase, call_arguments::*};
 use pyo3::prelude::*;
 
 ";
 
 const NAMES_HEAD: &str = "\
-//! Structs of the core and their classes in `hstreamdb.resources`. Written by `cargo run -p hstreamdb-surface` from the core's table
-//! of calls: do not change it here.
+//! Structs of the core and their classes in `hstreamdb.resources`.
 
 pub const CLASSES: &[(&str, &str)] = &[
 ";
@@ -93,8 +112,8 @@ fn names_of_classes() -> String {
 fn methods() -> String {
     let mut file = METHODS_HEAD.to_owned();
     file.push_str("#[pymethods]\nimpl ClientBase {\n");
-    for (place, call) in call_table().iter().enumerate() {
-        if place > 0 {
+    for (index, call) in call_table().iter().enumerate() {
+        if index > 0 {
             file.push('\n');
         }
         for line in documentation(call) {
@@ -125,7 +144,7 @@ fn methods() -> String {
         let names: Vec<_> = call.arguments.iter().map(|argument| argument.name).collect();
         let _ = writeln!(
             file,
-            "        self.call(py, {:?}, timeout, given![{}])\n    }}",
+            "        self.call(py, {:?}, timeout, named_values![{}])\n    }}",
             call.name,
             names.join(", ")
         );
@@ -207,7 +226,7 @@ fn option_text(option: &OptionSpec) -> Vec<String> {
         let _ = write!(text, " One of {}.", quoted(words));
     }
     let lines = wrap(&text, TEXT_WIDTH - 2).into_iter().enumerate();
-    lines.map(|(place, line)| format!("{} {line}", if place == 0 { "-" } else { " " })).collect()
+    lines.map(|(index, line)| format!("{} {line}", if index == 0 { "-" } else { " " })).collect()
 }
 
 /// A default of the tables in Python.
@@ -261,6 +280,11 @@ fn parameter(kind: ArgumentKind) -> &'static str {
         ArgumentKind::Struct(spec) => spec.name,
         other => panic!("no type for {other:?}"),
     }
+}
+
+fn stub_file() -> String {
+    let (asynchronous, blocking) = (stubs(|result| format!("Awaitable[{result}]")), stubs(str::to_owned));
+    format!("{STUBS_HEAD}\nclass ClientCalls:\n{asynchronous}\nclass SyncClientCalls:\n{blocking}")
 }
 
 fn stubs(waited_for: impl Fn(&str) -> String) -> String {
@@ -350,7 +374,7 @@ fn shape_type(shape: Shape, module: &str) -> String {
 }
 
 fn classes() -> String {
-    let mut file = String::new();
+    let mut file = CLASSES_HEAD.to_owned();
     let mut names = Vec::new();
     for spec in described() {
         let class = class(spec);
@@ -388,7 +412,7 @@ fn classes() -> String {
     }
     names.sort_unstable();
     let names: String = names.iter().map(|name| format!("    \"{name}\",\n")).collect();
-    format!("{file}__all__ += [\n{names}]\n")
+    format!("{file}__all__ = [\n{names}]\n{CLASSES_TAIL}")
 }
 
 /// Name of a struct's class.
