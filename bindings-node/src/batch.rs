@@ -70,14 +70,14 @@ impl ReceivedColumn {
         let mut end = 0;
         let ends = texts.iter().map(|text| {
             end += text.len();
-            place(end)
+            offset(end)
         });
         ReceivedColumn { ends: ends.collect::<Vec<_>>().into(), bytes: Content(texts.concat().into()) }
     }
 }
 
 /// The client's receive limit is far below 4 GiB; a saturated place can only shorten a payload that cannot exist.
-fn place(at: usize) -> u32 {
+fn offset(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
@@ -171,8 +171,8 @@ impl Parts {
             let has_keys = records.iter().any(|record| !record.key().is_empty());
             Parts {
                 bytes: bytes.clone(),
-                payloads: places(records.iter().map(RecordPlace::payload)),
-                keys: has_keys.then(|| places(records.iter().map(RecordPlace::key))),
+                payloads: offsets(records.iter().map(RecordPlace::payload)),
+                keys: has_keys.then(|| offsets(records.iter().map(RecordPlace::key))),
                 attributes: None,
             }
         } else {
@@ -193,9 +193,9 @@ impl Parts {
         for (payload, key) in records {
             has_keys |= !key.is_empty();
             for (part, places) in [(payload, &mut payloads), (key, &mut keys)] {
-                places.push(place(bytes.len()));
+                places.push(offset(bytes.len()));
                 bytes.extend_from_slice(part);
-                places.push(place(bytes.len()));
+                places.push(offset(bytes.len()));
             }
         }
         Parts { bytes: bytes.into(), payloads, keys: has_keys.then_some(keys), attributes: None }
@@ -207,8 +207,8 @@ const MOSTLY_USED: usize = 2;
 /// or if it has no more bytes than these beside them.
 const ALWAYS_WHOLE: usize = 4096;
 
-fn places(ranges: impl Iterator<Item = Range<usize>>) -> Vec<u32> {
-    ranges.flat_map(|range| [place(range.start), place(range.end)]).collect()
+fn offsets(ranges: impl Iterator<Item = Range<usize>>) -> Vec<u32> {
+    ranges.flat_map(|range| [offset(range.start), offset(range.end)]).collect()
 }
 
 fn json_of(batch: &ReceivedBatch) -> hstreamdb::Result<Option<Vec<String>>> {

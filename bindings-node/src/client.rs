@@ -9,9 +9,9 @@ use hstreamdb::{
 use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
 
-use crate::asked::Asked;
 use crate::batch::Batch;
-use crate::consumer::{NativeConsumer, told};
+use crate::callbacks::Callback;
+use crate::consumer::{NativeConsumer, event_json};
 use crate::errors::{invalid_argument, to_napi};
 use crate::port::{Limits, NativePort, Port};
 use crate::producer::{NativeProducer, Observer};
@@ -50,11 +50,11 @@ pub fn connect(
         Client::builder().url(url).set("user_agent_lang", "node").map_err(|error| to_napi(&error))?;
     let mut builder = set_all(builder, &options, |builder, name, value| builder.set(name, value))?;
     if let Some(provider) = functions.token_provider {
-        let asked = Asked::new(&port, provider);
+        let asked = Callback::new(&port, provider);
         builder = builder.token_provider(move || asked.clone().token());
     }
     if let Some(resolver) = functions.name_resolver {
-        let asked = Asked::new(&port, resolver);
+        let asked = Callback::new(&port, resolver);
         builder = builder.name_resolver(move |host| asked.clone().addresses(host));
     }
     let of_client = port.clone();
@@ -112,7 +112,7 @@ impl NativeClient {
         let pump = async move {
             while let Some(happened) = events.next().await {
                 let text = event_text(happened);
-                port.tell(to, || text);
+                port.notify(to, || text);
             }
         };
         runtime()?.spawn_detached(pump).map_err(|error| to_napi(&error))
@@ -187,8 +187,8 @@ impl NativeClient {
             set_all(self.inner.consumer(&subscription), &options, |b, name, value| b.set(name, value))?;
         let events = self.port.clone();
         let builder = builder.on_event(move |happened| {
-            let text = told(happened);
-            events.tell(listener, || text);
+            let text = event_json(happened);
+            events.notify(listener, || text);
         });
         let port = self.port.clone();
         self.port.run(env, to, limits, async move { builder.start().await }, |inner| NativeConsumer {

@@ -9,8 +9,8 @@ use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, RunOptions};
 use napi::bindgen_prelude::{BigUint64Array, Env, Result};
 use napi_derive::napi;
 
-use crate::asked::{Asked, Question};
 use crate::batch::{Batch, unflatten};
+use crate::callbacks::{Callback, Question};
 use crate::errors::{Thrown, to_napi};
 use crate::port::{Limits, Port};
 use crate::runtime::runtime;
@@ -161,7 +161,7 @@ fn decided_by_handlers(options: RunOptions) -> RunOptions {
 /// The handlers of one run.
 #[derive(Clone)]
 struct Handlers {
-    asked: Asked,
+    asked: Callback,
     port: Port,
     to: f64,
     /// The end of the run is being told to them.
@@ -170,7 +170,7 @@ struct Handlers {
 
 impl Handlers {
     fn new(port: &Port, to: f64) -> Self {
-        Handlers { asked: Asked::new(port, to), port: port.clone(), to, is_watched: Arc::default() }
+        Handlers { asked: Callback::new(port, to), port: port.clone(), to, is_watched: Arc::default() }
     }
 
     async fn handle(
@@ -195,7 +195,7 @@ impl Handlers {
         let (stopping, port, to) = (context.cancel_token(), self.port.clone(), self.to);
         let watch = async move {
             stopping.cancelled().await;
-            port.tell(to, || ());
+            port.notify(to, || ());
         };
         if let Ok(runtime) = runtime() {
             // Without the runtime there is no handler either.
@@ -205,7 +205,7 @@ impl Handlers {
 }
 
 /// An event as text.
-pub fn told(happened: &ConsumerEvent) -> String {
+pub fn event_json(happened: &ConsumerEvent) -> String {
     let error = |error: &hstreamdb::Error| Value::Error(error.clone());
     let count = |number: u64| Value::Number(number as f64);
     match happened {

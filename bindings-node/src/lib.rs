@@ -6,8 +6,8 @@
 // What napi wraps is seen from JavaScript only.
 #![allow(missing_debug_implementations)]
 
-mod asked;
 mod batch;
+mod callbacks;
 mod client;
 mod consumer;
 mod errors;

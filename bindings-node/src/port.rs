@@ -13,21 +13,21 @@ use crate::errors::{Thrown, invalid_argument, to_json};
 use crate::runtime::{end_of, runtime};
 
 /// Whom it is for, an error as JSON text, and a value: what was thrown, beside an error.
-type Told = FnArgs<(f64, Option<String>, Made)>;
+type Message = FnArgs<(f64, Option<String>, DeferredValue)>;
 /// Weak: alone it does not keep the process alive.
-type Teller = ThreadsafeFunction<Told, Unknown<'static>, Told, Status, false, true>;
+type Dispatcher = ThreadsafeFunction<Message, Unknown<'static>, Message, Status, false, true>;
 
 /// A value that is made on the thread of JavaScript.
-pub struct Made(Box<dyn FnOnce(sys::napi_env) -> Result<sys::napi_value> + Send>);
+pub struct DeferredValue(Box<dyn FnOnce(sys::napi_env) -> Result<sys::napi_value> + Send>);
 
-impl Made {
+impl DeferredValue {
     fn by<T: ToNapiValue + 'static>(make: impl FnOnce() -> T + Send + 'static) -> Self {
         // SAFETY: `to_napi_value` below calls it, with the environment that it was given.
-        Made(Box::new(move |env| unsafe { T::to_napi_value(env, make()) }))
+        DeferredValue(Box::new(move |env| unsafe { T::to_napi_value(env, make()) }))
     }
 }
 
-impl ToNapiValue for Made {
+impl ToNapiValue for DeferredValue {
     unsafe fn to_napi_value(env: sys::napi_env, made: Self) -> Result<sys::napi_value> {
         (made.0)(env)
     }
@@ -35,21 +35,21 @@ impl ToNapiValue for Made {
 
 /// Tells things to one copy of the TypeScript half. There is one for each context that has loaded it.
 #[derive(Clone)]
-pub struct Port(Arc<Teller>);
+pub struct Port(Arc<Dispatcher>);
 
 impl Port {
     /// Tells a value, which `make` makes on the thread of JavaScript.
-    pub fn tell<T: ToNapiValue + 'static>(&self, to: f64, make: impl FnOnce() -> T + Send + 'static) {
-        self.send(to, None, Made::by(make));
+    pub fn notify<T: ToNapiValue + 'static>(&self, to: f64, make: impl FnOnce() -> T + Send + 'static) {
+        self.send(to, None, DeferredValue::by(make));
     }
 
     /// Tells an error, with what the application has thrown if that was its reason.
     pub fn fail(&self, to: f64, error: &Error) {
         let thrown = Thrown::of(error).and_then(Thrown::exception);
-        self.send(to, Some(to_json(error)), Made::by(move || thrown));
+        self.send(to, Some(to_json(error)), DeferredValue::by(move || thrown));
     }
 
-    fn send(&self, to: f64, error: Option<String>, value: Made) {
+    fn send(&self, to: f64, error: Option<String>, value: DeferredValue) {
         // It fails when the environment ends: then there is nothing left to tell.
         let _ = self.0.call((to, error, value).into(), ThreadsafeFunctionCallMode::NonBlocking);
     }
@@ -102,7 +102,7 @@ impl Port {
         let token = limits.map_or_else(|| end_of(env), |limits| Ok(limits.token.clone()))?;
         let port = self.clone();
         runtime()?.spawn_within(timeout, &token, future, move |result| match result {
-            Ok(value) => port.tell(to, move || convert(value)),
+            Ok(value) => port.notify(to, move || convert(value)),
             Err(error) => port.fail(to, &error),
         });
         Ok(())
@@ -114,14 +114,14 @@ impl Port {
 pub struct NativePort {
     port: Port,
     /// Never called: it only holds the event loop.
-    holder: Teller,
+    holder: Dispatcher,
 }
 
 #[napi]
 impl NativePort {
     #[napi(constructor)]
-    pub fn new(tell: Function<'_, Told, Unknown<'static>>) -> Result<Self> {
-        let build = || tell.build_threadsafe_function::<Told>().weak::<true>().build();
+    pub fn new(tell: Function<'_, Message, Unknown<'static>>) -> Result<Self> {
+        let build = || tell.build_threadsafe_function::<Message>().weak::<true>().build();
         Ok(NativePort { port: Port(Arc::new(build()?)), holder: build()? })
     }
 

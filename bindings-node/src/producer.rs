@@ -35,10 +35,10 @@ impl Observer {
     pub fn on(builder: ProducerBuilder, port: &Port, to: f64) -> (ProducerBuilder, Observer) {
         let observer = Observer { port: port.clone(), to, is_wanted: Arc::default() };
         let told = observer.clone();
-        (builder.on_batch(move |report| told.tell(report)), observer)
+        (builder.on_batch(move |report| told.notify(report)), observer)
     }
 
-    fn tell(&self, report: &BatchReport<'_>) {
+    fn notify(&self, report: &BatchReport<'_>) {
         if !self.is_wanted.load(Ordering::Relaxed) {
             return;
         }
@@ -57,13 +57,13 @@ impl Observer {
                 ("error", error),
             ],
         );
-        self.port.tell(self.to, || text);
+        self.port.notify(self.to, || text);
     }
 }
 
 /// A call that was handed in.
 #[napi(object, object_from_js = false)]
-pub struct HandedIn {
+pub struct SubmittedAppend {
     /// Left out of what was handed in; ascending.
     pub invalid: Vec<InvalidRecord>,
     /// The records wait for room.
@@ -96,12 +96,12 @@ impl NativeProducer {
 impl NativeProducer {
     /// Appends records in the order of calls; `to` is told how all but the invalid ones ended.
     #[napi]
-    pub fn append(&self, to: f64, records: Records, revocable: bool) -> Result<HandedIn> {
+    pub fn append(&self, to: f64, records: Records, revocable: bool) -> Result<SubmittedAppend> {
         let port = self.port.clone();
-        let done = Box::new(move |outcome| port.tell(to, move || Appended::from(outcome)));
+        let done = Box::new(move |outcome| port.notify(to, move || Appended::from(outcome)));
         let (posted, invalid) = records.show(|records| post_views(&self.inner, records, done))?;
         let waits = posted.accepted().is_none();
-        Ok(HandedIn { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })
+        Ok(SubmittedAppend { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })
     }
 
     /// Ends when nothing that was appended before waits for room.

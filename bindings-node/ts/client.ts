@@ -27,7 +27,7 @@ import {
   type Ready,
 } from './outbox.js'
 import { type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
-import { Life, afterwards, ask, listen, port, serve } from './port.js'
+import { KeepAlive, afterwards, ask, listen, port, serve } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
 import { ReceivedBatch, type RecordId } from './record.js'
@@ -80,12 +80,12 @@ export async function connect(url: string, options: ConnectOptions = {}): Promis
   }
   const stop = () => Object.values(functions).forEach((served) => served?.stop())
   const numbers = { tokenProvider: functions.tokenProvider?.to, nameResolver: functions.nameResolver?.to }
-  const life = new Life()
+  const keepAlive = new KeepAlive()
   try {
-    const inner = await ask<NativeClient>(life, `connect to ${url}`, { signal, timeoutMs }, (...to) =>
+    const inner = await ask<NativeClient>(keepAlive, `connect to ${url}`, { signal, timeoutMs }, (...to) =>
       binding.connect(port, ...to, url, text, numbers),
     )
-    return HStreamClient.of(inner, life, stop)
+    return HStreamClient.of(inner, keepAlive, stop)
   } catch (error) {
     stop()
     throw error
@@ -112,21 +112,21 @@ function answering<F extends (...args: never[]) => unknown>(
 /** A connection to a cluster. Made by `connect`; a closed one never keeps the process alive. */
 export class HStreamClient extends Calls implements AsyncDisposable {
   #native: NativeClient
-  #life: Life
+  #keepAlive: KeepAlive
   #stopServing: () => void
   #isHeard = false
 
-  private constructor(inner: NativeClient, life: Life, stopServing: () => void) {
+  private constructor(inner: NativeClient, keepAlive: KeepAlive, stopServing: () => void) {
     super()
     this.#native = inner
-    this.#life = life
+    this.#keepAlive = keepAlive
     this.#stopServing = stopServing
     afterwards.register(this, stopServing)
   }
 
   /** @internal */
-  static of(inner: NativeClient, life: Life, stopServing: () => void): HStreamClient {
-    return new HStreamClient(inner, life, stopServing)
+  static of(inner: NativeClient, keepAlive: KeepAlive, stopServing: () => void): HStreamClient {
+    return new HStreamClient(inner, keepAlive, stopServing)
   }
 
   /** The nodes as the cluster named them last; refreshed in the background. */
@@ -170,7 +170,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     const columns = outbox.take()
     const text = toText(settings)
     const written = await ask<{ invalid: InvalidRecord[]; appended: Appended }>(
-      this.#life,
+      this.#keepAlive,
       `append to stream "${stream}"`,
       { signal, timeoutMs },
       (...to) => this.#native.append(...to, stream, columns, text),
@@ -180,12 +180,12 @@ export class HStreamClient extends Calls implements AsyncDisposable {
 
   /** A producer of a stream; rejects with `NotFoundError` if there is none. */
   producer(stream: string, options?: ProducerOptions & CallOptions): Promise<Producer> {
-    return Producer.open(this.#native, this.#life, stream, options)
+    return Producer.open(this.#native, this.#keepAlive, stream, options)
   }
 
   /** Joins a subscription. With `signal`, aborting stops the consumer. */
   consumer(subscription: string, options?: ConsumerOptions & CallOptions): Promise<Consumer> {
-    return Consumer.start(this.#native, this.#life, subscription, options)
+    return Consumer.start(this.#native, this.#keepAlive, subscription, options)
   }
 
   /** Reads one shard. */
@@ -215,20 +215,20 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     { signal, ...settings }: ReaderOptions & Signal = {},
   ): Promise<R> {
     const text = toText(settings)
-    const inner = await ask<NativeReader>(this.#life, `read stream "${stream}"`, { signal }, (...to) =>
+    const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.reader(...to, stream, of, text),
     )
-    return Reader.of(Class, inner, this.#life)
+    return Reader.of(Class, inner, this.#keepAlive)
   }
 
   /** Reads one shard by questions that the application asks at its own pace. */
   async polledReader(stream: string, shard: bigint, options: PolledReaderOptions & Signal = {}): Promise<PolledReader> {
     const { signal, ...settings } = options
     const text = toText(settings)
-    const inner = await ask<NativeReader>(this.#life, `read stream "${stream}"`, { signal }, (...to) =>
+    const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.polledReader(...to, stream, shard, text),
     )
-    return PolledReader.of(PolledReader, inner, this.#life)
+    return PolledReader.of(PolledReader, inner, this.#keepAlive)
   }
 
   /**
@@ -242,7 +242,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     maxBatches = 1,
     { waitMs = 0, ...options }: { waitMs?: number | undefined } & CallOptions = {},
   ): Promise<ReceivedBatch[]> {
-    const batches = await ask<NativeBatch[]>(this.#life, `read shard reader "${readerId}"`, options, (...to) =>
+    const batches = await ask<NativeBatch[]>(this.#keepAlive, `read shard reader "${readerId}"`, options, (...to) =>
       this.#native.readShardReader(...to, readerId, maxBatches, waitMs),
     )
     return batches.map((batch) => ReceivedBatch.of(batch))
@@ -258,8 +258,8 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    * `NotFoundError` for an unknown stream; `UnimplementedError` where the server has no queries.
    */
   async query(sql: string, options?: CallOptions): Promise<Rows> {
-    const inner = await ask<NativeRows>(this.#life, 'query', options, (...to) => this.#native.query(...to, sql))
-    return Rows.of(inner, this.#life)
+    const inner = await ask<NativeRows>(this.#keepAlive, 'query', options, (...to) => this.#native.query(...to, sql))
+    return Rows.of(inner, this.#keepAlive)
   }
 
   /** Counters, gauges, and number, sum and longest of what takes time. Their names are those of the core's table of metrics. */
@@ -269,13 +269,13 @@ export class HStreamClient extends Calls implements AsyncDisposable {
 
   /** Calls that are pending keep the process alive, as they do from the beginning. */
   ref(): this {
-    this.#life.holds = true
+    this.#keepAlive.holds = true
     return this
   }
 
   /** The process may end although calls of this client, its producers, consumers and readers are pending. */
   unref(): this {
-    this.#life.holds = false
+    this.#keepAlive.holds = false
     return this
   }
 
@@ -285,8 +285,8 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    * In a handler of one of its consumers it resolves at once, and the client closes when the handler has ended.
    */
   async close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<void> {
-    const closed = ask<void>(this.#life, 'close client', undefined, (to) => this.#native.close(to, timeoutMs))
-    const handler = callingHandler(this.#life)
+    const closed = ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, timeoutMs))
+    const handler = callingHandler(this.#keepAlive)
     if (handler !== undefined) return handler.leave(closed.finally(this.#stopServing))
     try {
       await closed
@@ -308,7 +308,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     const text = toText(scope === undefined ? { ...named, ...placed } : { ...placed, options })
     const limits = { signal, timeoutMs: scope === 'reader' ? undefined : timeoutMs }
     const what = name.replaceAll('_', ' ')
-    return fromText(await ask<string>(this.#life, what, limits, (...to) => this.#native.call(...to, name, text))) as T
+    return fromText(
+      await ask<string>(this.#keepAlive, what, limits, (...to) => this.#native.call(...to, name, text)),
+    ) as T
   }
 
   /** @internal */

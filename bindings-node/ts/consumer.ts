@@ -7,7 +7,7 @@ import { Emitter, eventOf, type ConsumerEvents, type ConsumerState } from './eve
 import { callingHandler, runHandlers, type HandlerContext, type RunOptions } from './handlers.js'
 import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
-import { ask, listen, onAbort, type Life } from './port.js'
+import { ask, listen, onAbort, type KeepAlive } from './port.js'
 import { ReceivedBatch, idColumn, type ReceivedRecord, type RecordId } from './record.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import { fromText, toText } from './values.js'
@@ -58,31 +58,31 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   /** The subscription that it consumes. */
   readonly subscription: string
   #native!: NativeConsumer
-  #life: Life
+  #keepAlive: KeepAlive
   #ack!: (ids: BigUint64Array) => void
   #forgetSignal: (() => void) | undefined
   /** Not made in `start`: batches have a function from there, and would keep what this one uses. */
   #abort = () => void this.stop().catch(() => undefined)
 
-  private constructor(subscription: string, life: Life) {
+  private constructor(subscription: string, keepAlive: KeepAlive) {
     super()
     this.subscription = subscription
-    this.#life = life
+    this.#keepAlive = keepAlive
   }
 
   /** @internal */
   static async start(
     client: NativeClient,
-    life: Life,
+    keepAlive: KeepAlive,
     subscription: string,
     options: ConsumerOptions & CallOptions = {},
   ): Promise<Consumer> {
     const { signal, timeoutMs, ...settings } = options
-    const consumer = new Consumer(subscription, life)
+    const consumer = new Consumer(subscription, keepAlive)
     const listener = listen(consumer, (consumer, text: string) => consumer.#hear(text))
     const text = toText(settings)
     const inner = await ask<NativeConsumer>(
-      life,
+      keepAlive,
       `consume subscription "${subscription}"`,
       { signal, timeoutMs },
       (...to) => client.consumer(...to, subscription, text, listener),
@@ -115,7 +115,9 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   /** The next batch; `null` once the consumer is stopped. */
   async nextBatch(options?: CallOptions): Promise<ReceivedBatch | null> {
     const what = `consume subscription "${this.subscription}"`
-    const batch = await ask<NativeBatch | null>(this.#life, what, options, (...to) => this.#native.nextBatch(...to))
+    const batch = await ask<NativeBatch | null>(this.#keepAlive, what, options, (...to) =>
+      this.#native.nextBatch(...to),
+    )
     return batch ? ReceivedBatch.of(batch, this.#ack) : null
   }
 
@@ -127,7 +129,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
    * after the ack timeout.
    */
   run(handler: (batch: ReceivedBatch, context: HandlerContext) => unknown, options?: RunOptions): Promise<void> {
-    return runHandlers(this.#native, this.#life, this.#ack, false, handler, options)
+    return runHandlers(this.#native, this.#keepAlive, this.#ack, false, handler, options)
   }
 
   /** The same for single records, those of a batch one after the other. */
@@ -136,7 +138,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
     options?: RunOptions,
   ): Promise<void> {
     const handle = (batch: ReceivedBatch, context: HandlerContext) => handler(batch.records[0]!, context)
-    return runHandlers(this.#native, this.#life, this.#ack, true, handle, options)
+    return runHandlers(this.#native, this.#keepAlive, this.#ack, true, handle, options)
   }
 
   /**
@@ -164,7 +166,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
 
   /** Resolves when all acknowledgements so far are sent. */
   async flushAcks(options?: CallOptions): Promise<void> {
-    await ask(this.#life, 'flush acks', options, (...to) => this.#native.flushAcks(...to))
+    await ask(this.#keepAlive, 'flush acks', options, (...to) => this.#native.flushAcks(...to))
   }
 
   /**
@@ -177,7 +179,9 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   stop({ timeoutMs = STOP_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<StopReport> {
     // A signal that outlives many consumers must not collect them.
     this.#forgetSignal?.()
-    const stopped = ask<StopReport>(this.#life, 'stop consumer', undefined, (to) => this.#native.stop(to, timeoutMs))
+    const stopped = ask<StopReport>(this.#keepAlive, 'stop consumer', undefined, (to) =>
+      this.#native.stop(to, timeoutMs),
+    )
     const handler = callingHandler(this.#native)
     if (handler === undefined) return stopped
     const report: StopReport = { unsentAcks: this.stats.unsentAcks, clean: false }

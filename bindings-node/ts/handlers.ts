@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { fromNative } from './errors.js'
 import type { NativeConsumer, Question } from './native.js'
 import type { HandlerOptions } from './options.js'
-import { ask, serve, type Life } from './port.js'
+import { ask, serve, type KeepAlive } from './port.js'
 import { ReceivedBatch } from './record.js'
 import { toText } from './values.js'
 
@@ -49,7 +49,7 @@ class Handling {
 
   constructor(
     readonly consumer: NativeConsumer,
-    readonly life: Life,
+    readonly keepAlive: KeepAlive,
     readonly left: Promise<unknown>[],
   ) {}
 
@@ -61,15 +61,15 @@ class Handling {
 
 const handlings = new AsyncLocalStorage<Handling>()
 
-/** The handler that is calling, if it is one of this consumer, or of a consumer of the client with this life. */
-export function callingHandler(of: NativeConsumer | Life): Handling | undefined {
+/** The handler that is calling, if it is one of this consumer, or of a consumer of the client with this `KeepAlive`. */
+export function callingHandler(of: NativeConsumer | KeepAlive): Handling | undefined {
   const handling = handlings.getStore()
-  return handling?.isAtWork && (handling.consumer === of || handling.life === of) ? handling : undefined
+  return handling?.isAtWork && (handling.consumer === of || handling.keepAlive === of) ? handling : undefined
 }
 
 export async function runHandlers(
   consumer: NativeConsumer,
-  life: Life,
+  keepAlive: KeepAlive,
   ack: (ids: BigUint64Array) => void,
   records: boolean,
   handler: (batch: ReceivedBatch, context: HandlerContext) => unknown,
@@ -90,7 +90,7 @@ export async function runHandlers(
     }
   }
   const begin = (question: Question) => {
-    const handling = new Handling(consumer, life, left)
+    const handling = new Handling(consumer, keepAlive, left)
     // The decision about a failure is waited for, too.
     void handlings.run(handling, handle, question).finally(() => (handling.isAtWork = false))
   }
@@ -106,7 +106,7 @@ export async function runHandlers(
   const served = serve((question: Question | null) => (question ? begin(question) : stopping.abort()))
   const by = { handler: served.to, options: toText(settings), records, decides: onFailure !== undefined }
   try {
-    await ask(life, 'run handlers', { signal }, (...to) => consumer.run(...to, by))
+    await ask(keepAlive, 'run handlers', { signal }, (...to) => consumer.run(...to, by))
   } catch (error) {
     throw fromNative(error)
   } finally {

@@ -60,7 +60,7 @@ export interface Question {
  * The first arguments of every call that takes time: the number that its answer is for, and its limits.
  * The answer comes through the function given to `NativePort`.
  */
-type To = [to: number, limits: NativeLimits | undefined]
+type CallTarget = [to: number, limits: NativeLimits | undefined]
 
 export interface NativeProducer {
   append(
@@ -69,7 +69,7 @@ export interface NativeProducer {
     revocable: boolean,
   ): { invalid: InvalidRecord[]; waits: boolean; posted?: { takeBack(): boolean } }
   drain(to: number): void
-  flush(...call: [...To, key?: string]): void
+  flush(...call: [...CallTarget, key?: string]): void
   close(to: number, timeoutMs: number): void
   pending(): [number, number]
   observe(): void
@@ -79,12 +79,12 @@ export interface NativeConsumer {
   readonly name: string
   readonly state: string
   readonly stats: string
-  nextBatch(...call: To): void
-  run(...call: [...To, by: { handler: number; options: string; records: boolean; decides: boolean }]): void
+  nextBatch(...call: CallTarget): void
+  run(...call: [...CallTarget, by: { handler: number; options: string; records: boolean; decides: boolean }]): void
   pause(): void
   resume(): void
   acker(): { ack(ids: BigUint64Array): void }
-  flushAcks(...call: To): void
+  flushAcks(...call: CallTarget): void
   stop(to: number, timeoutMs: number): void
 }
 
@@ -93,12 +93,12 @@ export interface NativeReader {
   readonly gaps: string
   readonly gapCount: number
   readonly readerId: string | null
-  read(...call: [...To, maxBatches: number]): void
+  read(...call: [...CallTarget, maxBatches: number]): void
   close(to: number): void
 }
 
 export interface NativeRows {
-  nextBatch(...call: To): void
+  nextBatch(...call: CallTarget): void
   close(to: number): void
 }
 
@@ -118,16 +118,16 @@ export interface ReadTarget {
 export interface NativeClient {
   readonly nodes: string
   readonly isClosed: boolean
-  call(...call: [...To, name: string, args: string]): void
+  call(...call: [...CallTarget, name: string, args: string]): void
   events(to: number): void
   metrics(): [string, number][]
-  append(...call: [...To, stream: string, records: NativeRecords, options: string]): void
-  producer(...call: [...To, stream: string, options: string, observer: number]): void
-  consumer(...call: [...To, subscription: string, options: string, listener: number]): void
-  reader(...call: [...To, stream: string, of: ReadTarget, options: string]): void
-  polledReader(...call: [...To, stream: string, shard: bigint, options: string]): void
-  query(...call: [...To, sql: string]): void
-  readShardReader(...call: [...To, readerId: string, maxBatches: number, waitMs: number]): void
+  append(...call: [...CallTarget, stream: string, records: NativeRecords, options: string]): void
+  producer(...call: [...CallTarget, stream: string, options: string, observer: number]): void
+  consumer(...call: [...CallTarget, subscription: string, options: string, listener: number]): void
+  reader(...call: [...CallTarget, stream: string, of: ReadTarget, options: string]): void
+  polledReader(...call: [...CallTarget, stream: string, shard: bigint, options: string]): void
+  query(...call: [...CallTarget, sql: string]): void
+  readShardReader(...call: [...CallTarget, readerId: string, maxBatches: number, waitMs: number]): void
   close(to: number, timeoutMs: number): void
 }
 
@@ -143,7 +143,7 @@ interface Binding {
   NativePosition: new (text: string) => NativePosition
   connect(
     port: NativePort,
-    ...call: [...To, url: string, options: string, functions: { tokenProvider?: number; nameResolver?: number }]
+    ...call: [...CallTarget, url: string, options: string, functions: { tokenProvider?: number; nameResolver?: number }]
   ): void
 }
 

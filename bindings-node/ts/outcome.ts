@@ -45,7 +45,7 @@ export function outcomesOf({ ids, errors }: Appended, invalid: InvalidRecord[]):
  * Each is asked for when it is pushed, by a `then` of one promise. Its reactions run in the order of these calls, so none has to know
  * its record. Until it is stored a record then keeps two objects alive, not seven: V8 spends its time on those that outlive a turn.
  */
-export class Crossing {
+export class PendingAppends {
   #end!: () => void
   #ended = new Promise<void>((resolve) => {
     this.#end = resolve

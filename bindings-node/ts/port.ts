@@ -27,7 +27,7 @@ function hold(calls: number): void {
 }
 
 /** The pending calls of one client: they keep the process alive unless the client was told not to. */
-export class Life {
+export class KeepAlive {
   #calls = 0
   #holds = true
 
@@ -70,7 +70,7 @@ export function onAbort(signal: AbortSignal, abort: () => void): () => void {
  * @param begin hands over the call with the number that its answer is for, and its limits if it has any.
  */
 export async function ask<T>(
-  life: Life,
+  keepAlive: KeepAlive,
   what: string,
   options: CallOptions | undefined,
   begin: (to: number, limits: NativeLimits | undefined) => void,
@@ -81,7 +81,7 @@ export async function ask<T>(
   let limits: NativeLimits | undefined
   if (signal !== undefined || timeoutMs !== undefined) limits = native(() => new binding.Limits(timeoutMs))
   let to = 0
-  life.add(1)
+  keepAlive.add(1)
   const forget = signal && onAbort(signal, () => limits?.cancel())
   let answer: Answer
   try {
@@ -92,7 +92,7 @@ export async function ask<T>(
   } finally {
     receivers.delete(to)
     forget?.()
-    life.add(-1)
+    keepAlive.add(-1)
   }
   const { value, error } = answer
   if (error === null) return value as T
@@ -124,18 +124,21 @@ export function cancelled(message: string, signal: AbortSignal, mayHaveBeenAppli
 export const afterwards = new FinalizationRegistry((end: () => void) => end())
 
 /** Receives what the native half tells an object; that keeps neither the object in memory nor the process alive. */
-export function listen<Owner extends object, Told>(owner: Owner, receive: (owner: Owner, told: Told) => void): number {
+export function listen<Owner extends object, Message>(
+  owner: Owner,
+  receive: (owner: Owner, told: Message) => void,
+): number {
   const weak = new WeakRef(owner)
   const to = receiver((told) => {
     const alive = weak.deref()
-    if (alive !== undefined) receive(alive, told as Told)
+    if (alive !== undefined) receive(alive, told as Message)
   })
   afterwards.register(owner, () => receivers.delete(to))
   return to
 }
 
 /** Receives what the native half tells until `stop` is called. */
-export function serve<Told>(receive: (told: Told) => void): { to: number; stop: () => void } {
-  const to = receiver((told) => receive(told as Told))
+export function serve<Message>(receive: (told: Message) => void): { to: number; stop: () => void } {
+  const to = receiver((told) => receive(told as Message))
   return { to, stop: () => receivers.delete(to) }
 }

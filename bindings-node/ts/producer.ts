@@ -16,8 +16,8 @@ import {
   type Payload,
   type Ready,
 } from './outbox.js'
-import { Crossing, Failure, type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
-import { ask, cancelled, checkTimeout, listen, onAbort, type Life } from './port.js'
+import { PendingAppends, Failure, type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
+import { ask, cancelled, checkTimeout, listen, onAbort, type KeepAlive } from './port.js'
 import type { RecordId } from './record.js'
 import { writableOf, type WritableOptions } from './streams.js'
 import { refuse, toText } from './values.js'
@@ -42,33 +42,33 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   /** The stream that it appends to. */
   readonly stream: string
   #native!: NativeProducer
-  #life: Life
+  #keepAlive: KeepAlive
   #outbox = new Outbox()
-  #crossing = new Crossing()
+  #pendingAppends = new PendingAppends()
   #isScheduled = false
   #isFull = false
   #closing: Promise<CloseReport> | undefined
 
-  private constructor(stream: string, life: Life) {
+  private constructor(stream: string, keepAlive: KeepAlive) {
     super()
     this.stream = stream
-    this.#life = life
+    this.#keepAlive = keepAlive
   }
 
   /** @internal */
   static async open(
     client: NativeClient,
-    life: Life,
+    keepAlive: KeepAlive,
     stream: string,
     options: ProducerOptions & CallOptions = {},
   ): Promise<Producer> {
     const { signal, timeoutMs, ...settings } = options
-    const producer = new Producer(stream, life)
+    const producer = new Producer(stream, keepAlive)
     const observer = listen(producer, (producer, text: string) =>
       producer.tell('batch', eventOf(text)[1] as BatchReport),
     )
     const text = toText(settings)
-    producer.#native = await ask(life, `open a producer of stream "${stream}"`, { signal, timeoutMs }, (...to) =>
+    producer.#native = await ask(keepAlive, `open a producer of stream "${stream}"`, { signal, timeoutMs }, (...to) =>
       client.producer(...to, stream, text, observer),
     )
     return producer
@@ -88,7 +88,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
       if (options?.signal !== undefined || options?.timeoutMs !== undefined)
         return this.#pushRevocable([record], options).then(([one]) => idOf(one!))
       this.#push(record)
-      return this.#crossing.one()
+      return this.#pendingAppends.one()
     })
   }
 
@@ -122,13 +122,13 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   /** Resolves when everything appended before is resolved; rejects with the first error since the last `flush`. */
   async flush(options?: CallOptions): Promise<void> {
     this.#handOver()
-    await ask(this.#life, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to))
+    await ask(this.#keepAlive, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to))
   }
 
   /** The same for the records of the shard that a key belongs to. */
   async flushKey(key: string, options?: CallOptions): Promise<void> {
     this.#handOver()
-    await ask(this.#life, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to, key))
+    await ask(this.#keepAlive, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to, key))
   }
 
   /** Records and bytes that are not resolved yet. */
@@ -144,7 +144,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    */
   close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<CloseReport> {
     this.#handOver()
-    this.#closing ??= ask(this.#life, `close stream "${this.stream}"`, undefined, (to) =>
+    this.#closing ??= ask(this.#keepAlive, `close stream "${this.stream}"`, undefined, (to) =>
       this.#native.close(to, timeoutMs),
     )
     return this.#closing
@@ -189,13 +189,13 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
 
   async #pushMany(records: Ready[]): Promise<Outcome[]> {
     const parts: Promise<Outcome[]>[] = []
-    let crossing = this.#crossing
+    let crossing = this.#pendingAppends
     let count = 0
     for (const record of records) {
       this.#push(record)
-      if (crossing !== this.#crossing) {
+      if (crossing !== this.#pendingAppends) {
         parts.push(crossing.many(count))
-        crossing = this.#crossing
+        crossing = this.#pendingAppends
         count = 0
       }
       count += 1
@@ -213,7 +213,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
       throw refuse(`timeoutMs: ${timeoutMs} is no number of milliseconds`)
     this.#handOver()
     records.forEach((record) => this.#outbox.push(record))
-    const outcomes = this.#crossing.many(records.length)
+    const outcomes = this.#pendingAppends.many(records.length)
     const posted = this.#handOver(true)
     return new Promise((resolve) => {
       const giveUp = (error: (mayHaveBeenApplied: boolean) => HStreamError) => {
@@ -239,11 +239,11 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     const count = this.#outbox.length
     if (count === 0) return undefined
     const records = this.#outbox.take()
-    const crossing = this.#crossing
-    this.#crossing = new Crossing()
+    const crossing = this.#pendingAppends
+    this.#pendingAppends = new PendingAppends()
     let invalid: InvalidRecord[] = []
     let call: ReturnType<NativeProducer['append']> | undefined
-    ask<Appended>(this.#life, 'append', undefined, (to) => {
+    ask<Appended>(this.#keepAlive, 'append', undefined, (to) => {
       call = this.#native.append(to, records, isRevocable)
       invalid = call.invalid
     }).then(
@@ -277,7 +277,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   #waitForRoom(): void {
     if (this.#isFull) return
     this.#isFull = true
-    ask(this.#life, 'wait for room', undefined, (to) => this.#native.drain(to))
+    ask(this.#keepAlive, 'wait for room', undefined, (to) => this.#native.drain(to))
       .catch(() => undefined)
       .then(() => {
         this.#isFull = false

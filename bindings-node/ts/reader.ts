@@ -3,7 +3,7 @@ import type { Readable } from 'node:stream'
 
 import type { CallOptions } from './calls.js'
 import type { NativeBatch, NativeReader } from './native.js'
-import { ask, type Life } from './port.js'
+import { ask, type KeepAlive } from './port.js'
 import { StreamPosition } from './position.js'
 import { ReceivedBatch } from './record.js'
 import { readableOf, type ReadableOptions } from './streams.js'
@@ -24,19 +24,19 @@ export interface ReadGap {
 /** What all readers have. */
 abstract class Reading implements AsyncDisposable {
   #native: NativeReader
-  #life: Life
+  #keepAlive: KeepAlive
 
   protected constructor()
   /** @internal */
-  protected constructor(inner: NativeReader, life: Life)
-  protected constructor(inner?: NativeReader, life?: Life) {
+  protected constructor(inner: NativeReader, keepAlive: KeepAlive)
+  protected constructor(inner?: NativeReader, keepAlive?: KeepAlive) {
     this.#native = inner!
-    this.#life = life!
+    this.#keepAlive = keepAlive!
   }
 
   /** @internal */
-  static of<R extends Reading>(Class: { prototype: R }, inner: NativeReader, life: Life): R {
-    return new (Class as unknown as new (inner: NativeReader, life: Life) => R)(inner, life)
+  static of<R extends Reading>(Class: { prototype: R }, inner: NativeReader, keepAlive: KeepAlive): R {
+    return new (Class as unknown as new (inner: NativeReader, keepAlive: KeepAlive) => R)(inner, keepAlive)
   }
 
   /**
@@ -64,7 +64,7 @@ abstract class Reading implements AsyncDisposable {
   /** Up to `maxBatches` batches. @internal */
   protected async batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch[]> {
     if (!Number.isInteger(maxBatches) || maxBatches < 1) throw refuse(`${maxBatches} batches cannot be read`)
-    const batches = await ask<NativeBatch[]>(this.#life, 'read', options, (...to) =>
+    const batches = await ask<NativeBatch[]>(this.#keepAlive, 'read', options, (...to) =>
       this.#native.read(...to, maxBatches),
     )
     return batches.map((batch) => ReceivedBatch.of(batch))
@@ -72,7 +72,7 @@ abstract class Reading implements AsyncDisposable {
 
   /** Ends a pending read, too. Idempotent. */
   async close(): Promise<void> {
-    await ask(this.#life, 'close reader', undefined, (to) => this.#native.close(to))
+    await ask(this.#keepAlive, 'close reader', undefined, (to) => this.#native.close(to))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,7 +1,7 @@
 /** Push queries: the rows of a `SELECT` over streams as they come. */
 import type { CallOptions } from './calls.js'
 import type { NativeRows } from './native.js'
-import { ask, type Life } from './port.js'
+import { ask, type KeepAlive } from './port.js'
 import type { Row } from './resources.js'
 import { putBigInt } from './values.js'
 
@@ -19,24 +19,24 @@ interface Written {
  */
 export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   #native: NativeRows
-  #life: Life
+  #keepAlive: KeepAlive
   /** Of a batch, those that the iteration has not given yet. */
   #left: Row[] = []
 
-  private constructor(inner: NativeRows, life: Life) {
+  private constructor(inner: NativeRows, keepAlive: KeepAlive) {
     this.#native = inner
-    this.#life = life
+    this.#keepAlive = keepAlive
   }
 
   /** @internal */
-  static of(inner: NativeRows, life: Life): Rows {
-    return new Rows(inner, life)
+  static of(inner: NativeRows, keepAlive: KeepAlive): Rows {
+    return new Rows(inner, keepAlive)
   }
 
   /** Waits for the next row and gives it with those that are there already; `null` after `close`. */
   async nextBatch(options?: CallOptions): Promise<Row[] | null> {
     if (this.#left.length > 0) return this.#left.splice(0).reverse()
-    const text = await ask<string>(this.#life, 'read rows', options, (...to) => this.#native.nextBatch(...to))
+    const text = await ask<string>(this.#keepAlive, 'read rows', options, (...to) => this.#native.nextBatch(...to))
     const { rows, large } = JSON.parse(text) as Written
     for (const [way, digits] of large) putBigInt(rows, way, digits)
     return rows.length > 0 ? rows : null
@@ -60,7 +60,7 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   /** Ends the query, and a pending read, and removes what the server has for it. Idempotent; after an error it can be called again. */
   async close(): Promise<void> {
     this.#left = []
-    await ask(this.#life, 'close query', undefined, (to) => this.#native.close(to))
+    await ask(this.#keepAlive, 'close query', undefined, (to) => this.#native.close(to))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

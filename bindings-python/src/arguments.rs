@@ -320,7 +320,7 @@ pub fn batch(
     let mut batch = RecordBatch::with_capacity(payloads.len().unwrap_or(0), 0);
     for (index, payload) in payloads.try_iter()?.enumerate() {
         let payload = payload?;
-        gate::let_leave(py);
+        gate::yield_to_exit(py);
         let attributes = match &attributes {
             Attributes::One(one) => one.as_deref(),
             Attributes::Each(each) => match each.get(index) {

@@ -9,21 +9,21 @@ use std::{
 };
 
 /// How long a waiting thread does not look for signals.
-const TICK: Duration = Duration::from_millis(100);
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Where one value is left by the core and waited for by threads of Python.
-pub struct Meeting<T> {
+pub struct ResultSlot<T> {
     value: Mutex<Option<T>>,
     arrived: Condvar,
 }
 
-impl<T> Default for Meeting<T> {
+impl<T> Default for ResultSlot<T> {
     fn default() -> Self {
-        Meeting { value: Mutex::new(None), arrived: Condvar::new() }
+        ResultSlot { value: Mutex::new(None), arrived: Condvar::new() }
     }
 }
 
-impl<T: Send> Meeting<T> {
+impl<T: Send> ResultSlot<T> {
     /// What is there, if anything is. Never held while the interpreter is entered.
     pub fn value(&self) -> MutexGuard<'_, Option<T>> {
         lock(&self.value)
@@ -46,7 +46,7 @@ impl<T: Send> Meeting<T> {
         loop {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
             let arrived = gate::detach(py, || {
-                let slice = left.map_or(TICK, |left| left.min(TICK));
+                let slice = left.map_or(SIGNAL_POLL_INTERVAL, |left| left.min(SIGNAL_POLL_INTERVAL));
                 let waited = self.arrived.wait_timeout_while(self.value(), slice, |value| value.is_none());
                 let (value, _) = waited.unwrap_or_else(PoisonError::into_inner);
                 value.is_some()
@@ -69,7 +69,7 @@ where
     F: Future<Output = hstreamdb::Result<T>> + Send + 'static,
 {
     let cancel = CancelToken::new();
-    let meeting = Arc::new(Meeting::default());
+    let meeting = Arc::new(ResultSlot::default());
     let done = meeting.clone();
     gate::detach(py, || runtime.spawn(&cancel, future, move |outcome| done.put(outcome)));
     let interrupted = loop {

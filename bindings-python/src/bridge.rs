@@ -4,7 +4,7 @@
 //! `call_soon_threadsafe`, the others only join the queue, so that a thousand finished appends cost one entry
 //! into the interpreter and not a thousand.
 
-use crate::{errors, gate, lock::lock, own::Own, runtime};
+use crate::{errors, fork_guard::ForkGuard, gate, lock::lock, runtime};
 use hstreamdb::{
     Error, ErrorKind,
     bindings::{CancelToken, Runtime},
@@ -13,20 +13,20 @@ use pyo3::{exceptions::PyRuntimeError, prelude::*, sync::PyOnceLock, types::PyWe
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Turns a result into a Python value, on the loop's thread. Dropped unused when nobody waits any more.
-type Landing = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 /// Something else to be run on the loop's thread. What it raises comes out of the loop.
-type Errand = Box<dyn FnOnce(Python<'_>) -> PyResult<()> + Send>;
+type LoopCallback = Box<dyn FnOnce(Python<'_>) -> PyResult<()> + Send>;
 
 enum Arrival {
-    Result(Py<PyAny>, Landing),
-    Errand(Errand),
+    Result(Py<PyAny>, Conversion),
+    LoopCallback(LoopCallback),
 }
 
 /// Where results for one event loop queue up. Never longer than the number of calls in flight.
 pub struct Port {
     /// Weak, because the table of ports must not keep loops alive.
     event_loop: Py<PyWeakrefReference>,
-    arrived: Own<Mutex<Vec<Arrival>>>,
+    arrived: ForkGuard<Mutex<Vec<Arrival>>>,
 }
 
 /// What an event loop calls for its port.
@@ -46,7 +46,7 @@ impl LoopPort {
         for arrival in arrived {
             match arrival {
                 // The others have their turn all the same.
-                Arrival::Errand(errand) => raised = raised.and(errand(py)),
+                Arrival::LoopCallback(errand) => raised = raised.and(errand(py)),
                 Arrival::Result(future, landing) => {
                     if let Err(problem) = settle(py, future.bind(py), landing) {
                         problem.write_unraisable(py, Some(future.bind(py)));
@@ -58,7 +58,7 @@ impl LoopPort {
     }
 }
 
-fn settle(py: Python<'_>, future: &Bound<'_, PyAny>, landing: Landing) -> PyResult<()> {
+fn settle(py: Python<'_>, future: &Bound<'_, PyAny>, landing: Conversion) -> PyResult<()> {
     // Cancelled meanwhile: dropping the landing hands back what must not be lost.
     if future.call_method0("done")?.is_truthy()? {
         return Ok(());
@@ -84,7 +84,7 @@ pub fn ready(py: Python<'_>, outcome: PyResult<Py<PyAny>>) -> PyResult<Bound<'_,
 impl Port {
     /// Nothing in a forked child: the lock may be held by a thread that is not there, and what arrived is the parent's.
     fn arrived(&self) -> Option<MutexGuard<'_, Vec<Arrival>>> {
-        self.arrived.is_ours().then(|| lock(&self.arrived))
+        self.arrived.is_same_process().then(|| lock(&self.arrived))
     }
 
     /// What arrived. Dropped, it goes back to where it came from.
@@ -93,8 +93,8 @@ impl Port {
     }
 
     /// Runs something on the loop's thread, soon; never, when the loop is closed.
-    pub fn post(port: Arc<Port>, errand: Errand) {
-        Self::bring(port, Arrival::Errand(errand));
+    pub fn post(port: Arc<Port>, errand: LoopCallback) {
+        Self::bring(port, Arrival::LoopCallback(errand));
     }
 
     fn bring(port: Arc<Port>, arrival: Arrival) {
@@ -146,7 +146,7 @@ impl Port {
             .bind(py);
         let known = ports.call_method1("get", (&event_loop,))?;
         if let Ok(port) = known.cast::<LoopPort>()
-            && port.get().0.arrived.is_ours()
+            && port.get().0.arrived.is_same_process()
         {
             return Ok((event_loop, port.get().0.clone()));
         }
@@ -163,7 +163,7 @@ impl Port {
         }
         let port = Arc::new(Port {
             event_loop: PyWeakrefReference::new(&event_loop)?.unbind(),
-            arrived: Own::new(Mutex::default()),
+            arrived: ForkGuard::new(Mutex::default()),
         });
         ports.set_item(&event_loop, LoopPort(port.clone()))?;
         Ok((event_loop, port))
@@ -188,7 +188,7 @@ impl Promise {
         self.deliver(Box::new(land));
     }
 
-    fn deliver(&mut self, landing: Landing) {
+    fn deliver(&mut self, landing: Conversion) {
         if let Some((port, future)) = self.0.take() {
             Port::bring(port, Arrival::Result(future, landing));
         }
@@ -206,12 +206,12 @@ impl Drop for Promise {
 
 /// Done-callback of a future: cancelling the future cancels the call in the core.
 #[pyclass(frozen, module = "hstreamdb._native")]
-struct Canceller(Own<CancelToken>);
+struct Canceller(ForkGuard<CancelToken>);
 
 #[pymethods]
 impl Canceller {
     fn __call__(&self, future: &Bound<'_, PyAny>) -> PyResult<()> {
-        if self.0.is_ours() && future.call_method0("cancelled")?.is_truthy()? {
+        if self.0.is_same_process() && future.call_method0("cancelled")?.is_truthy()? {
             self.0.cancel();
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Canceller {
 
 /// Cancelling the future fires the token.
 pub fn cancel_with(future: &Bound<'_, PyAny>, token: &CancelToken) -> PyResult<()> {
-    future.call_method1("add_done_callback", (Canceller(Own::new(token.clone())),)).map(|_| ())
+    future.call_method1("add_done_callback", (Canceller(ForkGuard::new(token.clone())),)).map(|_| ())
 }
 
 /// Runs a call of the core and gives the asyncio future of its result.

@@ -4,13 +4,14 @@ use crate::{
     arguments,
     batch::ReceivedBatch,
     caller::Caller,
-    errors, gate, handle,
+    cancel_safe::{self, PendingBatches},
+    errors,
+    fork_guard::ForkGuard,
+    gate, handle,
+    lazy_handle::LazyHandle,
     listener::{Callback, Listener},
-    own::Own,
     record_id, reports,
-    returned::{self, Returned},
-    run::{self, Run, Unasked},
-    slot::Slot,
+    run::{self, DefaultActions, Run},
 };
 use hstreamdb::{
     Consumer as CoreConsumer, ConsumerBuilder, ConsumerEvent, Error, ErrorKind, RunOptions, StopReport,
@@ -25,15 +26,15 @@ use pyo3::{
 use std::{sync::Arc, time::Duration};
 
 /// How long leaving the `with` block waits for acks to be sent.
-const STOP_WAIT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How a consumer that was never started ends.
 const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, unfinished_handlers: 0 };
 
 /// What consumers of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]
 pub struct ConsumerBase {
-    slot: Own<Arc<Slot<ConsumerBuilder, Handout<CoreConsumer>>>>,
-    returned: Own<Arc<Returned>>,
+    slot: ForkGuard<Arc<LazyHandle<ConsumerBuilder, Handout<CoreConsumer>>>>,
+    returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     subscription: String,
     on_event: Callback,
@@ -63,8 +64,8 @@ impl ConsumerBase {
         on_event: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let base = ConsumerBase {
-            slot: Own::new(Arc::new(Slot::new("consumer", "start", caller, builder))),
-            returned: Own::new(Arc::default()),
+            slot: ForkGuard::new(Arc::new(LazyHandle::new("consumer", "start", caller, builder))),
+            returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             subscription: subscription.to_owned(),
             on_event: Callback::new(on_event),
@@ -100,7 +101,7 @@ impl ConsumerBase {
                     .with_retryable(true)
             })
         };
-        returned::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
+        cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker)).into_py_any(py),
             None => at_end(py),
         })
@@ -141,7 +142,7 @@ impl ConsumerBase {
 impl ConsumerBase {
     /// Stops it at the end of a block.
     fn leave<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        self.stop_with(py, STOP_WAIT, |py, _| Ok(py.None()))
+        self.stop_with(py, STOP_TIMEOUT, |py, _| Ok(py.None()))
     }
 }
 
@@ -184,7 +185,7 @@ impl ConsumerBase {
                 builder = builder.on_event(move |event| {
                     let event = event.clone();
                     let is_last = matches!(event, ConsumerEvent::Closed { .. });
-                    listener.tell(move |py| reports::consumer_event(py, &event));
+                    listener.notify(move |py| reports::consumer_event(py, &event));
                     if is_last {
                         listener.end();
                     }
@@ -206,7 +207,7 @@ impl ConsumerBase {
         if slf.get().caller.is_blocking() {
             return slf.get().pull(py, timeout, |py| Ok(py.None()));
         }
-        returned::arrive(slf.as_any(), (false, timeout))
+        cancel_safe::arrive(slf.as_any(), (false, timeout))
     }
 
     fn _pull<'py>(&self, py: Python<'py>, wanted: (bool, Option<f64>)) -> PyResult<Bound<'py, PyAny>> {
@@ -227,7 +228,7 @@ impl ConsumerBase {
     ) -> PyResult<Run> {
         let consumer = self.core(py)?;
         let run_options = arguments::apply(py, RunOptions::new(), options, RunOptions::set)?;
-        let asked = if asks { Some(Unasked::new(options)?) } else { None };
+        let asked = if asks { Some(DefaultActions::new(options)?) } else { None };
         Run::start(py, consumer, run_options, records, asked, &self.caller)
     }
 
@@ -288,7 +289,7 @@ impl Consumer {
     }
 
     fn __anext__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        returned::arrive(slf.as_any(), (true, None::<f64>))
+        cancel_safe::arrive(slf.as_any(), (true, None::<f64>))
     }
 }
 
@@ -304,4 +305,4 @@ impl SyncConsumer {
 }
 
 handle::blocks!(ConsumerBase, start, leave: Consumer, SyncConsumer);
-returned::arrivals!(ConsumerBase);
+cancel_safe::arrivals!(ConsumerBase);

@@ -1,6 +1,6 @@
 //! What a client tells about its cluster, one event after the other.
 
-use crate::{caller::Caller, handle, own::Own, resources};
+use crate::{caller::Caller, fork_guard::ForkGuard, handle, resources};
 use hstreamdb::{ClientEvent, Events as CoreEvents};
 use pyo3::{
     exceptions::{PyStopAsyncIteration, PyStopIteration},
@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 /// What events of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Events")]
 pub struct EventsBase {
-    events: Own<Arc<Mutex<CoreEvents>>>,
+    events: ForkGuard<Arc<Mutex<CoreEvents>>>,
     dropped: Arc<AtomicU64>,
     /// The client was closed: that was the last event.
     ended: Arc<AtomicBool>,
@@ -38,7 +38,7 @@ impl EventsBase {
     /// Events from now on; none when the client is closed already.
     pub fn make(py: Python<'_>, events: CoreEvents, closed: bool, caller: &Caller) -> PyResult<Py<PyAny>> {
         let base = EventsBase {
-            events: Own::new(Arc::new(Mutex::new(events))),
+            events: ForkGuard::new(Arc::new(Mutex::new(events))),
             dropped: Arc::default(),
             ended: Arc::new(AtomicBool::new(closed)),
             caller: caller.clone(),

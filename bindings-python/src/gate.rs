@@ -17,9 +17,9 @@ use std::{
 /// Threads inside, with the top bit saying that the gate is shut. An atomic and not a mutex: a lock that
 /// another thread held at the moment of a fork would stay locked in the child for ever.
 static STATE: AtomicUsize = AtomicUsize::new(0);
-const SHUT: usize = 1 << (usize::BITS - 1);
+const CLOSED: usize = 1 << (usize::BITS - 1);
 /// Longer than any thread of ours stays inside; only a debugger or a stopped machine exceeds it.
-const SHUT_WAIT: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Threads on their way in, with the top bit saying that a thread is about to fork. Making the state of a thread takes a lock of
 /// CPython, without the interpreter, and CPython 3.11 takes that lock in the child before it makes it anew.
@@ -27,11 +27,11 @@ static ENTERING: AtomicUsize = AtomicUsize::new(0);
 const FORKING: usize = 1 << (usize::BITS - 1);
 /// How long a fork waits for threads on their way in, and they for a fork. Bounded: a thread that has the interpreter already, and
 /// comes here once more, would keep the one that forks from it.
-const FORK_WAIT: Duration = Duration::from_millis(200);
-const FORK_PAUSE: Duration = Duration::from_micros(50);
+const FORK_TIMEOUT: Duration = Duration::from_millis(200);
+const FORK_POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// The thread that leaves; it alone may still run Python.
-static LEAVING: OnceLock<ThreadId> = OnceLock::new();
+static EXITING_THREAD: OnceLock<ThreadId> = OnceLock::new();
 
 thread_local! {
     /// How often this thread is counted: what it runs in Python may come back here.
@@ -51,7 +51,7 @@ impl Drop for Inside {
 /// Counts this thread in, and says whether the gate was shut already.
 fn count_in(times: usize) -> bool {
     DEPTH.set(DEPTH.get() + times);
-    STATE.fetch_add(times, SeqCst) & SHUT != 0
+    STATE.fetch_add(times, SeqCst) & CLOSED != 0
 }
 
 /// Takes this thread out however often it is counted, and says how often that was.
@@ -66,19 +66,19 @@ struct Outside(usize);
 
 impl Drop for Outside {
     fn drop(&mut self) {
-        if count_in(self.0 + 1) && !is_leaving_thread() {
-            stay_out();
+        if count_in(self.0 + 1) && !is_exiting_thread() {
+            park_forever();
         }
     }
 }
 
-fn is_leaving_thread() -> bool {
-    LEAVING.get().is_none_or(|leaving| *leaving == thread::current().id())
+fn is_exiting_thread() -> bool {
+    EXITING_THREAD.get().is_none_or(|leaving| *leaving == thread::current().id())
 }
 
 /// The end of a thread that came after the gate was shut; it is detached from the interpreter. Only daemon threads are left by then,
 /// and nobody waits for those.
-fn stay_out() -> ! {
+fn park_forever() -> ! {
     take_out();
     loop {
         thread::park();
@@ -105,10 +105,10 @@ struct Entering;
 impl Entering {
     fn begin() -> Entering {
         let mut waited = Duration::ZERO;
-        while ENTERING.fetch_add(1, SeqCst) & FORKING != 0 && waited < FORK_WAIT {
+        while ENTERING.fetch_add(1, SeqCst) & FORKING != 0 && waited < FORK_TIMEOUT {
             ENTERING.fetch_sub(1, SeqCst);
-            thread::sleep(FORK_PAUSE);
-            waited += FORK_PAUSE;
+            thread::sleep(FORK_POLL_INTERVAL);
+            waited += FORK_POLL_INTERVAL;
         }
         Entering
     }
@@ -122,7 +122,7 @@ impl Drop for Entering {
 
 /// Whether the interpreter is leaving.
 pub fn is_shut() -> bool {
-    STATE.load(SeqCst) & SHUT != 0
+    STATE.load(SeqCst) & CLOSED != 0
 }
 
 /// Runs `f` without the interpreter, as `Python::detach`, and comes back through the gate. Every thread of Python that lets go of
@@ -144,25 +144,25 @@ pub fn detach<R: Send>(py: Python<'_>, f: impl FnOnce() -> R + Send) -> R {
 pub fn stay(py: Python<'_>) -> impl Drop {
     count_in(1);
     let inside = Inside;
-    let_leave(py);
+    yield_to_exit(py);
     inside
 }
 
 /// Called now and then by a thread that stays for long, so that leaving does not wait for all of its work.
-pub fn let_leave(py: Python<'_>) {
-    if is_shut() && !is_leaving_thread() {
-        py.detach(|| stay_out());
+pub fn yield_to_exit(py: Python<'_>) {
+    if is_shut() && !is_exiting_thread() {
+        py.detach(|| park_forever());
     }
 }
 
 /// Lets nobody in any more and waits, bounded, until everybody is out.
 pub fn shut(py: Python<'_>) {
-    LEAVING.get_or_init(|| thread::current().id());
-    STATE.fetch_or(SHUT, SeqCst);
+    EXITING_THREAD.get_or_init(|| thread::current().id());
+    STATE.fetch_or(CLOSED, SeqCst);
     let own = DEPTH.get();
     py.detach(|| {
-        let deadline = Instant::now() + SHUT_WAIT;
-        while STATE.load(SeqCst) != SHUT | own && Instant::now() < deadline {
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        while STATE.load(SeqCst) != CLOSED | own && Instant::now() < deadline {
             thread::sleep(Duration::from_micros(200));
         }
     });
@@ -174,9 +174,9 @@ pub fn before_fork(py: Python<'_>) {
         return;
     }
     detach(py, || {
-        let deadline = Instant::now() + FORK_WAIT;
+        let deadline = Instant::now() + FORK_TIMEOUT;
         while ENTERING.load(SeqCst) & !FORKING != 0 && Instant::now() < deadline {
-            thread::sleep(FORK_PAUSE);
+            thread::sleep(FORK_POLL_INTERVAL);
         }
     });
 }

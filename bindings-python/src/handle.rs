@@ -1,6 +1,6 @@
 //! Every handle is two classes of Python over one base: what is not about waiting is written once.
 
-use crate::{caller::Caller, errors, slot::Slot};
+use crate::{caller::Caller, errors, lazy_handle::LazyHandle};
 use pyo3::{PyClass, PyClassInitializer, prelude::*};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ where
 pub fn open<'py, H, B, T, F>(
     handle: &Bound<'py, H>,
     caller: &Caller,
-    slot: &Arc<Slot<B, T>>,
+    slot: &Arc<LazyHandle<B, T>>,
     open: impl FnOnce(B) -> PyResult<F>,
 ) -> PyResult<Bound<'py, PyAny>>
 where

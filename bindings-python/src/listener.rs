@@ -55,20 +55,20 @@ impl Callback {
 
 /// What calls a function of the application.
 #[derive(Clone)]
-pub struct Listener(Arc<Inner>);
+pub struct Listener(Arc<ListenerState>);
 
-struct Inner {
+struct ListenerState {
     callback: Callback,
     /// What it is called for, in log lines.
     noun: &'static str,
-    place: Place,
+    place: Executor,
     /// How many calls may wait.
     capacity: usize,
     waiting: AtomicUsize,
     dropped: AtomicUsize,
 }
 
-enum Place {
+enum Executor {
     Loop(Arc<Port>),
     Thread(Sender<Job>),
 }
@@ -104,16 +104,23 @@ impl Listener {
         capacity: usize,
     ) -> PyResult<Listener> {
         let place = if caller.is_blocking() {
-            Place::Thread(CALLBACKS.thread(py))
+            Executor::Thread(CALLBACKS.thread(py))
         } else {
-            Place::Loop(Port::of_running_loop(py)?.1)
+            Executor::Loop(Port::of_running_loop(py)?.1)
         };
         let (waiting, dropped) = Default::default();
-        Ok(Listener(Arc::new(Inner { callback: callback.clone(), noun, place, capacity, waiting, dropped })))
+        Ok(Listener(Arc::new(ListenerState {
+            callback: callback.clone(),
+            noun,
+            place,
+            capacity,
+            waiting,
+            dropped,
+        })))
     }
 
     /// Calls it soon with what `make` makes. Never waits.
-    pub fn tell(&self, make: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send + 'static) {
+    pub fn notify(&self, make: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send + 'static) {
         if self.0.waiting.fetch_add(1, Relaxed) >= self.0.capacity {
             self.0.waiting.fetch_sub(1, Relaxed);
             self.0.dropped.fetch_add(1, Relaxed);
@@ -138,8 +145,8 @@ impl Listener {
 
     fn soon(&self, call: impl FnOnce(Python<'_>) -> PyResult<()> + Send + 'static) {
         match &self.0.place {
-            Place::Loop(port) => Port::post(port.clone(), Box::new(call)),
-            Place::Thread(jobs) => {
+            Executor::Loop(port) => Port::post(port.clone(), Box::new(call)),
+            Executor::Thread(jobs) => {
                 let noun = self.0.noun;
                 // Nobody takes jobs any more when the interpreter has left.
                 let _ = jobs.send(Box::new(move || {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 /// Lines that may wait; older ones are dropped and counted.
 const CAPACITY: usize = 1000;
 /// Lines handed over with one entry into Python.
-const AT_ONCE: usize = 100;
+const MAX_LINES_PER_CALL: usize = 100;
 
 static QUEUE: PyOnceLock<LogQueue> = PyOnceLock::new();
 static INSTALLED: AtomicBool = AtomicBool::new(false);
@@ -35,7 +35,7 @@ fn hand_over(queue: &LogQueue) {
     // A forked child has the queue, too, and this thread only if it starts its own.
     while let Some(first) = queue.wait_next() {
         let mut lines = vec![first];
-        while lines.len() < AT_ONCE
+        while lines.len() < MAX_LINES_PER_CALL
             && let Some(line) = queue.try_next()
         {
             lines.push(line);
@@ -43,13 +43,13 @@ fn hand_over(queue: &LogQueue) {
         let lost = queue.dropped();
         let new = lost.saturating_sub(dropped);
         dropped = lost;
-        if gate::attach(|py| tell(py, &lines, new)).is_none() {
+        if gate::attach(|py| emit(py, &lines, new)).is_none() {
             return;
         }
     }
 }
 
-fn tell(py: Python<'_>, lines: &[LogLine], dropped: u64) {
+fn emit(py: Python<'_>, lines: &[LogLine], dropped: u64) {
     if dropped > 0 {
         let text = format!("{dropped} log lines were dropped: logging is too slow");
         listener::log(py, "warning", &text, None);

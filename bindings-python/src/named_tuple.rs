@@ -13,18 +13,18 @@ use std::{ffi::c_void, mem};
 
 /// Makes instances of one class below `tuple`.
 #[derive(Debug)]
-pub struct Maker<'py> {
+pub struct TupleFactory<'py> {
     class: Bound<'py, PyType>,
     new: ffi::newfunc,
 }
 
-impl<'py> Maker<'py> {
+impl<'py> TupleFactory<'py> {
     /// `TypeError` for a class that is not below `tuple`.
     pub fn new(class: &Bound<'py, PyType>) -> PyResult<Self> {
         if !class.is_subclass_of::<PyTuple>()? {
             return Err(pyo3::exceptions::PyTypeError::new_err("expected a class of named tuples"));
         }
-        Ok(Maker { class: class.clone(), new: new_of_tuple(class.py())? })
+        Ok(TupleFactory { class: class.clone(), new: new_of_tuple(class.py())? })
     }
 
     /// An instance with these fields; how many there are is for the caller to get right.
@@ -49,9 +49,9 @@ pub fn untrack(tuple: &Bound<'_, PyAny>) {
 
 /// What `tuple` itself makes instances with, of its own and of classes below it.
 fn new_of_tuple(py: Python<'_>) -> PyResult<ffi::newfunc> {
-    static HEIR: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    static TUPLE_SUBCLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
     // Before Python 3.10 only classes that were made at run time may be asked; one that adds nothing has inherited it.
-    let heir = HEIR.get_or_try_init(py, || {
+    let heir = TUPLE_SUBCLASS.get_or_try_init(py, || {
         let members = PyDict::new(py);
         members.set_item("__slots__", PyTuple::empty(py))?;
         let made = py.get_type::<PyType>().call1(("heir", (py.get_type::<PyTuple>(),), members))?;

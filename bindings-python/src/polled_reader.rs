@@ -3,12 +3,13 @@
 use crate::{
     batch::ReceivedBatch,
     caller::Caller,
-    errors, handle,
-    own::Own,
+    cancel_safe::{self, PendingBatches},
+    errors,
+    fork_guard::ForkGuard,
+    handle,
+    lazy_handle::LazyHandle,
     position::StreamPosition,
     resources,
-    returned::{self, Returned},
-    slot::Slot,
 };
 use hstreamdb::{PolledReader as CoreReader, PolledReaderBuilder, bindings::Handout};
 use pyo3::{
@@ -21,8 +22,8 @@ use std::sync::Arc;
 /// What polled readers of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_PolledReader")]
 pub struct PolledReaderBase {
-    slot: Own<Arc<Slot<PolledReaderBuilder, Handout<CoreReader>>>>,
-    returned: Own<Arc<Returned>>,
+    slot: ForkGuard<Arc<LazyHandle<PolledReaderBuilder, Handout<CoreReader>>>>,
+    returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     stream: String,
     shard_id: u64,
@@ -52,8 +53,8 @@ impl PolledReaderBase {
         shard_id: u64,
     ) -> PyResult<Py<PyAny>> {
         let base = PolledReaderBase {
-            slot: Own::new(Arc::new(Slot::new("reader", "open", caller, builder))),
-            returned: Own::new(Arc::default()),
+            slot: ForkGuard::new(Arc::new(LazyHandle::new("reader", "open", caller, builder))),
+            returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             stream: stream.to_owned(),
             shard_id,
@@ -69,7 +70,7 @@ impl PolledReaderBase {
     fn pull<'py>(&self, py: Python<'py>, max_batches: u32) -> PyResult<Bound<'py, PyAny>> {
         let handout = self.handout(py)?;
         let some = async move { Ok(handout.read(max_batches).await) };
-        returned::pull(py, &self.caller, &self.returned, some, |py, batches| {
+        cancel_safe::pull(py, &self.caller, &self.returned, some, |py, batches| {
             let batches = batches.iter().map(|batch| Py::new(py, ReceivedBatch::new(batch.clone(), None)));
             PyList::new(py, batches.collect::<PyResult<Vec<_>>>()?)?.into_py_any(py)
         })
@@ -112,7 +113,7 @@ impl PolledReaderBase {
         if this.caller.is_blocking() {
             return this.pull(py, max_batches);
         }
-        returned::arrive(slf.as_any(), max_batches)
+        cancel_safe::arrive(slf.as_any(), max_batches)
     }
 
     fn _pull<'py>(&self, py: Python<'py>, max_batches: u32) -> PyResult<Bound<'py, PyAny>> {
@@ -162,4 +163,4 @@ impl PolledReaderBase {
 }
 
 handle::blocks!(PolledReaderBase, open, close: PolledReader, SyncPolledReader);
-returned::arrivals!(PolledReaderBase);
+cancel_safe::arrivals!(PolledReaderBase);

@@ -2,15 +2,16 @@
 
 use crate::{
     arguments,
-    blocking::Meeting,
+    blocking::ResultSlot,
     bridge::Promise,
     caller::Caller,
-    errors, gate, handle,
+    errors,
+    fork_guard::ForkGuard,
+    gate, handle,
+    lazy_handle::LazyHandle,
     listener::{Callback, Listener},
-    own::Own,
     receipt::{Convert, Receipt, all_ids, only_id},
     reports,
-    slot::Slot,
 };
 use hstreamdb::{
     CloseReport, Completion, Posted, Producer as CoreProducer, ProducerBuilder, RecordBatch,
@@ -27,12 +28,12 @@ use std::{
 };
 
 /// How long leaving the `with` block waits for what is in flight.
-const CLOSE_WAIT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What producers of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Producer")]
 pub struct ProducerBase {
-    slot: Own<Arc<Slot<ProducerBuilder, CoreProducer>>>,
+    slot: ForkGuard<Arc<LazyHandle<ProducerBuilder, CoreProducer>>>,
     caller: Caller,
     stream: String,
     on_batch: Callback,
@@ -60,7 +61,7 @@ impl ProducerBase {
         on_batch: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let base = ProducerBase {
-            slot: Own::new(Arc::new(Slot::new("producer", "open", caller, builder))),
+            slot: ForkGuard::new(Arc::new(LazyHandle::new("producer", "open", caller, builder))),
             caller: caller.clone(),
             stream: stream.to_owned(),
             on_batch: Callback::new(on_batch),
@@ -94,7 +95,7 @@ impl ProducerBase {
 
     /// Closes it at the end of a block.
     fn leave<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        self.close_with(py, CLOSE_WAIT, |py, _| Ok(py.None()))
+        self.close_with(py, CLOSE_TIMEOUT, |py, _| Ok(py.None()))
     }
 
     /// What gives the caller what `convert` makes of an outcome, and what is told the outcome.
@@ -165,12 +166,12 @@ enum Answer<'py> {
 
 /// Done-callback of a future: cancelling the future takes back what waits for room.
 #[pyclass(frozen, module = "hstreamdb._native")]
-struct TakeBack(Own<Posted>);
+struct TakeBack(ForkGuard<Posted>);
 
 #[pymethods]
 impl TakeBack {
     fn __call__(&self, future: &Bound<'_, PyAny>) -> PyResult<()> {
-        if self.0.is_ours() && future.call_method0("cancelled")?.is_truthy()? {
+        if self.0.is_same_process() && future.call_method0("cancelled")?.is_truthy()? {
             gate::detach(future.py(), || self.0.cancel());
         }
         Ok(())
@@ -179,13 +180,13 @@ impl TakeBack {
 
 fn take_back_with(future: &Bound<'_, PyAny>, posted: Posted) -> PyResult<()> {
     if posted.accepted().is_none() {
-        future.call_method1("add_done_callback", (TakeBack(Own::new(posted)),))?;
+        future.call_method1("add_done_callback", (TakeBack(ForkGuard::new(posted)),))?;
     }
     Ok(())
 }
 
 fn receipt(caller: &Caller, convert: Convert) -> (Receipt, Completion) {
-    let outcome = Arc::new(Meeting::default());
+    let outcome = Arc::new(ResultSlot::default());
     let receipt = Receipt::new(caller, outcome.clone(), convert);
     (receipt, Box::new(move |resolved| outcome.put(resolved)))
 }
@@ -209,7 +210,7 @@ impl ProducerBase {
                 let _ = this.listener.set(listener.clone());
                 builder = builder.on_batch(move |report| {
                     let report = reports::Batch::of(report);
-                    listener.tell(move |py| report.to_python(py));
+                    listener.notify(move |py| report.to_python(py));
                 });
             }
             Ok(async move { builder.build().await })

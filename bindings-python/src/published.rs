@@ -3,7 +3,7 @@
 use crate::{
     batch::ReceivedBatch,
     gate,
-    named_tuple::{Maker, untrack},
+    named_tuple::{TupleFactory, untrack},
     record, record_id,
 };
 use hstreamdb::PayloadKind;
@@ -25,7 +25,8 @@ pub fn _published_records<'py>(
     time: &Bound<'py, PyAny>,
 ) -> PyResult<Bound<'py, PyList>> {
     let py = batch.py();
-    let (record, header, mut ids) = (Maker::new(record)?, Maker::new(header)?, record_id::Maker::new(py)?);
+    let (record, header, mut ids) =
+        (TupleFactory::new(record)?, TupleFactory::new(header)?, record_id::TupleFactory::new(py)?);
     let mut keys = record::Keys::default();
     let all = batch.get().decoded(py)?;
     let mut made = Vec::with_capacity(all.len());

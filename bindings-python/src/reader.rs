@@ -3,12 +3,13 @@
 use crate::{
     batch::ReceivedBatch,
     caller::Caller,
-    errors, handle,
-    own::Own,
+    cancel_safe::{self, PendingBatches},
+    errors,
+    fork_guard::ForkGuard,
+    handle,
+    lazy_handle::LazyHandle,
     position::StreamPosition,
     resources,
-    returned::{self, Returned},
-    slot::Slot,
 };
 use hstreamdb::{Reader as CoreReader, ReaderBuilder, bindings::Handout};
 use pyo3::{
@@ -22,8 +23,8 @@ use std::sync::Arc;
 /// What readers of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Reader")]
 pub struct ReaderBase {
-    slot: Own<Arc<Slot<ReaderBuilder, Handout<CoreReader>>>>,
-    returned: Own<Arc<Returned>>,
+    slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, Handout<CoreReader>>>>,
+    returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     stream: String,
 }
@@ -51,8 +52,8 @@ impl ReaderBase {
         stream: &str,
     ) -> PyResult<Py<PyAny>> {
         let base = ReaderBase {
-            slot: Own::new(Arc::new(Slot::new("reader", "open", caller, builder))),
-            returned: Own::new(Arc::default()),
+            slot: ForkGuard::new(Arc::new(LazyHandle::new("reader", "open", caller, builder))),
+            returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             stream: stream.to_owned(),
         };
@@ -71,7 +72,7 @@ impl ReaderBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         let handout = self.handout(py)?;
         let next = async move { Ok(handout.next().await) };
-        returned::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
+        cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), None).into_py_any(py),
             None => at_end(py),
         })
@@ -107,7 +108,7 @@ impl ReaderBase {
         if slf.get().caller.is_blocking() {
             return slf.get().pull(py, |py| Ok(py.None()));
         }
-        returned::arrive(slf.as_any(), false)
+        cancel_safe::arrive(slf.as_any(), false)
     }
 
     fn _pull<'py>(&self, py: Python<'py>, iterating: bool) -> PyResult<Bound<'py, PyAny>> {
@@ -158,7 +159,7 @@ impl Reader {
     }
 
     fn __anext__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        returned::arrive(slf.as_any(), true)
+        cancel_safe::arrive(slf.as_any(), true)
     }
 }
 
@@ -174,4 +175,4 @@ impl SyncReader {
 }
 
 handle::blocks!(ReaderBase, open, close: Reader, SyncReader);
-returned::arrivals!(ReaderBase);
+cancel_safe::arrivals!(ReaderBase);

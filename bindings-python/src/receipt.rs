@@ -1,6 +1,6 @@
 //! What a thread that does not wait for an append gets.
 
-use crate::{blocking::Meeting, caller::Caller, errors, gate, own::Own};
+use crate::{blocking::ResultSlot, caller::Caller, errors, fork_guard::ForkGuard, gate};
 use hstreamdb::AppendOutcome;
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
 use std::{sync::Arc, time::Duration};
@@ -14,7 +14,7 @@ pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
 #[pyclass(frozen, module = "hstreamdb.sync")]
 pub struct Receipt {
     caller: Caller,
-    outcome: Own<Arc<Meeting<AppendOutcome>>>,
+    outcome: ForkGuard<Arc<ResultSlot<AppendOutcome>>>,
     convert: Convert,
     /// Made at the first look: the value, or the exception.
     result: PyOnceLock<Result<Py<PyAny>, PyErr>>,
@@ -22,8 +22,13 @@ pub struct Receipt {
 
 impl Receipt {
     /// Of an outcome to come.
-    pub fn new(caller: &Caller, outcome: Arc<Meeting<AppendOutcome>>, convert: Convert) -> Self {
-        Receipt { caller: caller.clone(), outcome: Own::new(outcome), convert, result: PyOnceLock::new() }
+    pub fn new(caller: &Caller, outcome: Arc<ResultSlot<AppendOutcome>>, convert: Convert) -> Self {
+        Receipt {
+            caller: caller.clone(),
+            outcome: ForkGuard::new(outcome),
+            convert,
+            result: PyOnceLock::new(),
+        }
     }
 
     /// Waits, and gives the converted outcome.
@@ -68,7 +73,7 @@ impl Receipt {
 
     /// Whether the append is stored or has failed. Never waits.
     fn done(&self) -> bool {
-        if self.outcome.is_ours() { self.outcome.value().is_some() } else { self.outcome.was_there() }
+        if self.outcome.is_same_process() { self.outcome.value().is_some() } else { self.outcome.was_there() }
     }
 
     fn __repr__(&self) -> &'static str {
@@ -94,7 +99,7 @@ pub fn only_id(py: Python<'_>, outcome: AppendOutcome) -> PyResult<Py<PyAny>> {
 /// The list of ids; or the first error, which carries the ids of the records that were stored all the same
 /// (`ids`, with `None` for the others) and every failed range (`errors`).
 pub fn all_ids(py: Python<'_>, outcome: AppendOutcome) -> PyResult<Py<PyAny>> {
-    let mut maker = crate::record_id::Maker::new(py)?;
+    let mut maker = crate::record_id::TupleFactory::new(py)?;
     let mut ids = Vec::with_capacity(outcome.ids.len());
     for id in &outcome.ids {
         ids.push(id.map(|id| maker.make(py, id)).transpose()?);

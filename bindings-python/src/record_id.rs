@@ -9,20 +9,20 @@ use pyo3::{
 };
 
 /// Shard and batch, and their numbers for Python.
-type Shared<'py> = ((u64, u64), Bound<'py, PyInt>, Bound<'py, PyInt>);
+type BatchNumbers<'py> = ((u64, u64), Bound<'py, PyInt>, Bound<'py, PyInt>);
 
 /// Makes ids for Python. The numbers that all records of a batch share are made once per batch.
-pub struct Maker<'py> {
-    ids: named_tuple::Maker<'py>,
-    shared: Option<Shared<'py>>,
+pub struct TupleFactory<'py> {
+    ids: named_tuple::TupleFactory<'py>,
+    shared: Option<BatchNumbers<'py>>,
 }
 
-impl<'py> Maker<'py> {
+impl<'py> TupleFactory<'py> {
     /// For some ids.
     pub fn new(py: Python<'py>) -> PyResult<Self> {
         static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-        let ids = named_tuple::Maker::new(CLASS.import(py, "hstreamdb.record_id", "RecordId")?)?;
-        Ok(Maker { ids, shared: None })
+        let ids = named_tuple::TupleFactory::new(CLASS.import(py, "hstreamdb.record_id", "RecordId")?)?;
+        Ok(TupleFactory { ids, shared: None })
     }
 
     /// One id.
@@ -45,12 +45,12 @@ impl<'py> Maker<'py> {
 
 /// One id for Python.
 pub fn make(py: Python<'_>, id: RecordId) -> PyResult<Py<PyAny>> {
-    Maker::new(py)?.make(py, id).map(Bound::unbind)
+    TupleFactory::new(py)?.make(py, id).map(Bound::unbind)
 }
 
 /// A tuple of ids for Python.
 pub fn tuple<'py>(py: Python<'py>, ids: &[RecordId]) -> PyResult<Bound<'py, PyTuple>> {
-    let mut maker = Maker::new(py)?;
+    let mut maker = TupleFactory::new(py)?;
     let made: Vec<_> = ids.iter().map(|id| maker.make(py, *id)).collect::<PyResult<_>>()?;
     PyTuple::new(py, made)
 }

@@ -2,11 +2,12 @@
 
 use crate::{
     caller::Caller,
-    errors, gate, handle,
+    cancel_safe::{self, PendingBatches},
+    errors,
+    fork_guard::ForkGuard,
+    gate, handle,
+    lazy_handle::LazyHandle,
     lock::lock,
-    own::Own,
-    returned::{self, Returned},
-    slot::Slot,
 };
 use hstreamdb::{
     Client, ReceivedBatch,
@@ -38,8 +39,8 @@ impl Statement {
 /// What rows of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Rows")]
 pub struct RowsBase {
-    slot: Own<Arc<Slot<Statement, Handout<PushQuery>>>>,
-    returned: Own<Arc<Returned>>,
+    slot: ForkGuard<Arc<LazyHandle<Statement, Handout<PushQuery>>>>,
+    returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     /// Of a batch, those that the iteration has not given yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
@@ -64,8 +65,8 @@ impl RowsBase {
     pub fn make(py: Python<'_>, client: &Client, caller: &Caller, sql: &str) -> PyResult<Py<PyAny>> {
         let statement = Statement { client: client.clone(), sql: sql.to_owned() };
         let base = RowsBase {
-            slot: Own::new(Arc::new(Slot::new("rows", "open", caller, statement))),
-            returned: Own::new(Arc::default()),
+            slot: ForkGuard::new(Arc::new(LazyHandle::new("rows", "open", caller, statement))),
+            returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             left: Mutex::default(),
         };
@@ -96,7 +97,7 @@ impl RowsBase {
             };
             Ok(handout.read(u32::MAX).await)
         };
-        returned::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
+        cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
             batches => list_of(py, batches),
         })
@@ -110,11 +111,11 @@ fn list_of(py: Python<'_>, batches: &[ReceivedBatch]) -> PyResult<Py<PyAny>> {
     Ok(py.import("json")?.call_method1("loads", (text,))?.unbind())
 }
 
-/// A coroutine of `hstreamdb._arrival` that takes the rows.
+/// A coroutine of `hstreamdb._cancel_safe` that takes the rows.
 fn coroutine<'py>(rows: &Bound<'py, PyAny>, name: &str) -> PyResult<Bound<'py, PyAny>> {
     static ARRIVAL: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
     let py = rows.py();
-    let arrival = ARRIVAL.get_or_try_init(py, || py.import("hstreamdb._arrival").map(Bound::unbind))?;
+    let arrival = ARRIVAL.get_or_try_init(py, || py.import("hstreamdb._cancel_safe").map(Bound::unbind))?;
     arrival.bind(py).call_method1(name, (rows,))
 }
 
@@ -213,4 +214,4 @@ impl SyncRows {
 }
 
 handle::blocks!(RowsBase, open, close: Rows, SyncRows);
-returned::arrivals!(RowsBase);
+cancel_safe::arrivals!(RowsBase);

@@ -5,9 +5,9 @@ use crate::{
     batch::ReceivedBatch,
     caller::Caller,
     errors::{self, Raised},
+    fork_guard::ForkGuard,
     gate,
     lock::lock,
-    own::Own,
     record::ReceivedRecord,
 };
 use hstreamdb::{
@@ -63,13 +63,13 @@ impl Reply {
 }
 
 /// Tells Python when the core lets go of a call that has not ended.
-struct Waiting {
+struct AbandonGuard {
     reply: Arc<Reply>,
     messages: mpsc::UnboundedSender<Message>,
     ended: bool,
 }
 
-impl Drop for Waiting {
+impl Drop for AbandonGuard {
     fn drop(&mut self) {
         if !self.ended {
             self.reply.abandoned.store(true, Relaxed);
@@ -85,7 +85,7 @@ async fn call(
 ) -> std::result::Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let (sender, outcome) = oneshot::channel();
     let reply = Arc::new(Reply { outcome: Mutex::new(Some(sender)), abandoned: AtomicBool::new(false) });
-    let mut waiting = Waiting { reply: reply.clone(), messages, ended: false };
+    let mut waiting = AbandonGuard { reply: reply.clone(), messages, ended: false };
     if waiting.messages.send(Message::Call(work, context, reply)).is_err() {
         waiting.ended = true;
         return Err("nobody runs handlers any more".into());
@@ -101,12 +101,12 @@ async fn call(
 
 /// What is done about failures that the application is not asked about, though it is asked about those of its handlers.
 #[derive(Debug, Clone, Copy)]
-pub struct Unasked {
+pub struct DefaultActions {
     on_error: FailureAction,
     on_unreadable: FailureAction,
 }
 
-impl Unasked {
+impl DefaultActions {
     /// As the options say, which were checked.
     pub fn new(options: Option<&Bound<'_, PyDict>>) -> PyResult<Self> {
         let action = |name: &str| -> PyResult<FailureAction> {
@@ -121,16 +121,16 @@ impl Unasked {
             let action = given.or_else(default).as_deref().and_then(FailureAction::from_name);
             Ok(action.unwrap_or(FailureAction::Stop))
         };
-        Ok(Unasked { on_error: action("on_error")?, on_unreadable: action("on_unreadable")? })
+        Ok(DefaultActions { on_error: action("on_error")?, on_unreadable: action("on_unreadable")? })
     }
 }
 
 /// One run, as `hstreamdb._handlers` sees it.
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct Run {
-    messages: Own<Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Message>>>>,
+    messages: ForkGuard<Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Message>>>>,
     acker: Acker,
-    cancel: Own<CancelToken>,
+    cancel: ForkGuard<CancelToken>,
     caller: Caller,
 }
 
@@ -141,7 +141,7 @@ impl Run {
         consumer: CoreConsumer,
         mut options: RunOptions,
         records: bool,
-        asked: Option<Unasked>,
+        asked: Option<DefaultActions>,
         caller: &Caller,
     ) -> PyResult<Run> {
         caller.check(py)?;
@@ -170,14 +170,14 @@ impl Run {
                 let _ = at_end.send(Message::End(end));
             });
         });
-        let messages = Own::new(Arc::new(tokio::sync::Mutex::new(received)));
-        Ok(Run { messages, acker, cancel: Own::new(cancel), caller: caller.clone() })
+        let messages = ForkGuard::new(Arc::new(tokio::sync::Mutex::new(received)));
+        Ok(Run { messages, acker, cancel: ForkGuard::new(cancel), caller: caller.clone() })
     }
 }
 
 impl Drop for Run {
     fn drop(&mut self) {
-        if self.cancel.is_ours() {
+        if self.cancel.is_same_process() {
             self.cancel.cancel();
         }
     }
@@ -194,16 +194,18 @@ impl Run {
             None | Some(Message::End(Ok(()))) => Ok(py.None()),
             Some(Message::End(Err(error))) => Err(errors::raise(py, &error)),
             Some(Message::Abandoned(reply)) => {
-                HandlerCall { reply: Own::new(reply), work: None, context: None }.into_py_any(py)
+                HandlerCall { reply: ForkGuard::new(reply), work: None, context: None }.into_py_any(py)
             }
             Some(Message::Call(work, context, reply)) => {
                 let work = match work {
                     Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker)).into_py_any(py)?,
                     Work::Record(record) => ReceivedRecord::new(record, Some(acker)).into_py_any(py)?,
                 };
-                let context =
-                    Py::new(py, HandlerContext { inner: Own::new(context), run: Own::new(run), caller })?;
-                HandlerCall { reply: Own::new(reply), work: Some(work), context: Some(context) }
+                let context = Py::new(
+                    py,
+                    HandlerContext { inner: ForkGuard::new(context), run: ForkGuard::new(run), caller },
+                )?;
+                HandlerCall { reply: ForkGuard::new(reply), work: Some(work), context: Some(context) }
                     .into_py_any(py)
             }
         })
@@ -218,7 +220,7 @@ impl Run {
 /// One call of a handler.
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct HandlerCall {
-    reply: Own<Arc<Reply>>,
+    reply: ForkGuard<Arc<Reply>>,
     work: Option<Py<PyAny>>,
     context: Option<Py<HandlerContext>>,
 }
@@ -295,7 +297,9 @@ pub fn calling_handler(py: Python<'_>) -> PyResult<Option<CoreContext>> {
     static CURRENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let current = CURRENT.import(py, "hstreamdb._handlers", "current_handler")?.call_method0("get")?;
     let handler = current.cast::<HandlerContext>().ok().map(Bound::get);
-    Ok(handler.filter(|handler| handler.inner.is_ours()).map(|handler| CoreContext::clone(&handler.inner)))
+    Ok(handler
+        .filter(|handler| handler.inner.is_same_process())
+        .map(|handler| CoreContext::clone(&handler.inner)))
 }
 
 /// Runs a call of the core as part of a handler, if there is one.
@@ -309,9 +313,9 @@ pub async fn within<F: Future>(handler: Option<CoreContext>, call: F) -> F::Outp
 /// What a handler is told beside its batch or record.
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct HandlerContext {
-    inner: Own<CoreContext>,
+    inner: ForkGuard<CoreContext>,
     /// Fires when the run is given up, of which the core tells nobody: Ctrl-C ends it without stopping the consumer.
-    run: Own<CancelToken>,
+    run: ForkGuard<CancelToken>,
     caller: Caller,
 }
 

@@ -15,7 +15,7 @@ use std::{
 /// thread that forks, so no other thread can be in here at that moment.
 static RUNTIME: Mutex<Option<Arc<Runtime>>> = Mutex::new(None);
 /// How long leaving the interpreter waits for the runtime's threads.
-const EXIT_WAIT: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn current() -> MutexGuard<'static, Option<Arc<Runtime>>> {
     lock(&RUNTIME)
@@ -59,6 +59,6 @@ fn leaving(py: Python<'_>) -> PyErr {
 pub fn stop(py: Python<'_>) {
     let runtime = current().take();
     if let Some(runtime) = runtime {
-        gate::detach(py, || runtime.shutdown(EXIT_WAIT));
+        gate::detach(py, || runtime.shutdown(EXIT_TIMEOUT));
     }
 }

@@ -5,7 +5,7 @@ import pickle
 import unittest
 
 import hstreamdb
-from hstreamdb._arrival import arrive
+from hstreamdb._cancel_safe import arrive
 from server_process import ServerTestCase, receive, run
 
 

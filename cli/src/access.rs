@@ -45,7 +45,7 @@ pub(crate) fn with_options(error: Error) -> Error {
 }
 
 /// Pause between two tries to reach a server.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Everything it takes to get in.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ impl Access {
     /// What is wrong with an option; that no node answered in time, and why; that the token is refused.
     pub(crate) async fn open(&self, patience: Duration, tells: bool) -> Result<Client> {
         let until = Instant::now() + patience;
-        let mut told = !tells;
+        let mut reported = !tells;
         loop {
             let error = match self.builder()?.connect().await {
                 Ok(client) => return Ok(client),
@@ -81,15 +81,15 @@ impl Access {
                 Err(error) => with_options(error),
             };
             let hopeful = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout);
-            if !hopeful || Instant::now() + PAUSE >= until {
+            if !hopeful || Instant::now() + RETRY_DELAY >= until {
                 return Err(error.into());
             }
-            if !told {
+            if !reported {
                 let error = plain(&error.to_string());
                 eprintln!("hstream: {error}; trying again for {} s", patience.as_secs());
-                told = true;
+                reported = true;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 

@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 /// How long each step may take.
-const PATIENCE: Duration = Duration::from_secs(3);
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One step and how it went.
 struct Finding {
@@ -67,11 +67,11 @@ pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
     let mut findings = Findings::default();
     let mut reached = false;
     for address in addresses(&access.service_url) {
-        reached |= reach(&address, &mut findings).await;
+        reached |= check_address(&address, &mut findings).await;
     }
-    if reached && let Some(client) = enter(access, &mut findings).await? {
-        look_around(&client, &mut findings).await;
-        let _ = client.close(PATIENCE).await;
+    if reached && let Some(client) = check_credentials(access, &mut findings).await? {
+        check_advertised_addresses(&client, &mut findings).await;
+        let _ = client.close(STEP_TIMEOUT).await;
     }
     findings.show(show)
 }
@@ -89,8 +89,8 @@ fn addresses(url: &str) -> Vec<String> {
 }
 
 /// Name and port.
-async fn reach(address: &str, findings: &mut Findings) -> bool {
-    let found = match timeout(PATIENCE, lookup_host(address)).await {
+async fn check_address(address: &str, findings: &mut Findings) -> bool {
+    let found = match timeout(STEP_TIMEOUT, lookup_host(address)).await {
         Ok(Ok(found)) => found.collect::<Vec<SocketAddr>>(),
         Ok(Err(error)) => {
             let advice = "check the spelling; ask the system with `getent hosts NAME`; an address instead of the name goes around it";
@@ -123,7 +123,7 @@ async fn reach(address: &str, findings: &mut Findings) -> bool {
 
 /// Whether one of the addresses takes a connection; otherwise why not, and what to do.
 async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)> {
-    match timeout(PATIENCE, TcpStream::connect(addresses)).await {
+    match timeout(STEP_TIMEOUT, TcpStream::connect(addresses)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => Err((
             error.to_string(),
@@ -131,7 +131,7 @@ async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)>
         )),
         Ok(Err(error)) => Err((error.to_string(), "there is no way to this address from here")),
         Err(_) => Err((
-            format!("no answer within {} s", PATIENCE.as_secs()),
+            format!("no answer within {} s", STEP_TIMEOUT.as_secs()),
             "a firewall drops the connection, or the address is that of another machine",
         )),
     }
@@ -141,7 +141,7 @@ async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)>
 ///
 /// # Errors
 /// What is wrong with a file or a value, as for every command.
-async fn enter(access: &Access, findings: &mut Findings) -> Result<Option<Client>> {
+async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<Option<Client>> {
     let error = match join(access).await {
         Ok(client) => {
             findings.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
@@ -168,7 +168,7 @@ async fn enter(access: &Access, findings: &mut Findings) -> Result<Option<Client
         findings.problem("server", "a web server answers", HTTP_PORT);
     } else if let Some(advice) = certificate_advice(&text) {
         findings.problem("TLS", text, advice);
-    } else if speaks_otherwise(access).await {
+    } else if has_tls_mismatch(access).await {
         let (saw, advice) = match access.is_secure() {
             true => {
                 ("the server does not speak TLS", "leave out --tls-ca and write hstream:// for hstreams://")
@@ -193,11 +193,11 @@ async fn join(access: &Access) -> hstreamdb::Result<Client> {
     let builder = access.builder().map_err(|error| {
         hstreamdb::Error::new(ErrorKind::InvalidArgument, "connect").with_message(format!("{error:#}"))
     })?;
-    builder.connect_timeout(PATIENCE)?.connect().await
+    builder.connect_timeout(STEP_TIMEOUT)?.connect().await
 }
 
 /// Whether the server understands the client with TLS in place of none, or the other way round. The token stays here.
-async fn speaks_otherwise(access: &Access) -> bool {
+async fn has_tls_mismatch(access: &Access) -> bool {
     let hosts = access.service_url.split_once("://").map_or(access.service_url.as_str(), |(_, hosts)| hosts);
     let scheme = if access.is_secure() { "hstream" } else { "hstreams" };
     let other = Access { service_url: format!("{scheme}://{hosts}"), ..Access::default() };
@@ -265,7 +265,7 @@ fn advice_for(node: &Node) -> String {
 }
 
 /// The addresses that the cluster names: the client needs all of them.
-async fn look_around(client: &Client, findings: &mut Findings) {
+async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
     let nodes = match client.describe_cluster().await {
         Ok(description) => description.nodes,
         Err(error) => {
@@ -283,7 +283,7 @@ async fn look_around(client: &Client, findings: &mut Findings) {
             findings.problem("cluster", format!("{name} is {}", node.state.name()), advice_for(&node));
             continue;
         }
-        let found = timeout(PATIENCE, lookup_host(node.address.to_string())).await;
+        let found = timeout(STEP_TIMEOUT, lookup_host(node.address.to_string())).await;
         let reached = match found {
             Ok(Ok(found)) => connect(&found.collect::<Vec<_>>()).await.map_err(|(saw, _)| saw),
             Ok(Err(error)) => Err(error.to_string()),

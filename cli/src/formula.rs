@@ -5,26 +5,26 @@
 use std::borrow::Cow;
 
 /// What formulas begin with, also as keyboards for Chinese and Japanese write it.
-const BEGINNINGS: [char; 11] =
+const FORMULA_PREFIXES: [char; 11] =
     ['=', '+', '-', '@', '\t', '\r', '\0', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
 
 /// Marks text.
-const MARK: char = '\'';
+const TEXT_PREFIX: char = '\'';
 
 /// The text as a cell that no spreadsheet runs.
 pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
-    if is_dangerous(text) { Cow::Owned(format!("{MARK}{text}")) } else { Cow::Borrowed(text) }
+    if is_dangerous(text) { Cow::Owned(format!("{TEXT_PREFIX}{text}")) } else { Cow::Borrowed(text) }
 }
 
 /// The text of a cell that [`guarded`] has marked; `None` for any other cell.
 pub(crate) fn unguarded(cell: &str) -> Option<&str> {
-    cell.strip_prefix(MARK).filter(|text| is_dangerous(text))
+    cell.strip_prefix(TEXT_PREFIX).filter(|text| is_dangerous(text))
 }
 
 /// Marked text counts as well, so that each mark is taken away once. Negative numbers are no formulas.
 fn is_dangerous(text: &str) -> bool {
-    let inner = text.trim_start_matches(MARK);
-    inner.starts_with(BEGINNINGS) && inner.chars().nth(1).is_some() && !is_number(inner)
+    let inner = text.trim_start_matches(TEXT_PREFIX);
+    inner.starts_with(FORMULA_PREFIXES) && inner.chars().nth(1).is_some() && !is_number(inner)
 }
 
 fn is_number(text: &str) -> bool {

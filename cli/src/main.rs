@@ -41,14 +41,14 @@ use show::Show;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
-use stdout::{ReaderGone, say};
+use stdout::{ReaderGone, print_line};
 use text::plain;
 
 /// How long the connections may take to close.
-const CLOSE_WITHIN: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Place in `--help` of an option that all commands have: behind their own.
-const LAST: usize = 500;
+const GLOBAL_OPTION_ORDER: usize = 500;
 
 /// The command line of HStreamDB.
 #[derive(Debug, Parser)]
@@ -57,7 +57,7 @@ struct Arguments {
     #[command(flatten)]
     connection: Connection,
     /// Print answers, and errors on stderr, as JSON
-    #[arg(long, global = true, display_order = LAST)]
+    #[arg(long, global = true, display_order = GLOBAL_OPTION_ORDER)]
     json: bool,
     /// Print the version
     #[arg(long, short = 'v', short_alias = 'V', action = ArgAction::Version)]
@@ -177,14 +177,14 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         }
     };
     // What was asked for is known by now; nothing is lost if this takes too long.
-    let _ = client.close(CLOSE_WITHIN).await;
+    let _ = client.close(CLOSE_TIMEOUT).await;
     outcome
 }
 
 fn complete(shell: Shell) -> Result<ExitCode> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Arguments::command(), "hstream", &mut script);
-    say(String::from_utf8_lossy(&script).trim_end())?;
+    print_line(String::from_utf8_lossy(&script).trim_end())?;
     Ok(ExitCode::SUCCESS)
 }
 

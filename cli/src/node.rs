@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long the table of nodes waits for what a server tells of its streams.
-const NOTICES_WITHIN: Duration = Duration::from_secs(3);
+const NOTICES_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
@@ -59,7 +59,7 @@ impl Node {
                 let id = node.or(*id);
                 let mut text = status(&nodes, id)?;
                 nodes.retain(|node| id.is_none_or(|id| node.id == id));
-                let missing = missing_copies(client).await;
+                let missing = missing_replicas(client).await;
                 missing.iter().for_each(|notice| text = format!("{text}\n\n{}", plain(notice)));
                 show.either(with_notices(Value::from(nodes).into(), &missing), || text)
             }
@@ -74,8 +74,8 @@ impl Node {
 }
 
 /// Which streams lack copies of their records, why, and what to do. Nothing from a server that does not tell.
-async fn missing_copies(client: &Client) -> Vec<String> {
-    let answer = timeout(NOTICES_WITHIN, client.admin_command("server stream check")).await;
+async fn missing_replicas(client: &Client) -> Vec<String> {
+    let answer = timeout(NOTICES_TIMEOUT, client.admin_command("server stream check")).await;
     match answer.ok().and_then(Result::ok).map(|answer| answer.parse()) {
         Some(Ok(AdminAnswer::Table { rows, .. })) => {
             rows.into_iter().filter_map(|mut row| row.pop()).collect()

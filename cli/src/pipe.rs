@@ -17,11 +17,11 @@ mod linux {
     use tokio::time::sleep;
 
     /// Pauses between two looks at a pipe whose system does not report that it was emptied. Linux does.
-    const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
+    const POLL_DELAYS: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
 
     /// Looks at a pipe before this thread sleeps. A reader that waits for a record takes it within microseconds, and waking up costs
     /// more than that.
-    const LOOKS: u32 = 20;
+    const SPIN_POLLS: u32 = 20;
 
     /// The pipe behind stdout.
     #[derive(Debug)]
@@ -48,7 +48,7 @@ mod linux {
         /// # Errors
         /// If the system does not tell.
         pub(crate) fn is_emptied_soon(&self) -> io::Result<bool> {
-            for _ in 0..LOOKS {
+            for _ in 0..SPIN_POLLS {
                 if self.is_empty()? {
                     return Ok(true);
                 }
@@ -62,7 +62,7 @@ mod linux {
         /// # Errors
         /// `BrokenPipe` if the last reader closed the pipe before that.
         pub(crate) async fn emptied(&self) -> io::Result<()> {
-            let [mut pause, longest] = PAUSES;
+            let [mut pause, longest] = POLL_DELAYS;
             let mut is_closed = false;
             loop {
                 if self.is_empty()? {

@@ -33,7 +33,7 @@ impl Progress {
     }
 
     /// Writes a line to stderr without harm to the bar.
-    pub(crate) fn tell(&self, text: &str) {
+    pub(crate) fn print_line(&self, text: &str) {
         self.0.suspend(|| eprintln!("hstream: {}", plain(text)));
     }
 

@@ -1,6 +1,6 @@
 //! Answers for people and for programs.
 
-use crate::stdout::say;
+use crate::stdout::print_line;
 use crate::table::table;
 use crate::text::{plain, plain_json};
 use anyhow::Result;
@@ -37,9 +37,9 @@ impl Show {
     /// If stdout takes no more.
     pub(crate) fn either(self, json: impl Into<Json>, text: impl FnOnce() -> String) -> Result<ExitCode> {
         if self.json {
-            say(plain_json(&json.into().to_string()))?
+            print_line(plain_json(&json.into().to_string()))?
         } else {
-            say(text())?
+            print_line(text())?
         }
         Ok(ExitCode::SUCCESS)
     }

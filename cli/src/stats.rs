@@ -48,7 +48,7 @@ impl Stats {
             }
         };
         show.either(json, || totals(&subject, &values))?;
-        tell(&refusals, &failures);
+        report_missing(&refusals, &failures);
         Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
@@ -63,7 +63,7 @@ impl Stats {
             });
             table(headers, rows)
         })?;
-        tell(&[], &rates.failures);
+        report_missing(&[], &rates.failures);
         Ok(if rates.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
@@ -92,7 +92,7 @@ fn totals(subject: &str, values: &[StatValues]) -> String {
 }
 
 /// What is missing in the numbers.
-fn tell(refusals: &[StatRefusal], failures: &[NodeFailure]) {
+fn report_missing(refusals: &[StatRefusal], failures: &[NodeFailure]) {
     for refusal in refusals {
         eprintln!(
             "hstream: {} does not tell {}: {}",

@@ -32,7 +32,7 @@ pub(crate) fn written<T>(result: io::Result<T>) -> Result<T> {
 ///
 /// # Errors
 /// Those of [`written`].
-pub(crate) fn say(text: impl Display) -> Result<()> {
+pub(crate) fn print_line(text: impl Display) -> Result<()> {
     let mut out = io::stdout().lock();
     written(writeln!(out, "{text}").and_then(|()| out.flush()))
 }

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long the server may take to confirm acknowledgements.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Records that a fast reader has read before they are acknowledged together.
 const MAX_DONE: usize = 100;
@@ -56,7 +56,7 @@ impl Subscribe {
         }
         let consumer = consumer.start().await?;
         let printed = self.print(&consumer, Printer::new(&self.output, show)).await;
-        let report = consumer.stop(STOP_WITHIN).await?;
+        let report = consumer.stop(STOP_TIMEOUT).await?;
         if report.unsent_acks > 0 {
             eprintln!(
                 "hstream: the server did not confirm the acknowledgement of {} records; they may come again",

@@ -16,11 +16,11 @@ const STATES: [(&str, Color); 8] = [
 ];
 
 /// Longest text of a cell in characters. A configuration can have a million.
-const LONGEST: usize = 1000;
+const MAX_CELL_CHARS: usize = 1000;
 
 /// The text, or its beginning and how long it is.
 pub(crate) fn shortened(text: String) -> String {
-    let Some(beginning) = text.char_indices().nth(LONGEST).and_then(|(end, _)| text.get(..end)) else {
+    let Some(beginning) = text.char_indices().nth(MAX_CELL_CHARS).and_then(|(end, _)| text.get(..end)) else {
         return text;
     };
     format!("{beginning}… ({} characters; --json shows all)", text.chars().count())
@@ -83,8 +83,8 @@ mod tests {
 
     #[test]
     fn long_cells_are_shortened() {
-        let drawn = table(["a"], [["ü".repeat(LONGEST)], ["ü".repeat(1_000_000)]]);
-        assert_eq!(drawn.matches('ü').count(), 2 * LONGEST);
+        let drawn = table(["a"], [["ü".repeat(MAX_CELL_CHARS)], ["ü".repeat(1_000_000)]]);
+        assert_eq!(drawn.matches('ü').count(), 2 * MAX_CELL_CHARS);
         assert_eq!(drawn.matches("… (1000000 characters; --json shows all)").count(), 1);
     }
 

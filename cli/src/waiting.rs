@@ -10,15 +10,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Pause between two looks at what waits.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without a stored record after which the reason is told.
-const QUIET: Duration = Duration::from_secs(3);
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// Records that wait for so long are given up.
-pub(crate) const DELIVERY: Duration = Duration::from_secs(120);
+pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time after an interrupt in which most commands end.
-const SOON: Duration = Duration::from_secs(1);
+const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 /// Time without an answer after which an interrupted command gives up.
-const LAST: Duration = Duration::from_secs(10);
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tells why nothing is stored. After an interrupt it tells how many records wait, and gives them up if none of them is stored for some
 /// seconds: their receipts then say what became of them. To be dropped when all are resolved.
@@ -28,10 +28,10 @@ pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrup
         () = interrupt.asked() => {}
         never = explain(producer, progress) => match never {}
     }
-    let (asked, mut told) = (Instant::now(), false);
+    let (asked, mut reported) = (Instant::now(), false);
     let (mut waiting, mut since) = (0, asked);
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let now = producer.pending().records;
         if now != waiting {
             (waiting, since) = (now, Instant::now());
@@ -39,15 +39,15 @@ pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrup
         if waiting == 0 {
             continue;
         }
-        if !told && asked.elapsed() >= SOON {
-            told = true;
-            progress.tell(&format!(
+        if !reported && asked.elapsed() >= INTERRUPT_GRACE {
+            reported = true;
+            progress.print_line(&format!(
                 "waits for {}, and gives up after {} s without an answer; Ctrl-C again ends at once",
                 records(waiting),
-                LAST.as_secs()
+                INTERRUPT_TIMEOUT.as_secs()
             ));
         }
-        if since.elapsed() >= LAST {
+        if since.elapsed() >= INTERRUPT_TIMEOUT {
             // The receipts tell all that the report would.
             let _ = producer.close(Duration::ZERO).await;
             return pending().await;
@@ -59,20 +59,20 @@ pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrup
 async fn explain(producer: &Producer, progress: &Progress) -> Infallible {
     let mut stuck: Option<(Instant, bool)> = None;
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let waiting = producer.pending().records;
         let Some(error) = producer.last_failure().filter(|_| waiting > 0) else {
             stuck = None;
             continue;
         };
-        let (since, told) = stuck.get_or_insert((Instant::now(), false));
-        if !*told && since.elapsed() >= QUIET {
-            *told = true;
-            let left = DELIVERY.saturating_sub(since.elapsed()).as_secs();
+        let (since, reported) = stuck.get_or_insert((Instant::now(), false));
+        if !*reported && since.elapsed() >= STALL_THRESHOLD {
+            *reported = true;
+            let left = DELIVERY_TIMEOUT.saturating_sub(since.elapsed()).as_secs();
             let waiting = records(waiting);
             // It is sent again, so there is nothing to check.
             let reason = plain(&error.with_may_have_been_applied(false).to_string());
-            progress.tell(&format!("{reason}; {waiting} waiting, trying again for {left} s"));
+            progress.print_line(&format!("{reason}; {waiting} waiting, trying again for {left} s"));
         }
     }
 }

@@ -24,12 +24,12 @@
 }.
 
 -spec child_spec(options()) -> supervisor:child_spec().
-child_spec(#{name := Name} = Options) -> hstreamdb_keeper:child_spec(?MODULE, Name, Options).
+child_spec(#{name := Name} = Options) -> hstreamdb_handle_owner:child_spec(?MODULE, Name, Options).
 
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->
     #{name := Name, url := Url} = Options = hstreamdb_secret:show(Given),
-    hstreamdb_keeper:start_link(Name, #{
+    hstreamdb_handle_owner:start_link(Name, #{
         open => fun(none) -> hstreamdb:connect(Url, maps:get(options, Options, #{})) end,
         close => fun(Client) -> hstreamdb:close(Client, maps:get(close_ms, Options, 30000)) end,
         when_refused => maps:get(when_refused, Options, wait)

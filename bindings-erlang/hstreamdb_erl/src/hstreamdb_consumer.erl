@@ -82,7 +82,7 @@ when
 
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(#{subscription := Subscription} = Options) ->
-    hstreamdb_keeper:child_spec(?MODULE, maps:get(name, Options, Subscription), Options).
+    hstreamdb_handle_owner:child_spec(?MODULE, maps:get(name, Options, Subscription), Options).
 
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->

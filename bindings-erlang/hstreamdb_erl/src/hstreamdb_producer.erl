@@ -25,12 +25,12 @@
 }.
 
 -spec child_spec(options()) -> supervisor:child_spec().
-child_spec(#{name := Name} = Options) -> hstreamdb_keeper:child_spec(?MODULE, Name, Options).
+child_spec(#{name := Name} = Options) -> hstreamdb_handle_owner:child_spec(?MODULE, Name, Options).
 
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->
     #{name := Name, client := Client, stream := Stream} = Options = hstreamdb_secret:show(Given),
-    hstreamdb_keeper:start_link(Name, #{
+    hstreamdb_handle_owner:start_link(Name, #{
         needs => Client,
         open => fun(Handle) -> hstreamdb:producer(Handle, Stream, maps:get(options, Options, #{})) end,
         close => fun(Producer) -> hstreamdb:close_producer(Producer, maps:get(close_ms, Options, 30000)) end,

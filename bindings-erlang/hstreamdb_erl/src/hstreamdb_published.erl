@@ -78,14 +78,14 @@ is_producer(Name) ->
 append(Name, Records) ->
     Encoded = [hstreamdb_term:record(Record) || Record <- listed(Records)],
     case hstreamdb_names:handle(Name) of
-        {published, Producer} when is_reference(Producer) -> append_told(Producer, Encoded);
+        {published, Producer} when is_reference(Producer) -> append_with_callback(Producer, Encoded);
         {published, opening} -> call(Name, {append, Encoded})
     end.
 
 listed(Records) when is_list(Records) -> Records;
 listed(Record) -> [Record].
 
-append_told(Producer, Encoded) -> reason(hstreamdb_nif:append_untold(Producer, Encoded)).
+append_with_callback(Producer, Encoded) -> reason(hstreamdb_nif:append_untold(Producer, Encoded)).
 
 -spec append_sync(hstreamdb_names:name(), hstreamdb:record(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
@@ -148,8 +148,8 @@ start_reader_of(Name, #{stream := Stream} = Options) ->
             {error, _} = Error -> Error
         end
     end,
-    Keeper = #{open => Open, close => fun({reader, Client, _}) -> hstreamdb:close(Client, ?STOP_MS) end},
-    Start = {hstreamdb_keeper, start_link, [{reader, Name}, Keeper]},
+    Spec = #{open => Open, close => fun({reader, Client, _}) -> hstreamdb:close(Client, ?STOP_MS) end},
+    Start = {hstreamdb_handle_owner, start_link, [{reader, Name}, Spec]},
     started(hstreamdb_sup:start_named(#{id => {reader, Name}, start => Start, shutdown => 2 * ?STOP_MS})).
 
 client_options(#{client_options := Options}) -> Options;
@@ -249,7 +249,7 @@ apply_callback(Function, Result) -> Function(Result).
 
 -spec handle_call({append, [tuple()]} | producer, gen_server:from(), #state{}) -> {reply, term(), #state{}} | {noreply, #state{}}.
 handle_call({append, Records}, _From, #state{open = {_, Producer}} = State) ->
-    {reply, append_told(Producer, Records), State};
+    {reply, append_with_callback(Producer, Records), State};
 handle_call({append, Records}, _From, #state{queue = Queue, queued = Queued, options = Options} = State) ->
     Buffer = hstreamdb_client:to_map(maps:get(buffer_options, hstreamdb_secret:show(Options), #{})),
     case Queued + length(Records) > flow(Buffer) of
@@ -267,7 +267,7 @@ handle_cast(_Message, State) -> {noreply, State}.
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_info({opened, {ok, {_, Producer} = Open}}, #state{name = Name, queue = Queue, waiting = Waiting} = State) ->
     %% In their order, and before any other.
-    _ = [append_told(Producer, Records) || Records <- lists:reverse(Queue)],
+    _ = [append_with_callback(Producer, Records) || Records <- lists:reverse(Queue)],
     ok = hstreamdb_names:set_handle(Name, {published, Producer}),
     lists:foreach(fun(From) -> gen_server:reply(From, Producer) end, Waiting),
     {noreply, State#state{open = Open, queue = [], queued = 0, waiting = []}};

@@ -7,7 +7,7 @@
 %% The core bounds every call. No process should wait without end for a message that a fault has swallowed.
 -define(SPARE_MS, 300000).
 %% Longest time that `receive' takes.
--define(LONGEST_MS, 16#FFFFFFFF).
+-define(MAX_TIMEOUT_MS, 16#FFFFFFFF).
 
 -spec call(reference() | {error, hstreamdb:error()}) -> term().
 call(Started) -> call(Started, 0).
@@ -15,7 +15,7 @@ call(Started) -> call(Started, 0).
 %% @doc Waits for a call that ends by itself after `BoundMs' or what the client's options say.
 -spec call(reference() | {error, hstreamdb:error()}, non_neg_integer()) -> term().
 call(Reference, BoundMs) when is_reference(Reference) ->
-    wait(Reference, min(BoundMs + ?SPARE_MS, ?LONGEST_MS));
+    wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS));
 call({error, _} = Error, _BoundMs) ->
     Error.
 

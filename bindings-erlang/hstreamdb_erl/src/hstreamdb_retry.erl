@@ -10,17 +10,17 @@
 -export_type([t/0, when_refused/0]).
 
 %% The next pause; the kind of the error that was logged last, and when.
--opaque t() :: {PauseMs :: pos_integer(), {atom(), integer()} | undefined}.
+-opaque t() :: {BackoffMs :: pos_integer(), {atom(), integer()} | undefined}.
 %% What follows an error that another try may not mend.
 -type when_refused() :: wait | stop.
 
--define(FIRST_PAUSE_MS, 50).
--define(LONGEST_PAUSE_MS, 1000).
+-define(INITIAL_BACKOFF_MS, 50).
+-define(MAX_BACKOFF_MS, 1000).
 %% The same kind of error is logged at most so often.
 -define(LOG_EVERY_MS, 60000).
 
 -spec new() -> t().
-new() -> {?FIRST_PAUSE_MS, undefined}.
+new() -> {?INITIAL_BACKOFF_MS, undefined}.
 
 %% @doc Calls a function that opens something. An exception becomes an error: wrong options last, too.
 -spec attempt(fun(() -> {ok, Opened} | {error, hstreamdb:error()})) -> {ok, Opened} | {error, hstreamdb:error()}.
@@ -44,21 +44,21 @@ no_client(Name) ->
 
 %% @doc Decides what follows an error. After `again' the calling process receives `open' when it is time for the next try.
 -spec failed(hstreamdb:error(), when_refused(), t()) -> {again, t()} | stop.
-failed(Error, WhenRefused, {PauseMs, Logged}) ->
+failed(Error, WhenRefused, {BackoffMs, Logged}) ->
     case WhenRefused =:= stop andalso is_refusal(Error) of
         true ->
             ?LOG_ERROR("~ts; the process ends", [maps:get(message, Error)]),
             stop;
         false ->
-            _ = erlang:send_after(PauseMs, self(), open),
-            {again, {min(2 * PauseMs, ?LONGEST_PAUSE_MS), log(Error, PauseMs, Logged)}}
+            _ = erlang:send_after(BackoffMs, self(), open),
+            {again, {min(2 * BackoffMs, ?MAX_BACKOFF_MS), log(Error, BackoffMs, Logged)}}
     end.
 
 is_refusal(#{kind := Kind, retryable := Retryable}) ->
     not (Retryable orelse lists:member(Kind, [closed, no_client, timeout, outcome_unknown])).
 
 %% When a supervisor starts its children, one of them may be about to connect the client, or to create the stream.
-log(#{kind := Kind}, PauseMs, Logged) when (Kind =:= no_client orelse Kind =:= not_found), PauseMs < ?LONGEST_PAUSE_MS ->
+log(#{kind := Kind}, BackoffMs, Logged) when (Kind =:= no_client orelse Kind =:= not_found), BackoffMs < ?MAX_BACKOFF_MS ->
     Logged;
 log(#{kind := Kind, message := Message} = Error, _PauseMs, Logged) ->
     Now = erlang:monotonic_time(millisecond),

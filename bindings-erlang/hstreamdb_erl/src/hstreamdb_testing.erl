@@ -31,7 +31,7 @@
 }.
 
 %% The server allows itself less for anything.
--define(ANSWERS_WITHIN_MS, 90000).
+-define(ANSWER_TIMEOUT_MS, 90000).
 -define(MAX_LINE, 65536).
 
 -spec start() -> {ok, server()} | {error, binary()}.
@@ -40,7 +40,7 @@ start() -> start(#{}).
 %% @doc Starts a server and returns when it serves. The error contains the end of its log.
 -spec start(options()) -> {ok, server()} | {error, binary()}.
 start(Options) ->
-    case gen_server:start(?MODULE, Options, [{timeout, ?ANSWERS_WITHIN_MS}]) of
+    case gen_server:start(?MODULE, Options, [{timeout, ?ANSWER_TIMEOUT_MS}]) of
         {ok, Server} -> {ok, Server};
         {error, {shutdown, Text}} -> {error, Text}
     end.
@@ -94,9 +94,9 @@ log(Server) ->
         {error, _} -> <<>>
     end.
 
-call(Server, Command) -> gen_server:call(Server, {tell, Command}, ?ANSWERS_WITHIN_MS).
+call(Server, Command) -> gen_server:call(Server, {tell, Command}, ?ANSWER_TIMEOUT_MS).
 
-value(Server, Name) -> maps:get(Name, gen_server:call(Server, values, ?ANSWERS_WITHIN_MS), <<>>).
+value(Server, Name) -> maps:get(Name, gen_server:call(Server, values, ?ANSWER_TIMEOUT_MS), <<>>).
 
 %% The port belongs to the process that keeps a server's port and folder; it ends both when its stdin is closed.
 -type state() :: {port(), Values :: #{binary() => binary()}}.
@@ -166,7 +166,7 @@ answer(Port, Said) ->
         {Port, {exit_status, Status}} ->
             Ended = io_lib:format("the process that supervises the server has ended (~b)", [Status]),
             {error, text([unicode:characters_to_binary(Ended) | Said])}
-    after ?ANSWERS_WITHIN_MS ->
+    after ?ANSWER_TIMEOUT_MS ->
         {error, <<"the process that supervises the server does not answer">>}
     end.
 

@@ -1,9 +1,9 @@
 //! Connecting, closing, and what a client knows.
 
 use crate::{
-    listener::Speaker,
+    callbacks::{provide_tokens, resolve_names},
+    listener::ListenerSender,
     options::{options_from, set_all},
-    question::{provide_tokens, resolve_names},
     reply::{ok, runtime, start},
     report::{client_event, fields_term, metrics},
     value::value_term,
@@ -33,8 +33,8 @@ fn connect<'a>(
     events: Term<'a>,
 ) -> Term<'a> {
     let options = options_from(options);
-    let (tokens, names) = (Speaker::from_term(tokens), Speaker::from_term(names));
-    let events = Speaker::from_term(events);
+    let (tokens, names) = (ListenerSender::from_term(tokens), ListenerSender::from_term(names));
+    let events = ListenerSender::from_term(events);
     let connect = async move {
         let mut builder = Client::builder().url(url).set("user_agent_lang", "erlang")?;
         if let Some(tokens) = tokens {
@@ -53,10 +53,10 @@ fn connect<'a>(
     start(env, connect, |env, client| (atoms::ok(), ResourceArc::new(ClientResource(client))).encode(env))
 }
 
-async fn pass_on(mut events: Events, speaker: Speaker) {
+async fn pass_on(mut events: Events, speaker: ListenerSender) {
     while let Some(event) = events.next().await {
         let is_last = matches!(event, ClientEvent::Closed);
-        speaker.tell(|env| fields_term(env, client_event(event)));
+        speaker.notify(|env| fields_term(env, client_event(event)));
         if is_last {
             return;
         }

@@ -4,7 +4,7 @@ use crate::{
     client::ClientResource,
     errors::{error_map, error_term},
     ids::ids_from,
-    listener::Speaker,
+    listener::ListenerSender,
     maps::map,
     options::{options_from, set_all},
     records::records_term,
@@ -88,18 +88,18 @@ pub struct Owner {
 
 impl Owner {
     /// Sends what `build` makes of the consumer's term; false when the process is gone.
-    pub fn tell(&self, build: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>) -> bool {
+    pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>) -> bool {
         send(&self.process, |env| build(env, (&self.resource, &self.tag).encode(env)))
     }
 
     fn event(&self, event: &ConsumerEvent) {
-        self.tell(|env, consumer| {
+        self.notify(|env, consumer| {
             (atoms::hstreamdb_event(), consumer, fields_term(env, consumer_event(event))).encode(env)
         });
     }
 
     fn closed(&self, reason: Option<&Error>) {
-        self.tell(|env, consumer| {
+        self.notify(|env, consumer| {
             let reason = reason.map_or_else(|| atoms::normal().encode(env), |error| error_map(env, error));
             (atoms::hstreamdb_closed(), consumer, reason).encode(env)
         });
@@ -131,7 +131,7 @@ impl OwnerSink {
     }
 
     /// Sends `{hstreamdb_event, Consumer, Event}`.
-    pub fn tell(&self, event: &ConsumerEvent) {
+    pub fn notify(&self, event: &ConsumerEvent) {
         self.with_owner(|owner| owner.event(event));
     }
 
@@ -146,7 +146,7 @@ impl OwnerSink {
 impl ConsumerSink for OwnerSink {
     fn batch(&self, batch: ReceivedBatch) {
         self.with_owner(|owner| {
-            owner.tell(|env, consumer| {
+            owner.notify(|env, consumer| {
                 (atoms::hstreamdb_records(), consumer, batch_term(env, consumer, &batch)).encode(env)
             });
         });
@@ -173,12 +173,12 @@ fn subscribe<'a>(
 ) -> Term<'a> {
     let client = client.0.clone();
     let options = options_from(options);
-    let events = Speaker::from_term(events);
+    let events = ListenerSender::from_term(events);
     attach(env, move |owner| async move {
         let mut builder = client.consumer(&subscription);
         if let Some(events) = events {
             builder =
-                builder.on_event(move |event| events.tell(|env| fields_term(env, consumer_event(event))));
+                builder.on_event(move |event| events.notify(|env| fields_term(env, consumer_event(event))));
         }
         set_all(builder, options, |builder, name, value| builder.set(name, value))?
             .start_with_sink(Arc::new(OwnerSink::new(owner)))

@@ -4,6 +4,7 @@
 //! with `{hstreamdb, Reference, Reply}`.
 
 mod call;
+mod callbacks;
 mod client;
 mod consumer;
 mod elixir;
@@ -14,7 +15,6 @@ mod logs;
 mod maps;
 mod options;
 mod producer;
-mod question;
 mod reader;
 mod records;
 mod reply;

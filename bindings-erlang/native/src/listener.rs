@@ -27,26 +27,26 @@ impl Resource for Listener {}
 
 /// The way to the process. When the last clone is dropped, it is told that nothing more comes.
 #[derive(Clone)]
-pub struct Speaker(Arc<Source>);
+pub struct ListenerSender(Arc<Source>);
 
 struct Source(ResourceArc<Listener>);
 
-impl Speaker {
+impl ListenerSender {
     fn new(process: LocalPid, hears_all: bool) -> Self {
         let listener =
             Listener { process, hears_all, waiting: AtomicUsize::new(0), dropped: AtomicU64::new(0) };
-        Speaker(Arc::new(Source(ResourceArc::new(listener))))
+        ListenerSender(Arc::new(Source(ResourceArc::new(listener))))
     }
 
     /// The speaker to the process that `term` is, if it is one.
     pub fn from_term(term: Term<'_>) -> Option<Self> {
-        term.decode().ok().map(|process| Speaker::new(process, false))
+        term.decode().ok().map(|process| ListenerSender::new(process, false))
     }
 
     /// The same to one that must hear all: nothing is dropped, and [`is_behind`](Self::is_behind) says when to make nothing new
     /// to be told.
     pub fn of_all(term: Term<'_>) -> Option<Self> {
-        term.decode().ok().map(|process| Speaker::new(process, true))
+        term.decode().ok().map(|process| ListenerSender::new(process, true))
     }
 
     /// Whether the process hears all and does not keep up.
@@ -56,7 +56,7 @@ impl Speaker {
 
     /// Sends `{hstreamdb_told, Listener, Dropped, What}`: `Dropped` messages were left out before. Never waits; not for threads
     /// of the VM.
-    pub fn tell(&self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) {
+    pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) {
         let listener = &self.0.0;
         if listener.waiting.fetch_add(1, Relaxed) >= CAPACITY && !listener.hears_all {
             listener.waiting.fetch_sub(1, Relaxed);

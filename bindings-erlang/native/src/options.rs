@@ -8,10 +8,10 @@ use hstreamdb::{
 use rustler::Term;
 
 /// Options by name, or why a value is not one.
-pub type Given = Result<Vec<(String, OptionValue)>>;
+pub type ParsedOptions = Result<Vec<(String, OptionValue)>>;
 
 /// The pairs of a map.
-pub fn options_from(term: Term<'_>) -> Given {
+pub fn options_from(term: Term<'_>) -> ParsedOptions {
     let Value::Map(pairs) = whole(value_from(term)?) else {
         return Err(refuse("options", "a map is expected"));
     };
@@ -54,7 +54,11 @@ fn joined(parts: Vec<Value>) -> Value {
 }
 
 /// Hands every pair to a builder's `set`.
-pub fn set_all<B>(builder: B, given: Given, set: impl Fn(B, &str, OptionValue) -> Result<B>) -> Result<B> {
+pub fn set_all<B>(
+    builder: B,
+    given: ParsedOptions,
+    set: impl Fn(B, &str, OptionValue) -> Result<B>,
+) -> Result<B> {
     given?.into_iter().try_fold(builder, |builder, (name, value)| set(builder, &name, value))
 }
 

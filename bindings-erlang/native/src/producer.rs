@@ -4,7 +4,7 @@ use crate::{
     client::ClientResource,
     errors::{error_map, error_term},
     ids::{Ids, id_terms},
-    listener::Speaker,
+    listener::ListenerSender,
     options::{options_from, set_all},
     records::{batch_from, plain_records},
     reply::{Reply, ok, start},
@@ -28,7 +28,7 @@ mod atoms {
 pub struct ProducerResource {
     producer: Producer,
     /// To the process that is told what became of records that no caller waits for.
-    results: Option<Speaker>,
+    results: Option<ListenerSender>,
     /// Calls that copy much now, and then hold the producer's lock for long.
     large: AtomicUsize,
 }
@@ -58,11 +58,11 @@ fn producer<'a>(
 ) -> Term<'a> {
     let client = client.0.clone();
     let options = options_from(options);
-    let (reports, results) = (Speaker::from_term(reports), Speaker::of_all(results));
+    let (reports, results) = (ListenerSender::from_term(reports), ListenerSender::of_all(results));
     let build = async move {
         let mut builder = client.producer(&stream);
         if let Some(reports) = reports {
-            builder = builder.on_batch(move |report| reports.tell(|env| fields_term(env, batch(report))));
+            builder = builder.on_batch(move |report| reports.notify(|env| fields_term(env, batch(report))));
         }
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.build().await
     };
@@ -183,14 +183,14 @@ fn append_untold<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, reco
         Err(error) => return error_term(env, &error),
     };
     let results = producer.results.clone();
-    if results.as_ref().is_some_and(Speaker::is_behind) {
+    if results.as_ref().is_some_and(ListenerSender::is_behind) {
         let behind = Error::new(ErrorKind::Overloaded, "append")
             .with_message("the function that is told of records does not keep up");
         return error_term(env, &behind);
     }
     let done = Box::new(move |outcome: AppendOutcome| {
         if let Some(results) = results {
-            results.tell(|env| each_term(env, &outcome));
+            results.notify(|env| each_term(env, &outcome));
         }
     });
     producer.post_large(|| producer.producer.post(batch, done));

@@ -156,7 +156,7 @@ fn read_polled<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>, max_batche
     })
 }
 
-fn place(position: &StreamPosition, gaps: Vec<ReadGap>, gap_count: u64) -> Fields {
+fn position_fields(position: &StreamPosition, gaps: Vec<ReadGap>, gap_count: u64) -> Fields {
     vec![
         ("position", position.to_string().into()),
         ("gaps", crate::report::Field::List(gaps.into_iter().map(gap).collect())),
@@ -168,13 +168,13 @@ fn place(position: &StreamPosition, gaps: Vec<ReadGap>, gap_count: u64) -> Field
 #[rustler::nif(schedule = "DirtyCpu")]
 fn reader_info<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>) -> Term<'a> {
     let (handout, reader) = (&reader.0, reader.0.source());
-    fields_term(env, place(&handout.position(), reader.gaps(), reader.gap_count()))
+    fields_term(env, position_fields(&handout.position(), reader.gaps(), reader.gap_count()))
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
 fn polled_reader_info<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>) -> Term<'a> {
     let (handout, reader) = (&reader.0, reader.0.source());
-    let mut fields = place(&handout.position(), reader.gaps(), reader.gap_count());
+    let mut fields = position_fields(&handout.position(), reader.gaps(), reader.gap_count());
     fields.push(("reader_id", reader.reader_id().into()));
     fields_term(env, fields)
 }

@@ -35,7 +35,7 @@ pub fn send(to: &LocalPid, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) -> b
 type Build = Box<dyn for<'a> FnOnce(Env<'a>) -> Term<'a> + Send>;
 
 /// Where the answer to a call goes.
-enum Place {
+enum ReplyState {
     /// To the process that waits.
     Caller(LocalPid),
     /// No process waits: it is kept for one that begins to.
@@ -47,7 +47,7 @@ enum Place {
 }
 
 /// A call on its way. Erlang has it as the reference that tags the answer.
-pub struct Pending(Mutex<Place>);
+pub struct Pending(Mutex<ReplyState>);
 
 #[rustler::resource_impl]
 impl Resource for Pending {}
@@ -55,9 +55,9 @@ impl Resource for Pending {}
 impl Pending {
     /// The process gets the answer as a message, unless it is there already: then it stays until it is waited for.
     pub fn send_to(&self, process: LocalPid) {
-        let mut place = self.0.lock();
-        if matches!(*place, Place::Kept(None)) {
-            *place = Place::Caller(process);
+        let mut state = self.0.lock();
+        if matches!(*state, ReplyState::Kept(None)) {
+            *state = ReplyState::Caller(process);
         }
     }
 }
@@ -68,14 +68,14 @@ pub struct Reply(ResourceArc<Pending>);
 impl Reply {
     /// For the calling process, with the reference to return to it.
     pub fn new(env: Env<'_>) -> (Reply, Term<'_>) {
-        let pending = ResourceArc::new(Pending(Mutex::new(Place::Caller(env.pid()))));
+        let pending = ResourceArc::new(Pending(Mutex::new(ReplyState::Caller(env.pid()))));
         let tag = pending.encode(env);
         (Reply(pending), tag)
     }
 
     /// For a process that waits from [`Pending::send_to`] on, or from `wait_again/1`.
     pub fn kept() -> Reply {
-        Reply(ResourceArc::new(Pending(Mutex::new(Place::Kept(None)))))
+        Reply(ResourceArc::new(Pending(Mutex::new(ReplyState::Kept(None)))))
     }
 
     /// What the caller has as the tag.
@@ -86,18 +86,18 @@ impl Reply {
     /// Sends `{hstreamdb, Tag, Term}`, or keeps it while the caller does not wait; false when the caller is gone.
     pub fn answer(self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static) -> bool {
         let to = {
-            let mut place = self.0.0.lock();
-            match &mut *place {
-                Place::Caller(to) => {
+            let mut state = self.0.0.lock();
+            match &mut *state {
+                ReplyState::Caller(to) => {
                     let to = *to;
-                    *place = Place::Sent(to);
+                    *state = ReplyState::Sent(to);
                     to
                 }
-                Place::Kept(answer) => {
+                ReplyState::Kept(answer) => {
                     *answer = Some(Box::new(build));
                     return true;
                 }
-                Place::Sent(_) | Place::Delivered => return false,
+                ReplyState::Sent(_) | ReplyState::Delivered => return false,
             }
         };
         deliver(&self.0, &to, build)
@@ -108,10 +108,10 @@ impl Reply {
     /// Answers with what a reader handed out. It counts as read when the caller has it, otherwise it goes to the next one.
     pub fn hand(self, handed: Handed, encode: for<'a> fn(Env<'a>, &Handed) -> Term<'a>) {
         let to = {
-            let mut place = self.0.0.lock();
+            let mut state = self.0.0.lock();
             // One that has stopped waiting loses nothing: the next call gets it.
-            let Place::Caller(to) = *place else { return };
-            *place = Place::Sent(to);
+            let ReplyState::Caller(to) = *state else { return };
+            *state = ReplyState::Sent(to);
             to
         };
         handed.deliver(|handed| deliver(&self.0, &to, |env| encode(env, handed)));
@@ -124,18 +124,18 @@ fn deliver(
     build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>,
 ) -> bool {
     let is_there = send(to, |env| (atoms::hstreamdb(), pending, build(env)).encode(env));
-    *pending.0.lock() = Place::Delivered;
+    *pending.0.lock() = ReplyState::Delivered;
     is_there
 }
 
 /// The caller stops waiting. After true no answer comes; after false it is there or on its way at this moment.
 #[rustler::nif]
 fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
-    let mut place = pending.0.lock();
-    if let Place::Caller(_) = *place {
-        *place = Place::Kept(None);
+    let mut state = pending.0.lock();
+    if let ReplyState::Caller(_) = *state {
+        *state = ReplyState::Kept(None);
     }
-    matches!(*place, Place::Kept(_))
+    matches!(*state, ReplyState::Kept(_))
 }
 
 /// The calling process waits, perhaps again: an answer that was kept is sent now. `delivered` says that no other one comes.
@@ -143,19 +143,19 @@ fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
 fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
     let to = env.pid();
     let kept = {
-        let mut place = pending.0.lock();
-        match std::mem::replace(&mut *place, Place::Caller(to)) {
-            Place::Kept(Some(build)) => {
-                *place = Place::Sent(to);
+        let mut state = pending.0.lock();
+        match std::mem::replace(&mut *state, ReplyState::Caller(to)) {
+            ReplyState::Kept(Some(build)) => {
+                *state = ReplyState::Sent(to);
                 build
             }
-            Place::Kept(None) | Place::Caller(_) => return atoms::ok().encode(env),
-            Place::Sent(other) if other == to => {
-                *place = Place::Sent(to);
+            ReplyState::Kept(None) | ReplyState::Caller(_) => return atoms::ok().encode(env),
+            ReplyState::Sent(other) if other == to => {
+                *state = ReplyState::Sent(to);
                 return atoms::ok().encode(env);
             }
-            Place::Sent(_) | Place::Delivered => {
-                *place = Place::Delivered;
+            ReplyState::Sent(_) | ReplyState::Delivered => {
+                *state = ReplyState::Delivered;
                 return atoms::delivered().encode(env);
             }
         }

@@ -59,7 +59,7 @@ fn run<'a>(
         let sink = Arc::new(OwnerSink::new(owner.clone()));
         let events = sink.clone();
         let consumer = set_all(builder, options, |builder, name, value| builder.set(name, value))?
-            .on_event(move |event| events.tell(event))
+            .on_event(move |event| events.notify(event))
             .start()
             .await?;
         let running = consumer.clone();
@@ -79,7 +79,7 @@ async fn hand_over(owner: &Owner, batch: ReceivedBatch, context: HandlerContext)
     {
         let tries = context.tries();
         let task = ResourceArc::new(Task { waiting: Mutex::new(Some(send)), context });
-        owner.tell(|env, consumer| {
+        owner.notify(|env, consumer| {
             let batch = batch_term(env, consumer, &batch);
             (atoms::hstreamdb_handle(), consumer, task, batch, tries).encode(env)
         });

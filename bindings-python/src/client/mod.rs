@@ -1,14 +1,14 @@
 //! The client: connecting, closing, what it knows without asking. What it can do is below `client/`.
 
+mod call_arguments;
 mod calls;
-mod given;
 mod handles;
 mod records;
 mod shard_readers;
 
 use crate::{
-    arguments, caller::Caller, errors, events::EventsBase, gate, handle, listener::Callback, logs, own::Own,
-    providers, resources, run,
+    arguments, caller::Caller, errors, events::EventsBase, fork_guard::ForkGuard, gate, handle,
+    listener::Callback, logs, providers, resources, run,
 };
 use hstreamdb::{ClientBuilder, bindings::Value};
 use pyo3::{
@@ -18,12 +18,12 @@ use pyo3::{
 use std::time::Duration;
 
 /// How long leaving the `with` block waits for producers and consumers.
-const CLOSE_WAIT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What clients of both kinds are made of.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Client")]
 pub struct ClientBase {
-    core: Own<hstreamdb::Client>,
+    core: ForkGuard<hstreamdb::Client>,
     caller: Caller,
     /// What the core asks until the client is closed: `token_provider` and `name_resolver`.
     providers: Vec<Callback>,
@@ -88,7 +88,7 @@ fn connect_as<'py>(
     logs::start(py);
     let of_client = caller.clone();
     caller.call(py, async move { builder.connect().await }, move |py, core| {
-        let base = ClientBase { core: Own::new(core), caller: of_client.clone(), providers };
+        let base = ClientBase { core: ForkGuard::new(core), caller: of_client.clone(), providers };
         handle::make(py, base, &of_client, Client, SyncClient)
     })
 }
@@ -225,7 +225,7 @@ impl Client {
         slf: Bound<'py, Self>,
         _exception: &Bound<'py, PyTuple>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        slf.as_super().get().close_within(slf.py(), CLOSE_WAIT)
+        slf.as_super().get().close_within(slf.py(), CLOSE_TIMEOUT)
     }
 }
 
@@ -238,6 +238,6 @@ impl SyncClient {
 
     #[pyo3(signature = (*_exception))]
     fn __exit__<'py>(slf: Bound<'py, Self>, _exception: &Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
-        slf.as_super().get().close_within(slf.py(), CLOSE_WAIT)
+        slf.as_super().get().close_within(slf.py(), CLOSE_TIMEOUT)
     }
 }

@@ -1,7 +1,7 @@
 //! The columns of a table, and the record of a row.
 
 use super::object;
-use super::recipe::{Key, Recipe, undecodable};
+use super::record_mapping::{Key, RecordMapping, undecodable};
 use super::types::{self, Column};
 use crate::formula::unguarded;
 use csv::ByteRecord;
@@ -33,7 +33,7 @@ impl Columns {
         row: &ByteRecord,
         delimiter: u8,
         decoded: Option<&'static Encoding>,
-        recipe: &Recipe,
+        recipe: &RecordMapping,
     ) -> Result<Self, String> {
         let mut names = Vec::with_capacity(row.len());
         for (at, name) in cells(row, decoded).enumerate() {
@@ -47,18 +47,18 @@ impl Columns {
         if let Some(twice) = names.iter().find(|name| !seen.insert(name.as_str())) {
             return Err(format!("line {line} names two columns {twice:?}; rename one of them"));
         }
-        let place = |wanted: &String| {
+        let index_of = |wanted: &String| {
             let place = names.iter().position(|name| name == wanted);
             place.ok_or_else(|| {
                 format!("there is no column {wanted:?}; line {line} names {}", names.join(", "))
             })
         };
         let key = match &recipe.key {
-            Key::Field(wanted) => Some(place(wanted)?),
+            Key::Field(wanted) => Some(index_of(wanted)?),
             _ => None,
         };
         for (name, _) in &recipe.typing.named {
-            place(name).map_err(|reason| format!("--types: {reason}"))?;
+            index_of(name).map_err(|reason| format!("--types: {reason}"))?;
         }
         let columns = names.into_iter().map(|name| Column::new(name, &recipe.typing)).collect();
         Ok(Columns { line, columns, key, delimiter, decoded, observed_rows: 0 })
@@ -100,7 +100,7 @@ impl Columns {
         &mut self,
         line: u64,
         row: &ByteRecord,
-        recipe: &Recipe,
+        recipe: &RecordMapping,
         notes: &mut Vec<String>,
     ) -> Result<Record, String> {
         if row.len() != self.columns.len() {

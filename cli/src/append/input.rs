@@ -1,10 +1,10 @@
 //! Files and stdin as people have them, read in a thread of its own.
 
 use super::columns::Columns;
-use super::outbox::{Outbox, Piece};
-use super::recipe::{Format, Key, LONGEST, Recipe, Useless};
+use super::outbox::{Chunk, Outbox};
+use super::record_mapping::{Format, InvalidInput, Key, MAX_LINE_BYTES, RecordMapping};
 use super::sample::Sampled;
-use super::{foreign, json, lines, rows};
+use super::{binary_formats, json, lines, rows};
 use anyhow::{Context as _, Error, Result, bail};
 use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
@@ -18,9 +18,9 @@ use std::rc::Rc;
 use tokio::sync::mpsc;
 
 /// Bytes that are read at a time.
-const BLOCK: usize = 64 << 10;
+const READ_BYTES: usize = 64 << 10;
 /// Pieces that wait for the producer.
-const AHEAD: usize = 16;
+const MAX_QUEUED_CHUNKS: usize = 16;
 
 /// A file, or stdin.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Input {
 impl Input {
     /// # Errors
     /// If it cannot be read, or is a file that is not text.
-    pub fn find(path: &Path, recipe: &Recipe) -> Result<Input> {
+    pub fn find(path: &Path, recipe: &RecordMapping) -> Result<Input> {
         if path.as_os_str() == "-" {
             return Ok(Input { name: "stdin".to_owned(), path: None, size: size_of_stdin() });
         }
@@ -47,7 +47,7 @@ impl Input {
         let input = Input { name, path: Some(path.to_owned()), size: about.is_file().then_some(about.len()) };
         if about.is_file() {
             // Before anything is appended; a pipe can be read only once.
-            let mut start = BufReader::with_capacity(foreign::TELLING, input.open()?);
+            let mut start = BufReader::with_capacity(binary_formats::SIGNATURE_BYTES, input.open()?);
             let start = beginning(&mut start).with_context(|| format!("cannot read {}", input.name))?;
             input.check(&start, recipe).with_context(|| input.name.clone())?;
         }
@@ -55,9 +55,9 @@ impl Input {
     }
 
     /// With `--format lines` the bytes of any file are stored.
-    fn check(&self, start: &[u8], recipe: &Recipe) -> Result<(), Useless> {
-        match foreign::refusal(start, self.path.as_deref()) {
-            Some(reason) if recipe.format != Some(Format::Lines) => Err(Useless(reason)),
+    fn check(&self, start: &[u8], recipe: &RecordMapping) -> Result<(), InvalidInput> {
+        match binary_formats::refusal(start, self.path.as_deref()) {
+            Some(reason) if recipe.format != Some(Format::Lines) => Err(InvalidInput(reason)),
             _ => Ok(()),
         }
     }
@@ -67,7 +67,7 @@ impl Input {
         self.path.is_none() && io::stdin().is_terminal()
     }
 
-    pub fn format(&self, recipe: &Recipe) -> Format {
+    pub fn format(&self, recipe: &RecordMapping) -> Format {
         recipe.format_of(self.path.as_deref())
     }
 
@@ -78,7 +78,7 @@ impl Input {
         })
     }
 
-    fn parse(&self, recipe: &Recipe, outbox: &Rc<RefCell<Outbox>>) -> Result<()> {
+    fn parse(&self, recipe: &RecordMapping, outbox: &Rc<RefCell<Outbox>>) -> Result<()> {
         let format = self.format(recipe);
         let (input, profiled) = match format {
             Format::Csv if recipe.typing.needs_profiles() => self.open_profiled(recipe)?,
@@ -93,12 +93,12 @@ impl Input {
 
     /// Profiles the columns of a whole file or of the beginning of a pipe, and gives the input from its beginning. Errors in the table are
     /// left to the second pass, which stores the rows before them.
-    fn open_profiled(&self, recipe: &Recipe) -> Result<(Box<dyn Read + Send>, Option<Columns>)> {
+    fn open_profiled(&self, recipe: &RecordMapping) -> Result<(Box<dyn Read + Send>, Option<Columns>)> {
         let profile = |input: &mut dyn Read| {
             let mut columns = None;
             let decoded = self.decode(input, recipe);
             let end = decoded.and_then(|(text, decoded)| rows::profile(text, decoded, recipe, &mut columns));
-            (columns, end.is_err_and(|error| error.is::<Useless>()))
+            (columns, end.is_err_and(|error| error.is::<InvalidInput>()))
         };
         let file = match &self.path {
             _ if self.size.is_none() => None,
@@ -126,9 +126,9 @@ impl Input {
     fn decode<'a>(
         &self,
         input: impl Read + 'a,
-        recipe: &Recipe,
+        recipe: &RecordMapping,
     ) -> Result<(Box<dyn BufRead + 'a>, Option<&'static Encoding>)> {
-        let mut bytes = BufReader::with_capacity(BLOCK, input);
+        let mut bytes = BufReader::with_capacity(READ_BYTES, input);
         let mut start = beginning(&mut bytes)?;
         self.check(&start, recipe)?;
         let found = detect(&start);
@@ -148,8 +148,8 @@ impl Input {
                 let decoder = DecodeReaderBytesBuilder::new()
                     .encoding(decoded)
                     .bom_sniffing(false)
-                    .build_with_buffer(bytes, vec![0; BLOCK])?;
-                Box::new(BufReader::with_capacity(BLOCK, decoder))
+                    .build_with_buffer(bytes, vec![0; READ_BYTES])?;
+                Box::new(BufReader::with_capacity(READ_BYTES, decoder))
             }
         };
         Ok((text, decoded))
@@ -161,12 +161,12 @@ fn parse(
     mut text: impl BufRead,
     format: Format,
     decoded: Option<&'static Encoding>,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
     // The first line shows how lines end. A pipe may bring it in pieces.
     let mut first = Vec::new();
-    text.by_ref().take(LONGEST).read_until(b'\n', &mut first)?;
+    text.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut first)?;
     let end = LineEnd::detect(&first);
     let text = first.as_slice().chain(text);
     match format {
@@ -183,7 +183,7 @@ fn beginning(bytes: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
     // In UTF-16 the end of a line takes two bytes.
     let is_line = |start: &[u8]| start.ends_with(b"\n") && (start.len() >= DETECTABLE || !start.contains(&0));
-    while start.len() < foreign::TELLING && !is_line(&start) {
+    while start.len() < binary_formats::SIGNATURE_BYTES && !is_line(&start) {
         let Some(next) = bytes.fill_buf()?.first().copied() else { break };
         bytes.consume(1);
         start.push(next);
@@ -210,15 +210,15 @@ impl Read for Source {
 ///
 /// # Errors
 /// If the system has no thread left.
-pub(super) fn read(inputs: Vec<Input>, recipe: Recipe) -> Result<mpsc::Receiver<Piece>> {
-    let (pieces, receiver) = mpsc::channel(AHEAD);
+pub(super) fn read(inputs: Vec<Input>, recipe: RecordMapping) -> Result<mpsc::Receiver<Chunk>> {
+    let (pieces, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
     std::thread::Builder::new().name("input".to_owned()).spawn(move || {
         for input in inputs {
             let outbox = Outbox::new(&input.name, pieces.clone(), recipe.wanted.clone());
             let outbox = Rc::new(RefCell::new(outbox));
             let failure = input.parse(&recipe, &outbox).err();
             let failed = failure.is_some();
-            let is_useless = failure.as_ref().is_some_and(Error::is::<Useless>);
+            let is_useless = failure.as_ref().is_some_and(Error::is::<InvalidInput>);
             outbox.borrow_mut().finish(failure.map(|error| format!("{error:#}")), is_useless);
             if failed {
                 break;

@@ -2,7 +2,7 @@
 
 use super::object;
 use super::outbox::Outbox;
-use super::recipe::{Format, Key, LONGEST, Recipe, undecodable};
+use super::record_mapping::{Format, Key, MAX_LINE_BYTES, RecordMapping, undecodable};
 use anyhow::{Result, bail};
 use encoding_rs::Encoding;
 use hstreamdb::Record;
@@ -26,10 +26,10 @@ pub(super) fn parse(
     end: LineEnd,
     format: Format,
     decoded: Option<&'static Encoding>,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
-    let making = Making { format, decoded, recipe, outbox };
+    let making = RecordBuilder { format, decoded, recipe, outbox };
     let mut text = Text { input, again: io::Cursor::default(), end: end.byte(), line: 1 };
     // Whether values begin on lines of their own and end there; the first value tells.
     let mut by_line = None;
@@ -69,7 +69,7 @@ pub(super) fn parse(
 }
 
 fn too_long() -> String {
-    format!("is longer than {} MiB, more than a record can be", LONGEST >> 20)
+    format!("is longer than {} MiB, more than a record can be", MAX_LINE_BYTES >> 20)
 }
 
 /// Whether no further line can be a part of this text: it is JSON, or not the beginning of JSON.
@@ -78,14 +78,14 @@ fn is_complete(text: &[u8]) -> bool {
 }
 
 /// What becomes of values.
-struct Making<'a> {
+struct RecordBuilder<'a> {
     format: Format,
     decoded: Option<&'static Encoding>,
-    recipe: &'a Recipe,
+    recipe: &'a RecordMapping,
     outbox: &'a RefCell<Outbox>,
 }
 
-impl Making<'_> {
+impl RecordBuilder<'_> {
     fn push(&self, line: u64, record: impl FnOnce() -> Result<Record, String>) {
         if self.outbox.borrow().wants(line) {
             let record = record();
@@ -261,7 +261,7 @@ impl<R: BufRead> Text<R> {
             if next == self.end {
                 self.line += 1;
                 indent.clear();
-            } else if (indent.len() as u64) < LONGEST {
+            } else if (indent.len() as u64) < MAX_LINE_BYTES {
                 indent.push(next);
             }
             self.consume(1);
@@ -274,7 +274,7 @@ impl<R: BufRead> Text<R> {
         self.consume(1);
         loop {
             match self.next_bytes()?.first().copied() {
-                Some(blank) if blank.is_ascii_whitespace() && (value.len() as u64) < LONGEST => {
+                Some(blank) if blank.is_ascii_whitespace() && (value.len() as u64) < MAX_LINE_BYTES => {
                     self.line += u64::from(blank == self.end);
                     value.push(blank);
                     self.consume(1);
@@ -286,7 +286,7 @@ impl<R: BufRead> Text<R> {
 
     /// Adds the rest of the line with its end. `false` if that is too long to be kept; then it is passed over.
     fn read_line(&mut self, value: &mut Vec<u8>) -> io::Result<bool> {
-        let most = value.len() as u64 + LONGEST;
+        let most = value.len() as u64 + MAX_LINE_BYTES;
         loop {
             let end = self.end;
             let bytes = self.next_bytes()?;
@@ -322,7 +322,7 @@ impl<R: BufRead> Text<R> {
                 return Ok(is_complete(value));
             }
             seen = value.len();
-            if seen as u64 > LONGEST {
+            if seen as u64 > MAX_LINE_BYTES {
                 return Ok(false);
             }
             if !self.read_line(value)? || value.len() == seen {
@@ -355,7 +355,7 @@ impl<R: BufRead> Text<R> {
                     break;
                 }
             }
-            is_kept &= (value.len() + read) as u64 <= LONGEST;
+            is_kept &= (value.len() + read) as u64 <= MAX_LINE_BYTES;
             if is_kept {
                 value.extend_from_slice(bytes.get(..read).unwrap_or_default());
             }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Ranges that are kept; more only happens if most of a large input is refused.
-const MOST: usize = 10_000;
+const MAX_RANGES: usize = 10_000;
 
 /// A set of lines, counted from 1.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl LineNumbers {
             && first <= newest.1.saturating_add(1)
         {
             newest.1 = newest.1.max(last);
-        } else if self.ranges.len() < MOST {
+        } else if self.ranges.len() < MAX_RANGES {
             self.ranges.push((first, last));
         } else {
             self.is_cut = true;
@@ -143,10 +143,10 @@ mod tests {
     #[test]
     fn memory_is_bounded() {
         let mut lines = LineNumbers::default();
-        for line in 1..=2 * MOST as u64 + 2 {
+        for line in 1..=2 * MAX_RANGES as u64 + 2 {
             lines.add(line * 2);
         }
         assert!(lines.is_cut());
-        assert_eq!(lines.ranges.len(), MOST);
+        assert_eq!(lines.ranges.len(), MAX_RANGES);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::object;
 use super::outbox::Outbox;
-use super::recipe::{Format, Key, LONGEST, Recipe, undecodable};
+use super::record_mapping::{Format, Key, MAX_LINE_BYTES, RecordMapping, undecodable};
 use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -22,21 +22,22 @@ pub(super) fn parse(
     end: LineEnd,
     format: Format,
     decoded: Option<&'static Encoding>,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
     let mut line = Vec::new();
     for number in 1.. {
         line.clear();
-        let read = input.by_ref().take(LONGEST).read_until(end.byte(), &mut line)?;
+        let read = input.by_ref().take(MAX_LINE_BYTES).read_until(end.byte(), &mut line)?;
         if read == 0 {
             break;
         }
-        if !line.ends_with(&[end.byte()]) && read as u64 == LONGEST {
+        if !line.ends_with(&[end.byte()]) && read as u64 == MAX_LINE_BYTES {
             input.skip_until(end.byte())?;
             line = Vec::new();
             if outbox.borrow().wants(number) {
-                let reason = format!("is longer than {} MiB, more than a record can be", LONGEST >> 20);
+                let reason =
+                    format!("is longer than {} MiB, more than a record can be", MAX_LINE_BYTES >> 20);
                 outbox.borrow_mut().push(number, Err(reason));
             }
             continue;
@@ -88,7 +89,7 @@ fn record(
     payload: &[u8],
     format: Format,
     decoded: Option<&'static Encoding>,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
 ) -> Result<Record, String> {
     let text = std::str::from_utf8(payload);
     if let Some(reason) = text.ok().and_then(|text| undecodable(text, decoded)) {
@@ -111,13 +112,13 @@ fn record(
         return stored(text);
     }
     let value: Value =
-        serde_json::from_str(text).map_err(|error| format!("is no JSON: {}", place(&error)))?;
+        serde_json::from_str(text).map_err(|error| format!("is no JSON: {}", describe_json_error(&error)))?;
     let record = object::record(&value, text, recipe.raw, &recipe.key)?;
     Ok(if key.is_empty() { record } else { record.with_key(key) })
 }
 
 /// What is wrong with a line of JSON; its line number would be 1.
-fn place(error: &serde_json::Error) -> String {
+fn describe_json_error(error: &serde_json::Error) -> String {
     error.to_string().replace(" at line 1 column ", " at column ")
 }
 
@@ -133,8 +134,8 @@ struct Stored {
 }
 
 fn stored(text: &str) -> Result<Record, String> {
-    let stored: Stored =
-        serde_json::from_str(text).map_err(|error| format!("is no record: {}", place(&error)))?;
+    let stored: Stored = serde_json::from_str(text)
+        .map_err(|error| format!("is no record: {}", describe_json_error(&error)))?;
     let record = match (stored.value, stored.base64) {
         (Some(Value::String(text)), None) => Record::raw(text),
         (Some(value @ Value::Object(_)), None) => Record::hrecord(&object::hrecord(&value, text)?),

@@ -1,8 +1,8 @@
 //! `hstream append`.
 
+mod binary_formats;
 mod columns;
-mod foreign;
-mod heading;
+mod csv_header;
 mod input;
 mod json;
 mod line_numbers;
@@ -12,7 +12,7 @@ mod object;
 mod outbox;
 mod profile;
 mod quotes;
-mod recipe;
+mod record_mapping;
 mod rows;
 mod sample;
 mod tally;
@@ -30,8 +30,8 @@ use hstreamdb::{AppendOutcome, Client, Error, ErrorKind, ManyReceipt, Producer};
 use input::Input;
 use line_numbers::LineNumbers;
 use numeral::DecimalMark;
-use outbox::Piece;
-use recipe::{Format, Key, Recipe};
+use outbox::Chunk;
+use record_mapping::{Format, Key, RecordMapping};
 use serde_json::json;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -147,7 +147,7 @@ impl Append {
     }
 
     pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
-        let recipe = self.recipe()?;
+        let recipe = self.record_mapping()?;
         let stdin = [PathBuf::from("-")];
         let files = if self.files.is_empty() { &stdin[..] } else { &self.files };
         if self.lines.is_some() && files.len() > 1 {
@@ -166,7 +166,7 @@ impl Append {
         let mut producer = client
             .producer(&self.stream)
             .flow_control_bytes(IN_FLIGHT_BYTES)
-            .delivery_timeout(waiting::DELIVERY)
+            .delivery_timeout(waiting::DELIVERY_TIMEOUT)
             .set("compression", self.compression.as_str())?;
         if let Some((pause, tries)) = self.retry {
             producer = producer.retry_pauses(pause, pause).retry_max_attempts(tries);
@@ -187,7 +187,7 @@ impl Append {
         self.report(tally, interrupted, files.len() == 1 && !typed, show)
     }
 
-    fn recipe(&self) -> Result<Recipe> {
+    fn record_mapping(&self) -> Result<RecordMapping> {
         let key = match (&self.key, &self.key_from, &self.separator) {
             (_, Some(field), _) => Key::Field(field.clone()),
             (_, _, Some(separator)) => Key::Before(separator.clone()),
@@ -209,7 +209,7 @@ impl Append {
         if self.decimal.is_some() && !has_types {
             bail!("--decimal: all cells are text without --typed or --types");
         }
-        Ok(Recipe {
+        Ok(RecordMapping {
             format: self.format,
             key,
             raw: self.raw,
@@ -302,12 +302,12 @@ impl Append {
 /// Appends what comes until the input ends, the user interrupts, or nothing more can be stored. Gives whether the user did.
 async fn append(
     producer: &Producer,
-    mut pieces: mpsc::Receiver<Piece>,
+    mut pieces: mpsc::Receiver<Chunk>,
     progress: &Progress,
 ) -> (Tally, bool) {
     let mut interrupt = Interrupt::listen();
     let watching = waiting::watch(producer, progress, interrupt.clone());
-    let (handed_over, mut waiting) = mpsc::channel::<(Piece, Result<ManyReceipt, Error>)>(IN_FLIGHT);
+    let (handed_over, mut waiting) = mpsc::channel::<(Chunk, Result<ManyReceipt, Error>)>(IN_FLIGHT);
     let (give_up, mut given_up) = watch::channel(false);
     let hand_over = async move {
         loop {

@@ -1,6 +1,6 @@
 //! JSON objects as records.
 
-use super::recipe::Key;
+use super::record_mapping::Key;
 use hstreamdb::{HRecord, Record};
 use hstreamdb_proto::written::number;
 use serde_json::Value;

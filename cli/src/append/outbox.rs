@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 /// What one read of an input brought.
 #[derive(Debug, Default)]
-pub(super) struct Piece {
+pub(super) struct Chunk {
     /// Name of the input.
     pub input: Arc<str>,
     pub records: RecordBatch,
@@ -32,8 +32,8 @@ pub(super) struct Piece {
 /// input makes large batches.
 #[derive(Debug)]
 pub(super) struct Outbox {
-    pieces: mpsc::Sender<Piece>,
-    piece: Piece,
+    pieces: mpsc::Sender<Chunk>,
+    piece: Chunk,
     /// Lines to append; `None` for all.
     wanted: Option<LineNumbers>,
     /// Where the last record began.
@@ -41,8 +41,8 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub fn new(input: &str, pieces: mpsc::Sender<Piece>, wanted: Option<LineNumbers>) -> Self {
-        Outbox { pieces, piece: Piece { input: input.into(), ..Piece::default() }, wanted, last_line: 0 }
+    pub fn new(input: &str, pieces: mpsc::Sender<Chunk>, wanted: Option<LineNumbers>) -> Self {
+        Outbox { pieces, piece: Chunk { input: input.into(), ..Chunk::default() }, wanted, last_line: 0 }
     }
 
     pub fn wants(&self, line: u64) -> bool {
@@ -86,14 +86,14 @@ impl Outbox {
     /// # Errors
     /// If the producer takes no more.
     pub fn send(&mut self) -> io::Result<()> {
-        let Piece { lines, refused, notes, end, .. } = &self.piece;
+        let Chunk { lines, refused, notes, end, .. } = &self.piece;
         if lines.is_empty() && refused.is_empty() && notes.is_empty() && end.is_none() {
             return Ok(());
         }
-        let next = Piece {
+        let next = Chunk {
             input: self.piece.input.clone(),
             records: RecordBatch::with_capacity(self.piece.lines.len(), self.piece.records.payload_bytes()),
-            ..Piece::default()
+            ..Chunk::default()
         };
         let piece = std::mem::replace(&mut self.piece, next);
         self.pieces.blocking_send(piece).map_err(|_| io::Error::other("the producer takes no more"))

@@ -9,7 +9,7 @@ const MISSING: [&str; 8] = ["null", "\\N", "NA", "N/A", "#N/A", "NaN", "None", "
 /// Last words of column names for which `1.10` is not `1.1`.
 const CODE_NAMES: [&str; 7] = ["version", "release", "code", "id", "sku", "section", "chapter"];
 /// Characters of a cell that a message shows.
-const MAX_SHOWN: usize = 40;
+const MAX_EXAMPLE_CHARS: usize = 40;
 
 /// A cell for a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,8 +20,8 @@ pub(super) struct Example {
 
 impl Example {
     pub fn new(line: u64, cell: &str) -> Self {
-        let cut = cell.chars().nth(MAX_SHOWN).map(|_| '…');
-        Example { line, cell: cell.chars().take(MAX_SHOWN).chain(cut).collect() }
+        let cut = cell.chars().nth(MAX_EXAMPLE_CHARS).map(|_| '…');
+        Example { line, cell: cell.chars().take(MAX_EXAMPLE_CHARS).chain(cut).collect() }
     }
 }
 

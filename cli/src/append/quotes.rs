@@ -1,12 +1,12 @@
 //! The quotes of a table. A parser of CSV forgives a quote that is not closed and takes the rows behind it for a part of the cell.
 
-use super::recipe::LONGEST;
+use super::record_mapping::MAX_LINE_BYTES;
 use hstreamdb_proto::written::lines::LineEnd;
 use std::io::{self, Read};
 
 /// Where in a row a byte stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum ParseState {
     /// At the beginning of a cell.
     Start,
     /// In a cell without quotes, or behind the quotes of one.
@@ -28,7 +28,7 @@ pub(super) struct Rows<R> {
     /// A blank behind a delimiter belongs to it.
     is_spaced: bool,
     end: LineEnd,
-    place: Place,
+    state: ParseState,
     /// Of the next byte.
     line: u64,
     /// In which the row begins that is being read.
@@ -41,8 +41,8 @@ pub(super) struct Rows<R> {
 impl<R: Read> Rows<R> {
     /// The first line has this number.
     pub fn new(input: R, delimiter: u8, end: LineEnd, line: u64) -> Self {
-        let place = Place::Start;
-        Rows { input, delimiter, is_spaced: false, end, place, line, row: line, length: 0, failure: None }
+        let state = ParseState::Start;
+        Rows { input, delimiter, is_spaced: false, end, state, line, row: line, length: 0, failure: None }
     }
 
     /// Leaves out the blanks between a delimiter and its cell if `is_spaced`.
@@ -52,26 +52,28 @@ impl<R: Read> Rows<R> {
 
     /// Reads on in a row. `Ok(true)` if it ends with this byte.
     fn follow(&mut self, byte: &mut u8) -> Result<bool, u64> {
-        if self.end == LineEnd::Cr && *byte == b'\r' && !matches!(self.place, Place::Quoted { .. }) {
+        if self.end == LineEnd::Cr && *byte == b'\r' && !matches!(self.state, ParseState::Quoted { .. }) {
             *byte = b'\n';
         }
         let is_line_end = *byte == b'\n';
         self.line += u64::from(is_line_end);
-        self.place = match (self.place, *byte) {
-            (Place::Quoted { opened }, b'"') => Place::Closed { opened },
-            (Place::Closed { opened }, b'"') => Place::Quoted { opened },
-            (quoted @ Place::Quoted { .. }, _) => quoted,
-            (_, b'\n') => Place::Start,
-            (_, byte) if byte == self.delimiter => Place::Start,
-            (Place::Start, b'"') => Place::Quoted { opened: self.line },
-            (Place::Closed { opened } | Place::Behind { opened }, b' ' | b'\r') => Place::Behind { opened },
+        self.state = match (self.state, *byte) {
+            (ParseState::Quoted { opened }, b'"') => ParseState::Closed { opened },
+            (ParseState::Closed { opened }, b'"') => ParseState::Quoted { opened },
+            (quoted @ ParseState::Quoted { .. }, _) => quoted,
+            (_, b'\n') => ParseState::Start,
+            (_, byte) if byte == self.delimiter => ParseState::Start,
+            (ParseState::Start, b'"') => ParseState::Quoted { opened: self.line },
+            (ParseState::Closed { opened } | ParseState::Behind { opened }, b' ' | b'\r') => {
+                ParseState::Behind { opened }
+            }
             // Text behind a cell of several lines: its second quote opens another cell.
-            (Place::Closed { opened } | Place::Behind { opened }, _) if opened < self.line => {
+            (ParseState::Closed { opened } | ParseState::Behind { opened }, _) if opened < self.line => {
                 return Err(opened);
             }
-            _ => Place::Plain,
+            _ => ParseState::Plain,
         };
-        Ok(is_line_end && self.place == Place::Start)
+        Ok(is_line_end && self.state == ParseState::Start)
     }
 }
 
@@ -82,17 +84,17 @@ impl<R: Read> Rows<R> {
         for at in 0..read {
             let Some(mut byte) = buffer.get(at).copied() else { break };
             self.length += 1;
-            if self.is_spaced && byte == b' ' && self.place == Place::Start && self.length > 1 {
+            if self.is_spaced && byte == b' ' && self.state == ParseState::Start && self.length > 1 {
                 continue;
             }
             let followed = self.follow(&mut byte);
-            if let Some(place) = buffer.get_mut(left) {
-                *place = byte;
+            if let Some(target) = buffer.get_mut(left) {
+                *target = byte;
             }
             left += 1;
             match followed {
                 Ok(true) => (whole_rows, self.length, self.row) = (left, 0, self.line),
-                Ok(false) if self.length <= LONGEST => {}
+                Ok(false) if self.length <= MAX_LINE_BYTES => {}
                 Ok(false) => {
                     let reason = "a row is longer than 8 MiB; maybe a quote is not closed";
                     self.failure = Some(format!("line {}: {reason}", self.row));
@@ -115,7 +117,7 @@ impl<R: Read> Read for Rows<R> {
         loop {
             let read = self.input.read(buffer)?;
             if read == 0 {
-                if let Place::Quoted { opened } = self.place {
+                if let ParseState::Quoted { opened } = self.state {
                     return Err(io::Error::other(not_closed(opened)));
                 }
                 // The last row, too, ends with LF.

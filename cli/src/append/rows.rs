@@ -1,10 +1,10 @@
 //! Inputs with a table: CSV, or what spreadsheets call so.
 
 use super::columns::Columns;
-use super::heading;
+use super::csv_header;
 use super::outbox::Outbox;
 use super::quotes::Rows;
-use super::recipe::{LONGEST, Recipe, Useless};
+use super::record_mapping::{InvalidInput, MAX_LINE_BYTES, RecordMapping};
 use anyhow::Result;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use encoding_rs::Encoding;
@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::io::{BufRead, Cursor, Read as _};
 
 /// Bytes behind the first line that may show where the names of the columns are.
-const LOOKED_AT: usize = 64 << 10;
+const MAX_INSPECTED_BYTES: usize = 64 << 10;
 
 /// Rows that show whether an input without types has numbers.
 const MAX_HINT_ROWS: u64 = 1000;
@@ -25,13 +25,15 @@ const MAX_HINT_ROWS: u64 = 1000;
 pub(super) fn profile(
     input: impl BufRead,
     decoded: Option<&'static Encoding>,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
     columns: &mut Option<Columns>,
 ) -> Result<()> {
     each_row(input, recipe, |line, row, delimiter| {
         match columns {
             Some(columns) => columns.observe(line, row),
-            None => *columns = Some(Columns::new(line, row, delimiter, decoded, recipe).map_err(Useless)?),
+            None => {
+                *columns = Some(Columns::new(line, row, delimiter, decoded, recipe).map_err(InvalidInput)?)
+            }
         }
         Ok(())
     })
@@ -45,7 +47,7 @@ pub(super) fn profile(
 pub(super) fn parse(
     input: impl BufRead,
     decoded: Option<&'static Encoding>,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
     mut profiled: Option<Columns>,
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
@@ -54,8 +56,8 @@ pub(super) fn parse(
         let mut outbox = outbox.borrow_mut();
         let Some(columns) = &mut columns else {
             let named = || Columns::new(line, row, delimiter, decoded, recipe);
-            let found = columns.insert(profiled.take().map_or_else(named, Ok).map_err(Useless)?);
-            outbox.notes().extend(found.decide_types().map_err(Useless)?);
+            let found = columns.insert(profiled.take().map_or_else(named, Ok).map_err(InvalidInput)?);
+            outbox.notes().extend(found.decide_types().map_err(InvalidInput)?);
             return Ok(());
         };
         if recipe.suggests_types && columns.observed_rows() < MAX_HINT_ROWS {
@@ -75,12 +77,12 @@ pub(super) fn parse(
 /// Calls `visit` with the line, the cells and the delimiter of each row that has a value, beginning with the names.
 fn each_row(
     mut input: impl BufRead,
-    recipe: &Recipe,
+    recipe: &RecordMapping,
     mut visit: impl FnMut(u64, &ByteRecord, u8) -> Result<()>,
 ) -> Result<()> {
     // Of a pipe or a decoder one read may bring less than a line.
     let mut first = Vec::new();
-    input.by_ref().take(LONGEST).read_until(b'\n', &mut first)?;
+    input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut first)?;
     let end = line_end(&first);
     // Some spreadsheets want it said in a line of its own.
     let said = first.strip_prefix(b"sep=").and_then(|said| said.first().copied());
@@ -91,23 +93,23 @@ fn each_row(
         input.skip_until(end.byte())?;
     }
     let mut names = Vec::new();
-    while input.by_ref().take(LONGEST).read_until(end.byte(), &mut names)? > 0
+    while input.by_ref().take(MAX_LINE_BYTES).read_until(end.byte(), &mut names)? > 0
         && names.trim_ascii().is_empty()
     {
         names.clear();
         line += 1;
     }
     if let Some(header) = recipe.header.filter(|_| names.is_empty()) {
-        return Err(Useless(format!("--header {header}: nothing is in that line or behind it")).into());
+        return Err(InvalidInput(format!("--header {header}: nothing is in that line or behind it")).into());
     }
     let behind = input.fill_buf()?;
-    let mut start = [&names, behind.get(..LOOKED_AT).unwrap_or(behind)].concat();
+    let mut start = [&names, behind.get(..MAX_INSPECTED_BYTES).unwrap_or(behind)].concat();
     if end == LineEnd::Cr {
         start.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
     }
-    let delimiter = recipe.delimiter.or(said).or_else(|| heading::delimiter(&start));
+    let delimiter = recipe.delimiter.or(said).or_else(|| csv_header::delimiter(&start));
     if recipe.header.is_none() {
-        heading::check(&start, line, delimiter).map_err(Useless)?;
+        csv_header::check(&start, line, delimiter).map_err(InvalidInput)?;
     }
     let delimiter = delimiter.unwrap_or(b',');
     let input = names.as_slice().chain(input);
@@ -117,13 +119,13 @@ fn each_row(
         .flexible(true)
         .delimiter(delimiter)
         .terminator(Terminator::Any(b'\n'))
-        .from_reader(Rows::new(input, delimiter, end, line).spaced(heading::is_spaced(&start, delimiter)));
+        .from_reader(Rows::new(input, delimiter, end, line).spaced(csv_header::is_spaced(&start, delimiter)));
     let before = line - 1;
     let mut row = ByteRecord::new();
     while reader.read_byte_record(&mut row)? {
         // Spreadsheets write rows without a value, too.
-        if !heading::is_empty(&row) {
-            visit(heading::line_of(&row, reader.position()) + before, &row, delimiter)?;
+        if !csv_header::is_empty(&row) {
+            visit(csv_header::line_of(&row, reader.position()) + before, &row, delimiter)?;
         }
     }
     Ok(())
@@ -147,8 +149,8 @@ fn line_end(start: &[u8]) -> LineEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::append::outbox::Piece;
-    use crate::append::recipe::Key;
+    use crate::append::outbox::Chunk;
+    use crate::append::record_mapping::Key;
     use crate::append::types::Typing;
     use crate::formula::guarded;
     use csv::{QuoteStyle, WriterBuilder};
@@ -159,8 +161,8 @@ mod tests {
     use tokio::sync::mpsc;
 
     /// What the rows of a table become.
-    fn parsed(table: &[u8], delimiter: u8) -> Piece {
-        let recipe = Recipe {
+    fn parsed(table: &[u8], delimiter: u8) -> Chunk {
+        let recipe = RecordMapping {
             format: None,
             key: Key::Field("c0".to_owned()),
             raw: true,
@@ -232,7 +234,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_records_or_an_error(table in vec(select(&b"ab7 ,;\"\n\r\xff"[..]), 0..60)) {
-            let recipe = Recipe {
+            let recipe = RecordMapping {
                 format: None,
                 key: Key::Same(String::new()),
                 raw: false,

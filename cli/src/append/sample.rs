@@ -9,7 +9,7 @@ const MAX_BYTES: usize = 16 << 20;
 /// Longest time for which a row of a slow pipe is held back.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Bytes that are read at a time.
-const BLOCK: usize = 64 << 10;
+const READ_BYTES: usize = 64 << 10;
 
 /// An input that a thread reads, because a read of a pipe has no timeout. As a [`Read`] it gives the sample and then the rest.
 pub(super) struct Sampled {
@@ -26,7 +26,7 @@ impl Sampled {
     pub fn start(mut input: impl Read + Send + 'static) -> io::Result<Self> {
         let (sender, blocks) = sync_channel(4);
         std::thread::Builder::new().name("pipe".to_owned()).spawn(move || {
-            let mut buffer = vec![0; BLOCK];
+            let mut buffer = vec![0; READ_BYTES];
             loop {
                 let block = match input.read(&mut buffer) {
                     Ok(0) => return,
@@ -103,7 +103,7 @@ mod tests {
         while input.grow() {}
         let mut sample = Vec::new();
         assert_eq!(input.sample().read_to_end(&mut sample).unwrap_err().kind(), ErrorKind::WouldBlock);
-        assert!((MAX_BYTES..MAX_BYTES + BLOCK).contains(&sample.len()));
+        assert!((MAX_BYTES..MAX_BYTES + READ_BYTES).contains(&sample.len()));
         assert_eq!(io::copy(&mut input, &mut io::sink()).unwrap(), size);
     }
 }

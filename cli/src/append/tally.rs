@@ -1,7 +1,7 @@
 //! What became of the lines of an input.
 
 use super::line_numbers::LineNumbers;
-use super::outbox::Piece;
+use super::outbox::Chunk;
 use crate::progress::Progress;
 use hstreamdb::{AppendOutcome, Error, ErrorKind};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub(super) struct Tally {
 
 impl Tally {
     /// The records of a piece are resolved. Gives whether those of the next one have a chance.
-    pub fn settle(&mut self, piece: &Piece, outcome: &AppendOutcome, progress: &Progress) -> bool {
+    pub fn settle(&mut self, piece: &Chunk, outcome: &AppendOutcome, progress: &Progress) -> bool {
         self.stored += outcome.ids.iter().flatten().count() as u64;
         self.keyed += piece.keyed;
         self.is_input_wrong |= !piece.refused.is_empty() || piece.end.is_some();
@@ -42,7 +42,7 @@ impl Tally {
             self.unclear_lines.cut();
         }
         for note in &piece.notes {
-            progress.tell(&format!("{}: {note}", piece.input));
+            progress.print_line(&format!("{}: {note}", piece.input));
         }
         let mut reasons: BTreeMap<(bool, String), LineNumbers> = BTreeMap::new();
         let mut hopeful = true;
@@ -65,7 +65,7 @@ impl Tally {
                 // It ends the run, and everything on its way fails with it: the reason is told once, the lines at the end.
                 hopeful = false;
                 if self.failure.is_none() {
-                    progress.tell(&error.to_string());
+                    progress.print_line(&error.to_string());
                     self.failure = Some(error.to_string());
                 }
             }
@@ -73,15 +73,15 @@ impl Tally {
         for ((unclear, reason), mut lines) in reasons {
             lines.sort();
             let became = if unclear { "may be stored or not" } else { "not stored" };
-            progress.tell(&format!("{}: line {lines}: {became}: {reason}", piece.input));
+            progress.print_line(&format!("{}: line {lines}: {became}: {reason}", piece.input));
         }
         for (line, reason) in &piece.refused {
             self.miss(*line);
-            progress.tell(&format!("{}: line {line}: not stored: it {reason}", piece.input));
+            progress.print_line(&format!("{}: line {line}: not stored: it {reason}", piece.input));
         }
         self.last_line = piece.lines.last().copied().unwrap_or(0).max(self.last_line);
         if let Some(reason) = &piece.end {
-            progress.tell(&format!("{}: not read to its end: {reason}", piece.input));
+            progress.print_line(&format!("{}: not read to its end: {reason}", piece.input));
             self.failure.get_or_insert_with(|| reason.clone());
             self.failed_input.get_or_insert_with(|| piece.input.clone());
         }
@@ -111,7 +111,7 @@ mod tests {
         let refused = Error::new(ErrorKind::InvalidArgument, "append");
         let progress = Progress::new(None, false);
         let mut tally = Tally::default();
-        let piece = |lines: std::ops::Range<u64>| Piece { lines: lines.collect(), ..Piece::default() };
+        let piece = |lines: std::ops::Range<u64>| Chunk { lines: lines.collect(), ..Chunk::default() };
         let outcome = |stored: usize, errors| AppendOutcome {
             ids: (0..6).map(|at| (at < stored).then(Default::default)).collect(),
             errors,

@@ -193,7 +193,7 @@ impl Column {
             Some(Type::Boolean) => match (boolean(trimmed), trimmed) {
                 (Some(value), _) => Ok(value.into()),
                 (None, "0" | "1") if !self.is_inferred => Ok((trimmed == "1").into()),
-                _ => Err(self.misfit("is neither true nor false")),
+                _ => Err(self.conversion_error("is neither true nor false")),
             },
             Some(Type::Number) => self.number(line, trimmed, notes),
         };
@@ -205,10 +205,10 @@ impl Column {
     fn number(&mut self, line: u64, cell: &str, notes: &mut Vec<String>) -> Result<Value, String> {
         match Reading::of(cell, self.mark) {
             Reading::Number(numeral, mark) if self.is_inferred && self.profile.is_code(&numeral, mark) => {
-                Err(self.misfit("looks like a code"))
+                Err(self.conversion_error("looks like a code"))
             }
             Reading::Number(numeral, mark) => {
-                let number = numeral.value().ok_or_else(|| self.misfit("a double cannot hold"))?;
+                let number = numeral.value().ok_or_else(|| self.conversion_error("a double cannot hold"))?;
                 self.mark = self.mark.or(mark);
                 Ok(number.into())
             }
@@ -218,9 +218,9 @@ impl Column {
             Reading::Ambiguous => Err(self.ambiguity()),
             Reading::Text => Err(match (Reading::of(cell, None), self.mark) {
                 (Reading::Number(..), Some(mark)) => {
-                    self.misfit(&format!("is not a number with a decimal {}", mark.name()))
+                    self.conversion_error(&format!("is not a number with a decimal {}", mark.name()))
                 }
-                _ => self.misfit("is not a number"),
+                _ => self.conversion_error("is not a number"),
             }),
         }
     }
@@ -241,7 +241,7 @@ impl Column {
         self.mark.is_some()
     }
 
-    fn misfit(&self, reason: &str) -> String {
+    fn conversion_error(&self, reason: &str) -> String {
         let cause = if self.is_inferred { ", unlike the cells before it" } else { "" };
         format!("{reason}{cause}; {} stores the column as text", self.option("text"))
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Records that are handed over at a time.
-const AT_ONCE: usize = 100;
+const RECORDS_PER_APPEND: usize = 100;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct Load {
@@ -48,8 +48,9 @@ impl Load {
 
     /// The next records, with keys in turn.
     pub fn batch(&self, record: &mut Record, first: u64) -> RecordBatch {
-        let mut batch = RecordBatch::with_capacity(AT_ONCE, AT_ONCE * record.payload.len());
-        for number in first..first + AT_ONCE as u64 {
+        let mut batch =
+            RecordBatch::with_capacity(RECORDS_PER_APPEND, RECORDS_PER_APPEND * record.payload.len());
+        for number in first..first + RECORDS_PER_APPEND as u64 {
             record.key = self.key(number);
             batch.push_record(record);
         }

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Longest latency that is told apart, in microseconds.
-const LONGEST: u64 = 600_000_000;
+const MAX_LATENCY_MICROS: u64 = 600_000_000;
 
 /// Records that were stored or received.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct Counts {
 
 impl Counts {
     fn new() -> Result<Self, hdrhistogram::CreationError> {
-        let latencies = Histogram::new_with_bounds(1, LONGEST, 3)?;
+        let latencies = Histogram::new_with_bounds(1, MAX_LATENCY_MICROS, 3)?;
         Ok(Counts { records: 0, bytes: 0, failed: 0, latencies, since: Instant::now() })
     }
 }
@@ -44,7 +44,7 @@ impl Meter {
 
     /// So many records, which took as long.
     pub fn add(&self, records: u64, bytes: u64, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).clamp(1, LONGEST);
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).clamp(1, MAX_LATENCY_MICROS);
         self.with(|counts| {
             counts.records += records;
             counts.bytes += bytes;

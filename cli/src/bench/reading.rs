@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long acknowledgements may take at the end.
-const STOP_WITHIN: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct Reading {
@@ -74,7 +74,7 @@ impl Reading {
         let interval = Duration::from_secs(self.report_interval);
         meter.watch(Duration::from_secs(self.warmup), seconds(self.bench_time), interval, read).await;
         let measured = meter.result();
-        consumer.stop(STOP_WITHIN).await?;
+        consumer.stop(STOP_TIMEOUT).await?;
         Ok(measured)
     }
 

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 /// How long what is on its way may take at the end.
-const CLOSE_WITHIN: Duration = Duration::from_secs(15);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(crate) struct Writing {
@@ -91,7 +91,7 @@ impl Writing {
         let result = meter.result();
         tasks.shutdown().await;
         for producer in producers {
-            producer.close(CLOSE_WITHIN).await?;
+            producer.close(CLOSE_TIMEOUT).await?;
         }
         Ok(result)
     }

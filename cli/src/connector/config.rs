@@ -11,10 +11,10 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 /// A configuration is no data: what is larger was named by mistake.
-const MOST: u64 = 16 << 20;
+const MAX_CONFIG_BYTES: u64 = 16 << 20;
 
 /// Settings of the server for sources, with the options that give them.
-const OF_SOURCES: [(&str, &str); 9] = [
+const SOURCE_SETTINGS: [(&str, &str); 9] = [
     ("streams", "--streams users,orders"),
     ("prefix", "--prefix shop_"),
     ("interval", "--interval 60s"),
@@ -26,7 +26,7 @@ const OF_SOURCES: [(&str, &str); 9] = [
     ("error_stream", "--set error_stream=failures"),
 ];
 /// The same for sinks. A configuration without options for them may name the `stream` itself, as published servers take it.
-const OF_SINKS: [(&str, &str); 7] = [
+const SINK_SETTINGS: [(&str, &str); 7] = [
     ("streams", "--streams users,orders"),
     ("from", "--set from=latest"),
     ("schema", "--set schema=single_column"),
@@ -68,14 +68,16 @@ impl Configuration {
 /// The text of a file that an editor or a spreadsheet saved in any encoding that says its name.
 fn text_in(path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
-    let read = |from: &mut dyn std::io::Read, bytes: &mut Vec<u8>| from.take(MOST + 1).read_to_end(bytes);
+    let read = |from: &mut dyn std::io::Read, bytes: &mut Vec<u8>| {
+        from.take(MAX_CONFIG_BYTES + 1).read_to_end(bytes)
+    };
     let size = match path.to_str() {
         Some("-") => read(&mut std::io::stdin().lock(), &mut bytes),
         _ => std::fs::File::open(path).and_then(|mut file| read(&mut file, &mut bytes)),
     };
     let size = size.with_context(|| format!("cannot read {}", path.display()))?;
-    if size as u64 > MOST {
-        bail!("{} is larger than {} MiB; a configuration is not", path.display(), MOST >> 20);
+    if size as u64 > MAX_CONFIG_BYTES {
+        bail!("{} is larger than {} MiB; a configuration is not", path.display(), MAX_CONFIG_BYTES >> 20);
     }
     let text = encoding::decode(&bytes).map_err(|reason| anyhow!("{}: {reason}", path.display()))?;
     Ok(text.into_owned())
@@ -113,7 +115,7 @@ impl Settings {
     pub(crate) fn around(&self, kind: &ConnectorKind, config: Option<String>) -> Result<String> {
         let given = self.given();
         let config = config.unwrap_or_else(|| "{}".to_owned());
-        let mut members = members(&config)?;
+        let mut members = fields(&config)?;
         if given.is_empty() && is_whole(&members) {
             return Ok(config);
         }
@@ -144,12 +146,12 @@ impl Settings {
     /// # Errors
     /// If the configuration is no JSON object.
     pub(crate) fn misplaced(&self, kind: &ConnectorKind, config: &str) -> Result<Vec<Misplaced>> {
-        let members = members(config)?;
+        let members = fields(config)?;
         if is_whole(&members) {
             return Ok(Vec::new());
         }
         let given = self.given();
-        let known = if *kind == ConnectorKind::Sink { &OF_SINKS[..] } else { &OF_SOURCES };
+        let known = if *kind == ConnectorKind::Sink { &SINK_SETTINGS[..] } else { &SOURCE_SETTINGS };
         let misplaced =
             known.iter().filter(|(name, _)| members.contains_key(*name) && !given.contains_key(*name));
         Ok(misplaced.map(|(name, option)| Misplaced { name, option }).collect())
@@ -169,14 +171,14 @@ impl Settings {
     }
 }
 
-type Members = BTreeMap<String, Box<RawValue>>;
+type Fields = BTreeMap<String, Box<RawValue>>;
 
-fn members(config: &str) -> Result<Members> {
+fn fields(config: &str) -> Result<Fields> {
     serde_json::from_str(config).context("a configuration is a JSON object")
 }
 
 /// Whether it has settings around the program's configuration.
-fn is_whole(members: &Members) -> bool {
+fn is_whole(members: &Fields) -> bool {
     members.get("config").is_some_and(|inner| inner.get().trim_start().starts_with('{'))
 }
 
@@ -189,7 +191,7 @@ pub(crate) struct Misplaced {
 
 /// # Errors
 /// If the program does not describe one of these members: then the setting was meant, and the program would ignore it.
-pub(crate) fn check_members(misplaced: &[Misplaced], spec: &str) -> Result<()> {
+pub(crate) fn check_fields(misplaced: &[Misplaced], spec: &str) -> Result<()> {
     let spec: Value = serde_json::from_str(spec).unwrap_or_default();
     let alternatives =
         ["oneOf", "anyOf", "allOf"].iter().filter_map(|key| spec.get(key)?.as_array()).flatten();
@@ -256,10 +258,10 @@ mod tests {
         let config = r#"{"count":5,"interval":"60s","schema":"public"}"#;
         let found = misplaced(&none, &SOURCE, config);
         let spec = |members: &str| format!(r#"{{"properties":{{{members}}}}}"#);
-        let error = check_members(&found, &spec(r#""count":{}"#)).unwrap_err().to_string();
+        let error = check_fields(&found, &spec(r#""count":{}"#)).unwrap_err().to_string();
         assert!(error.contains("--interval 60s") && error.contains(r#"{"config": {"interval""#), "{error}");
-        check_members(&found, &spec(r#""interval":{}"#)).unwrap();
-        check_members(&found, &format!(r#"{{"oneOf":[{}]}}"#, spec(r#""interval":{}"#))).unwrap();
+        check_fields(&found, &spec(r#""interval":{}"#)).unwrap();
+        check_fields(&found, &format!(r#"{{"oneOf":[{}]}}"#, spec(r#""interval":{}"#))).unwrap();
         assert_eq!(misplaced(&none, &ConnectorKind::Sink, config).first().unwrap().name, "schema");
         assert_eq!(misplaced(&settings(&[], Some("5s"), &[]), &SOURCE, config), []);
         assert_eq!(misplaced(&none, &SOURCE, r#"{"config":{},"interval":"60s"}"#), []);

@@ -8,9 +8,9 @@ use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
 
 /// Lines that are asked for at a time.
-const PAGE: u32 = 1000;
+const PAGE_LINES: u32 = 1000;
 /// Pause before the next look at the end of the log.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(crate) struct Lines {
@@ -31,13 +31,13 @@ impl Lines {
         let mut first = String::new();
         let mut left = self.count.unwrap_or(u32::MAX);
         while left > 0 {
-            let text = client.connector_logs(name, begin, left.min(PAGE)).await?;
+            let text = client.connector_logs(name, begin, left.min(PAGE_LINES)).await?;
             let lines = u32::try_from(text.lines().count()).unwrap_or(u32::MAX);
             if lines == 0 {
                 if !self.follow {
                     break;
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 // A connector that has moved to another node has a new log there.
                 let now = client.connector_logs(name, 1, 1).await?;
                 if is_another(&first, &now) {

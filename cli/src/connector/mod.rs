@@ -6,7 +6,7 @@ mod progress;
 mod spec;
 
 use crate::show::Show;
-use crate::stdout::say;
+use crate::stdout::print_line;
 use crate::table::table;
 use crate::text::plain;
 use anyhow::{Context as _, Result, anyhow};
@@ -36,29 +36,29 @@ pub(crate) enum Connector {
     /// All connectors
     List,
     /// One connector: state, reason of a failure, progress, configuration
-    Describe(One),
+    Describe(ConnectorName),
     /// What a connector and its program have said
     Logs {
         #[command(flatten)]
-        connector: One,
+        connector: ConnectorName,
         #[command(flatten)]
         lines: logs::Lines,
     },
     /// Stop a connector; it keeps its place
-    Pause(One),
+    Pause(ConnectorName),
     /// Start a connector again where it stopped
-    Resume(One),
+    Resume(ConnectorName),
     /// Change its configuration and settings: what is given replaces what has the same name, and null takes it away
     AlterConfig {
         #[command(flatten)]
-        connector: One,
+        connector: ConnectorName,
         #[command(flatten)]
         configuration: Configuration,
         #[command(flatten)]
         settings: Settings,
     },
     /// Stop and delete a connector; records that it has stored stay
-    Delete(One),
+    Delete(ConnectorName),
 }
 
 /// Which way records go.
@@ -80,7 +80,7 @@ impl From<Kind> for ConnectorKind {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct One {
+pub(crate) struct ConnectorName {
     /// Its name
     name: String,
 }
@@ -126,7 +126,7 @@ impl Connector {
             Connector::Spec { kind, target, table } => {
                 let text = client.connector_spec((*kind).into(), target).await?;
                 let text = if *table && !show.json { spec::as_table(&text)? } else { spec::indented(&text) };
-                say(text)?;
+                print_line(text)?;
                 return Ok(ExitCode::SUCCESS);
             }
             Connector::Create(create) => return create.run(client, show).await,
@@ -134,7 +134,7 @@ impl Connector {
                 let connectors = client.list_connectors().await?;
                 return show.either(Value::from(connectors.clone()), || list(connectors));
             }
-            Connector::Describe(One { name }) => {
+            Connector::Describe(ConnectorName { name }) => {
                 let connector = client.get_connector(name).await?;
                 return show.either(Value::from(connector.clone()), || describe(&connector));
             }
@@ -142,12 +142,12 @@ impl Connector {
                 lines.print(client, &connector.name).await?;
                 return Ok(ExitCode::SUCCESS);
             }
-            Connector::Pause(One { name }) => client.pause_connector(name).await?,
-            Connector::Resume(One { name }) => client.resume_connector(name).await?,
-            Connector::AlterConfig { connector: One { name }, configuration, settings } => {
+            Connector::Pause(ConnectorName { name }) => client.pause_connector(name).await?,
+            Connector::Resume(ConnectorName { name }) => client.resume_connector(name).await?,
+            Connector::AlterConfig { connector: ConnectorName { name }, configuration, settings } => {
                 let config = configuration.read()?;
                 let ConnectorInfo { kind, target, .. } = client.get_connector(name).await?;
-                check_members(client, &kind, &target, settings, config.as_deref()).await?;
+                check_fields(client, &kind, &target, settings, config.as_deref()).await?;
                 let config = match settings.are_none() {
                     true => {
                         config.context("give --config, --config-path, or a setting such as --interval")?
@@ -156,7 +156,7 @@ impl Connector {
                 };
                 client.alter_connector_config(name, &config).await.map_err(refusal)?;
             }
-            Connector::Delete(One { name }) => client.delete_connector(name).await?,
+            Connector::Delete(ConnectorName { name }) => client.delete_connector(name).await?,
         }
         show.either(Value::Null, || "Done.".to_owned())
     }
@@ -166,7 +166,7 @@ impl Create {
     async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         let (kind, target) = self.target.split();
         let config = self.configuration.read()?;
-        progress::tell(&format!("{}: {target} checks its configuration", self.name));
+        progress::print_line(&format!("{}: {target} checks its configuration", self.name));
         let created = self.create(client, kind, target, config).await;
         progress::clear();
         let connector = created?;
@@ -184,7 +184,7 @@ impl Create {
         config: Option<String>,
     ) -> Result<ConnectorInfo> {
         let Create { name, settings, .. } = self;
-        check_members(client, &kind, target, settings, config.as_deref()).await?;
+        check_fields(client, &kind, target, settings, config.as_deref()).await?;
         let config = settings.around(&kind, config)?;
         client.create_connector(name, kind, target, &config).await.map_err(|error| {
             let advice = match error.kind() {
@@ -201,7 +201,7 @@ impl Create {
 }
 
 /// Refuses settings of the server among the members that its program gets. The program is asked only if there may be some.
-async fn check_members(
+async fn check_fields(
     client: &Client,
     kind: &ConnectorKind,
     target: &str,
@@ -212,7 +212,7 @@ async fn check_members(
     if misplaced.is_empty() {
         return Ok(());
     }
-    config::check_members(&misplaced, &client.connector_spec(kind.clone(), target).await?)
+    config::check_fields(&misplaced, &client.connector_spec(kind.clone(), target).await?)
 }
 
 /// What a program says about its configuration is a sentence of its own.

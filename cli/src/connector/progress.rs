@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Pause between two looks.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Longest wait for the first records.
-const PATIENCE: Duration = Duration::from_secs(60);
+const FIRST_RECORDS_TIMEOUT: Duration = Duration::from_secs(60);
 /// So many looks in a row have to show that there is nothing to do: a sink says so for a moment before it reads.
-const IDLE_LOOKS: u32 = 4;
+const IDLE_POLLS: u32 = 4;
 
 /// Shows one line in place of the last one, if a person can see it.
-pub(crate) fn tell(text: &str) {
+pub(crate) fn print_line(text: &str) {
     let mut out = std::io::stderr().lock();
     if out.is_terminal() {
         // Fails if stderr is closed.
@@ -27,7 +27,7 @@ pub(crate) fn tell(text: &str) {
 
 /// Takes the line away.
 pub(crate) fn clear() {
-    tell("");
+    print_line("");
 }
 
 /// Shows how a connector does until records have arrived, there are none, or it has failed; a minute at most.
@@ -39,12 +39,12 @@ pub(crate) async fn until_first_records(
     mut connector: ConnectorInfo,
     show: Show,
 ) -> Result<ExitCode> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + FIRST_RECORDS_TIMEOUT;
     let mut idle = 0;
     loop {
         let (name, said) = (&connector.name, &connector.docker_status);
         let records = records(&connector);
-        idle = if has_nothing_to_do(said) { idle + 1 } else { 0 };
+        idle = if is_idle(said) { idle + 1 } else { 0 };
         let text = match connector.state {
             ConnectorState::Failed => {
                 clear();
@@ -55,7 +55,7 @@ pub(crate) async fn until_first_records(
             }
             ConnectorState::Completed => Some(format!("{name}: completed, {records} records")),
             ConnectorState::New | ConnectorState::Running if records == 0 => {
-                let is_over = idle >= IDLE_LOOKS || Instant::now() >= until;
+                let is_over = idle >= IDLE_POLLS || Instant::now() >= until;
                 is_over.then(|| {
                     format!(
                         "{name}: no records so far; {said}. `hstream connector list` shows how it goes on"
@@ -68,15 +68,15 @@ pub(crate) async fn until_first_records(
             clear();
             return show.either(Value::from(connector), || plain(&text));
         }
-        tell(&format!("{name}: waits for the first records; {said}"));
-        tokio::time::sleep(LOOK).await;
+        print_line(&format!("{name}: waits for the first records; {said}"));
+        tokio::time::sleep(POLL_INTERVAL).await;
         connector = client.get_connector(name).await?;
     }
 }
 
 /// Whether a connector that has delivered nothing rests: a source after its run, or a sink without new records. The protocol has no field
 /// for that, only the line that people read.
-fn has_nothing_to_do(said: &str) -> bool {
+fn is_idle(said: &str) -> bool {
     said.contains("next run at ") || said.contains("there are no new records")
 }
 

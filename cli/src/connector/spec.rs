@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use serde_json::{Map, Value};
 
 /// Objects in objects that are shown; deeper ones are in the JSON Schema.
-const DEPTH: usize = 4;
+const MAX_DEPTH: usize = 4;
 
 /// The schema with line breaks.
 pub(crate) fn indented(text: &str) -> String {
@@ -23,12 +23,12 @@ pub(crate) fn indented(text: &str) -> String {
 pub(crate) fn as_table(text: &str) -> Result<String> {
     let schema: Value = serde_json::from_str(text).context("the server's answer is no JSON")?;
     let mut rows = Vec::new();
-    members(&schema, "", None, DEPTH, &mut rows);
+    fields(&schema, "", None, MAX_DEPTH, &mut rows);
     Ok(table(["Name", "Type", "Required", "Default", "Meaning"], rows))
 }
 
 /// `choice` is the alternative that these members belong to, of which a configuration has one.
-fn members(schema: &Value, before: &str, choice: Option<&str>, depth: usize, rows: &mut Vec<[String; 5]>) {
+fn fields(schema: &Value, before: &str, choice: Option<&str>, depth: usize, rows: &mut Vec<[String; 5]>) {
     let Some(properties) = schema.get("properties").and_then(Value::as_object) else {
         return;
     };
@@ -62,13 +62,13 @@ fn members(schema: &Value, before: &str, choice: Option<&str>, depth: usize, row
             [path.clone(), kind(property, &choices), needed, default, meaning].map(|cell| plain(&cell)),
         );
         if depth > 1 {
-            members(property, &format!("{path}."), choice, depth - 1, rows);
+            fields(property, &format!("{path}."), choice, depth - 1, rows);
             if let Some(items) = property.get("items") {
-                members(items, &format!("{path}[]."), choice, depth - 1, rows);
+                fields(items, &format!("{path}[]."), choice, depth - 1, rows);
             }
             for choice in choices {
                 let title = choice.get("title").and_then(Value::as_str);
-                members(choice, &format!("{path}."), title, depth - 1, rows);
+                fields(choice, &format!("{path}."), title, depth - 1, rows);
             }
         }
     }

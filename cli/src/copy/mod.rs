@@ -1,6 +1,6 @@
 //! `hstream copy`.
 
-mod place;
+mod checkpoint;
 
 use crate::connection::Destination;
 use crate::interrupt::{INTERRUPTED, Interrupt};
@@ -9,12 +9,12 @@ use crate::read;
 use crate::show::Show;
 use crate::waiting;
 use anyhow::{Context as _, Result, bail};
+use checkpoint::Checkpoint;
 use clap::Args;
 use hstreamdb::{
     Client, ErrorKind, ManyReceipt, Offset, Producer, ReadFrom, Reader, ReceivedBatch, Record, RecordBatch,
     RecordId, StreamOptions,
 };
-use place::Place;
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -55,22 +55,23 @@ impl Copy {
             );
         }
         let target = self.destination.open(client).await?;
-        let mut place = Place::open(self.state.clone())?;
+        let mut checkpoint = Checkpoint::open(self.state.clone())?;
         if self.create {
             self.create(client, &target).await?;
         }
-        let reader =
-            client.stream_reader(&self.from_stream).from(place.read().unwrap_or_else(|| self.from.clone()));
+        let reader = client
+            .stream_reader(&self.from_stream)
+            .from(checkpoint.read().unwrap_or_else(|| self.from.clone()));
         let reader = if self.follow { reader } else { reader.until(Offset::Latest) };
         let reader = reader.open().await?;
         // Shards of which nothing comes keep their beginning.
-        place.begin(reader.position());
+        checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
-        let producer = producer.delivery_timeout(waiting::DELIVERY).build().await?;
+        let producer = producer.delivery_timeout(waiting::DELIVERY_TIMEOUT).build().await?;
         let progress = Progress::new(None, false);
-        let (copied, outcome) = copy(&reader, &producer, &mut place, &progress).await;
+        let (copied, outcome) = copy(&reader, &producer, &mut checkpoint, &progress).await;
         progress.clear();
-        place.save()?;
+        checkpoint.save()?;
         let next = match &self.state {
             Some(_) => "the same command goes on behind them",
             None => "with --state a copy can go on where it was",
@@ -110,7 +111,7 @@ type Sent = (ManyReceipt, usize, Option<RecordId>, u64);
 async fn copy(
     reader: &Reader,
     producer: &Producer,
-    place: &mut Place,
+    checkpoint: &mut Checkpoint,
     progress: &Progress,
 ) -> (u64, Result<bool>) {
     let mut interrupt = Interrupt::listen();
@@ -142,7 +143,7 @@ async fn copy(
             copied += records as u64;
             progress.advance(bytes, copied);
             if let Some(last) = last
-                && let Err(error) = place.advance(last)
+                && let Err(error) = checkpoint.advance(last)
             {
                 return (copied, Err(error));
             }

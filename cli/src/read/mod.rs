@@ -1,7 +1,7 @@
 //! `hstream read` and `hstream tail`.
 
 mod newest;
-mod place;
+mod position;
 mod printer;
 mod source;
 
@@ -12,7 +12,7 @@ use crate::text::plain;
 use anyhow::Result;
 use clap::Args;
 use hstreamdb::{Client, Offset, ReadFrom, Reader};
-pub(crate) use place::{from, offset};
+pub(crate) use position::{from, offset};
 pub(crate) use printer::{Output, Printer};
 use source::{Selection, Source};
 use std::pin::pin;
@@ -23,10 +23,10 @@ pub(crate) struct Read {
     #[command(flatten)]
     selection: Selection,
     /// Where to begin: earliest, latest, -10m, a time such as 2026-01-31T13:00, or a record id
-    #[arg(long, value_name = "PLACE", default_value = "earliest", allow_hyphen_values = true, value_parser = place::from)]
+    #[arg(long, value_name = "PLACE", default_value = "earliest", allow_hyphen_values = true, value_parser = position::from)]
     from: ReadFrom,
     /// Where to end, written in the same way [default: at the newest record]
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place::offset)]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = position::offset)]
     until: Option<Offset>,
     /// Go on with what is appended from now on
     #[arg(long, short, conflicts_with = "until")]
@@ -46,7 +46,7 @@ pub(crate) struct Tail {
     #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = 10)]
     count: usize,
     /// Begin here instead: -10m, a time such as 2026-01-31T13:00, or a record id
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place::from, conflicts_with = "count")]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = position::from, conflicts_with = "count")]
     from: Option<ReadFrom>,
     /// Go on with what is appended from now on
     #[arg(long, short)]

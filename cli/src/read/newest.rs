@@ -6,10 +6,10 @@ use hstreamdb::{Client, Offset, ReadFrom, ReceivedRecord, StreamPosition};
 use std::time::{Duration, SystemTime};
 
 /// The first time span that is looked at, and how much longer each next one is.
-const FIRST: Duration = Duration::from_secs(1);
-const GROWTH: u32 = 4;
+const INITIAL_SPAN: Duration = Duration::from_secs(1);
+const SPAN_FACTOR: u32 = 4;
 /// After that everything is read.
-const LONGEST: Duration = Duration::from_secs(400 * 86_400);
+const MAX_SPAN: Duration = Duration::from_secs(400 * 86_400);
 
 /// The newest `count` records, oldest first, and the position behind them. Streams can only be read forwards: what was appended in
 /// the last second is read, then in the last four, until there is enough.
@@ -21,9 +21,9 @@ pub(super) async fn newest(
     source: &Source,
     count: usize,
 ) -> Result<(Vec<ReceivedRecord>, StreamPosition)> {
-    let mut span = FIRST;
+    let mut span = INITIAL_SPAN;
     loop {
-        let start = SystemTime::now().checked_sub(span).filter(|_| span < LONGEST);
+        let start = SystemTime::now().checked_sub(span).filter(|_| span < MAX_SPAN);
         let from = start.map_or(ReadFrom::Offset(Offset::Earliest), ReadFrom::from);
         let reader = source.open(client, from, Some(Offset::Latest)).await?;
         let mut records = Vec::new();
@@ -37,7 +37,7 @@ pub(super) async fn newest(
             keep(&mut records, count);
             return Ok((records, reader.position()));
         }
-        span *= GROWTH;
+        span *= SPAN_FACTOR;
     }
 }
 

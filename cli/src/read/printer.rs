@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, IsTerminal as _, Stdout, Write};
 
 /// Bytes that are written at a time.
-const BLOCK: usize = 64 << 10;
+const WRITE_BYTES: usize = 64 << 10;
 /// Columns that are no fields of the record.
-const OWN: [&str; 3] = ["@id", "@time", "@key"];
+const METADATA_COLUMNS: [&str; 3] = ["@id", "@time", "@key"];
 /// Fields without a column that are remembered.
 const MAX_NAMES: usize = 100;
 
@@ -108,10 +108,10 @@ impl<W: Write> Printer<W> {
                     is_terminal,
                     ..Columns::default()
                 };
-                let rows = csv::WriterBuilder::new().buffer_capacity(BLOCK).from_writer(out);
+                let rows = csv::WriterBuilder::new().buffer_capacity(WRITE_BYTES).from_writer(out);
                 Out::Rows(Box::new(rows), columns)
             }
-            _ => Out::Lines(BufWriter::with_capacity(BLOCK, out)),
+            _ => Out::Lines(BufWriter::with_capacity(WRITE_BYTES, out)),
         };
         Printer { out, style, is_terminal }
     }
@@ -169,7 +169,7 @@ impl<W: Write> Printer<W> {
     pub(crate) fn finish(mut self) -> Result<()> {
         self.flush()?;
         if let Out::Rows(_, columns) = &self.out
-            && let Some(text) = columns.complaint()
+            && let Some(text) = columns.warning()
         {
             eprintln!("hstream: {text}");
         }
@@ -188,7 +188,7 @@ impl Columns {
             self.names = fields.keys().cloned().collect();
         }
         if !self.has_header {
-            let is_own = |name: &str| OWN.contains(&name);
+            let is_own = |name: &str| METADATA_COLUMNS.contains(&name);
             let names =
                 self.names.iter().map(|name| if is_own(name) { name.clone() } else { self.cell(name) });
             self.write_row(out, names.collect())?;
@@ -228,7 +228,7 @@ impl Columns {
         if self.are_raw { text.to_owned() } else { guarded(text).into_owned() }
     }
 
-    fn complaint(&self) -> Option<String> {
+    fn warning(&self) -> Option<String> {
         let names: Vec<&str> = self.left_out.iter().map(String::as_str).collect();
         (!names.is_empty()).then(|| {
             let names = plain(&names.join(","));

@@ -25,12 +25,12 @@ pub(super) fn text(answer: &[Row], statement: &Statement) -> String {
     }
     let parts = answer.iter().flatten().map(|(label, value)| {
         let table = value.as_array().and_then(|things| listing::table_of(label, things));
-        table.unwrap_or_else(|| plain(&sentence(label, value, statement)))
+        table.unwrap_or_else(|| plain(&message(label, value, statement)))
     });
     parts.collect::<Vec<_>>().join("\n")
 }
 
-fn sentence(label: &str, value: &Json, statement: &Statement) -> String {
+fn message(label: &str, value: &Json, statement: &Statement) -> String {
     let target = || statement.target();
     match (label, value) {
         ("explain", Json::String(text)) => text.trim_end().to_owned(),

@@ -1,15 +1,15 @@
 //! What can stand at the end of a text that is being typed.
 
-use super::names::Known;
+use super::names::CachedNames;
 use super::token::{Kind, Token, tokens, written};
-use super::words::{BEGINNINGS, FOLLOWING, FUNCTIONS, KEYWORDS, WINDOWS};
+use super::words::{FUNCTIONS, KEYWORDS, NEXT_KEYWORDS, STATEMENT_KEYWORDS, WINDOWS};
 
 /// Most proposals. More are of no help, and a terminal would scroll for long.
-const MOST: usize = 1000;
+const MAX_CANDIDATES: usize = 1000;
 
 /// Where the last word of a text begins, and what can stand in its place, with a blank behind it if it is the only one. `known` is
 /// called only where names can stand.
-pub(super) fn complete(text: &str, known: impl FnOnce() -> Known) -> (usize, Vec<String>) {
+pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usize, Vec<String>) {
     let pieces: Vec<Token<'_>> = tokens(text).collect();
     let typed = pieces.last().filter(|last| match last.kind {
         Kind::Word => true,
@@ -54,7 +54,7 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> Known) -> (usize, Vec
     }
     proposals.sort_unstable();
     proposals.dedup();
-    proposals.truncate(MOST);
+    proposals.truncate(MAX_CANDIDATES);
     if let [only] = proposals.as_mut_slice() {
         only.push(' ');
     }
@@ -86,8 +86,10 @@ fn names_behind(before: &[&Token<'_>]) -> Option<&'static [Names]> {
 }
 
 fn words_behind(before: &[&Token<'_>], has_names: bool, beginning: &str) -> Vec<&'static str> {
-    let Some(last) = before.last().filter(|last| last.text != ";") else { return BEGINNINGS.to_vec() };
-    if let Some((_, words)) = FOLLOWING.iter().find(|(word, _)| last.is(word)) {
+    let Some(last) = before.last().filter(|last| last.text != ";") else {
+        return STATEMENT_KEYWORDS.to_vec();
+    };
+    if let Some((_, words)) = NEXT_KEYWORDS.iter().find(|(word, _)| last.is(word)) {
         return words.to_vec();
     }
     // All of them would be too many.
@@ -107,7 +109,7 @@ mod tests {
 
     fn proposals(text: &str) -> Vec<String> {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let known = Known {
+        let known = CachedNames {
             streams: names(&["rides", "ride-logs", "x\u{1b}[2J"]),
             views: names(&["worst"]),
             queries: names(&["q1"]),
@@ -120,7 +122,7 @@ mod tests {
     fn names_are_proposed_where_they_belong() {
         assert_eq!(proposals("SELECT a FROM ri"), ["\"ride-logs\"", "rides"]);
         assert_eq!(proposals("SELECT a FROM \"ri"), ["\"ride-logs\"", "rides"]);
-        assert_eq!(complete("SELECT a FROM \"ri", Known::default).0, 14);
+        assert_eq!(complete("SELECT a FROM \"ri", CachedNames::default).0, 14);
         assert_eq!(proposals("select a from TUMBLE(r"), ["\"ride-logs\"", "rides"]);
         assert_eq!(proposals("DROP VIEW "), ["worst "]);
         assert_eq!(proposals("terminate query "), ["q1 "]);
@@ -138,7 +140,7 @@ mod tests {
         assert_eq!(proposals("SHOW "), ["CONNECTORS", "QUERIES", "STREAMS", "VIEWS"]);
         assert_eq!(proposals("SELECT a FROM s wher"), ["where "]);
         assert_eq!(proposals("SELECT COU"), ["COUNT "]);
-        assert_eq!(proposals("").len(), BEGINNINGS.len());
+        assert_eq!(proposals("").len(), STATEMENT_KEYWORDS.len());
     }
 
     #[test]

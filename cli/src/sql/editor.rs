@@ -6,7 +6,7 @@ use super::history::History;
 use super::names::Names;
 use super::statement::Splitter;
 use crate::interrupt::CtrlC;
-use crate::stdout::say;
+use crate::stdout::print_line;
 use anyhow::{Context as _, Result};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -20,7 +20,7 @@ use std::io::{Write as _, stdin, stdout};
 
 const PROMPT: &str = "sql> ";
 /// Before further lines on terminals that cannot move their cursor.
-const MORE: &str = "  -> ";
+const CONTINUATION_PROMPT: &str = "  -> ";
 
 /// What a user typed.
 pub(super) enum Typed {
@@ -33,7 +33,7 @@ pub(super) enum Typed {
 
 /// The line to type in.
 pub(super) enum Editor {
-    Full(Box<rustyline::Editor<Assistant, FileHistory>>, History),
+    Full(Box<rustyline::Editor<EditorHelper, FileHistory>>, History),
     /// For terminals that cannot move their cursor, such as those inside of editors.
     Plain,
 }
@@ -46,9 +46,9 @@ impl Editor {
             return Ok(Editor::Plain);
         }
         let config =
-            Config::builder().completion_type(CompletionType::List).max_history_size(History::LENGTH)?;
+            Config::builder().completion_type(CompletionType::List).max_history_size(History::MAX_ENTRIES)?;
         let mut editor = rustyline::Editor::with_config(config.build())?;
-        editor.set_helper(Some(Assistant { names }));
+        editor.set_helper(Some(EditorHelper { names }));
         let history = History::load(&mut editor);
         Ok(Editor::Full(Box::new(editor), history))
     }
@@ -79,12 +79,13 @@ fn read_plain(ctrl_c: &mut CtrlC) -> Result<Typed> {
     ctrl_c.was_pressed();
     loop {
         let mut out = stdout().lock();
-        write!(out, "{}", if text.is_empty() { PROMPT } else { MORE }).and_then(|()| out.flush())?;
+        write!(out, "{}", if text.is_empty() { PROMPT } else { CONTINUATION_PROMPT })
+            .and_then(|()| out.flush())?;
         drop(out);
         let mut line = String::new();
         if stdin().read_line(&mut line).context("cannot read the terminal")? == 0 {
             // The cursor stands behind the prompt.
-            say("")?;
+            print_line("")?;
             return Ok(Typed::End);
         }
         // The terminal has dropped the line in which it was pressed.
@@ -106,13 +107,13 @@ fn is_complete(text: &str) -> bool {
 }
 
 /// Helps while a user types.
-pub(super) struct Assistant {
+pub(super) struct EditorHelper {
     names: Names,
 }
 
-impl Helper for Assistant {}
+impl Helper for EditorHelper {}
 
-impl Validator for Assistant {
+impl Validator for EditorHelper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
         Ok(match is_complete(context.input()) {
             true => ValidationResult::Valid(None),
@@ -121,11 +122,16 @@ impl Validator for Assistant {
     }
 }
 
-impl Completer for Assistant {
+impl Completer for EditorHelper {
     type Candidate = String;
 
-    fn complete(&self, line: &str, place: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
-        let typed = line.get(..place).unwrap_or(line);
+    fn complete(
+        &self,
+        line: &str,
+        cursor: usize,
+        _: &Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<String>)> {
+        let typed = line.get(..cursor).unwrap_or(line);
         Ok(complete(typed, || self.names.get()))
     }
 }
@@ -143,15 +149,15 @@ impl Hint for EndHint {
     }
 }
 
-impl Hinter for Assistant {
+impl Hinter for EditorHelper {
     type Hint = EndHint;
 
-    fn hint(&self, line: &str, place: usize, _: &Context<'_>) -> Option<EndHint> {
-        (place == line.len() && line.ends_with('\n')).then_some(EndHint)
+    fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<EndHint> {
+        (cursor == line.len() && line.ends_with('\n')).then_some(EndHint)
     }
 }
 
-impl Highlighter for Assistant {
+impl Highlighter for EditorHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         Cow::Owned(format!("\u{1b}[2m{hint}\u{1b}[0m"))
     }

@@ -11,7 +11,7 @@ pub(super) struct History(Option<PathBuf>);
 
 impl History {
     /// Most texts that are kept.
-    pub const LENGTH: usize = 5000;
+    pub const MAX_ENTRIES: usize = 5000;
 
     /// Takes over what was typed in earlier shells. One that cannot be read is left alone.
     pub fn load(editor: &mut Editor<impl Helper, FileHistory>) -> Self {

@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use tokio::sync::mpsc;
 
 /// Longest line in bytes. Servers take less.
-const LONGEST: u64 = 4 << 20;
+const MAX_LINE_BYTES: u64 = 4 << 20;
 /// Statements that wait for the one before.
-const AHEAD: usize = 16;
+const MAX_QUEUED_STATEMENTS: usize = 16;
 
 /// What is read.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(super) enum Input {
 /// # Errors
 /// If the system has no thread left.
 pub(super) fn read(inputs: Vec<Input>) -> Result<mpsc::Receiver<Result<Statement>>> {
-    let (statements, receiver) = mpsc::channel(AHEAD);
+    let (statements, receiver) = mpsc::channel(MAX_QUEUED_STATEMENTS);
     std::thread::Builder::new().name("input".to_owned()).spawn(move || {
         // The command may have ended.
         let each = |statement| statements.blocking_send(Ok(statement)).is_ok();
@@ -56,7 +56,7 @@ impl Input {
 }
 
 fn split(mut input: impl BufRead, name: Option<&str>, each: impl Fn(Statement) -> bool) -> Result<()> {
-    let told = |reason: &str| match name {
+    let error_message = |reason: &str| match name {
         Some(name) => anyhow!("{name}: {reason}"),
         None => anyhow!("{reason}"),
     };
@@ -65,22 +65,25 @@ fn split(mut input: impl BufRead, name: Option<&str>, each: impl Fn(Statement) -
     let mut bytes = Vec::new();
     loop {
         bytes.clear();
-        let read = input.by_ref().take(LONGEST).read_until(b'\n', &mut bytes);
+        let read = input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes);
         if read.with_context(|| format!("cannot read {}", name.unwrap_or("the statements")))? == 0 {
             break;
         }
-        if bytes.len() as u64 == LONGEST {
-            bail!(told(&format!("line {} is longer than {} MiB", number + 1, LONGEST >> 20)));
+        if bytes.len() as u64 == MAX_LINE_BYTES {
+            bail!(error_message(&format!("line {} is longer than {} MiB", number + 1, MAX_LINE_BYTES >> 20)));
         }
         // The first line tells the encoding. Ends of lines in UTF-16 have two bytes, so such a text is read as a whole.
         let text = if number == 0 {
             if detect(&bytes).is_some_and(|(encoding, _)| encoding != UTF_8) {
                 input.read_to_end(&mut bytes)?;
             }
-            decode(&bytes).map_err(|reason| told(&reason))?
+            decode(&bytes).map_err(|reason| error_message(&reason))?
         } else {
             let text = std::str::from_utf8(&bytes);
-            text.map_err(|_| told(&format!("line {} is not in UTF-8: save it as UTF-8", number + 1)))?.into()
+            text.map_err(|_| {
+                error_message(&format!("line {} is not in UTF-8: save it as UTF-8", number + 1))
+            })?
+            .into()
         };
         for line in lines::split(text.as_bytes()) {
             number += 1;

@@ -72,11 +72,11 @@ pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
         cells.collect::<Vec<_>>()
     });
     let drawn = table(columns.iter().map(|(title, ..)| *title).collect::<Vec<_>>(), rows);
-    Some(things.iter().filter_map(trouble).fold(drawn, |text, line| format!("{text}\n{line}")))
+    Some(things.iter().filter_map(failure_reason).fold(drawn, |text, line| format!("{text}\n{line}")))
 }
 
 /// The reason why a query does not run, as a line for below the table.
-fn trouble(query: &Json) -> Option<String> {
+fn failure_reason(query: &Json) -> Option<String> {
     let why = query.get("trouble").filter(|why| !why.is_null())?;
     Some(format!("{}: {}", cell(query.get("id")?, Form::Plain), plain(why.as_str()?)))
 }

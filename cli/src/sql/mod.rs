@@ -3,12 +3,12 @@
 mod answer;
 mod command;
 mod completion;
+mod diagnostic;
 mod editor;
-mod growing;
 mod history;
 mod input;
 mod listing;
-mod mistake;
+mod live_table;
 mod names;
 mod rows;
 mod session;
@@ -82,7 +82,7 @@ impl Sql {
                 Ok(Outcome::Ended | Outcome::GivenUp) => return Ok(ExitCode::from(INTERRUPTED)),
                 Err(error) if error.is::<ReaderGone>() => return Err(error),
                 Err(error) => {
-                    mistake::tell(&error, &statement, session.show);
+                    diagnostic::report(&error, &statement, session.show);
                     code = ExitCode::FAILURE;
                     if !self.keep_going {
                         return Ok(code);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// How long typing waits for the server.
-const PATIENCE: Duration = Duration::from_millis(300);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Names that were there when the server was asked last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct CachedNames {
     pub streams: Vec<String>,
     pub views: Vec<String>,
     pub queries: Vec<String>,
@@ -22,9 +22,9 @@ pub(super) struct Known {
 pub(super) struct Names {
     client: Client,
     runtime: Handle,
-    known: RefCell<Known>,
+    known: RefCell<CachedNames>,
     /// An answer that came too late, or will.
-    late: Cell<Option<Receiver<Known>>>,
+    late: Cell<Option<Receiver<CachedNames>>>,
 }
 
 impl Names {
@@ -34,9 +34,9 @@ impl Names {
     }
 
     /// The names as the server has them, or the last known ones if it does not answer soon. Then its answer counts the next time.
-    pub fn get(&self) -> Known {
+    pub fn get(&self) -> CachedNames {
         let answer = self.late.take().unwrap_or_else(|| self.ask());
-        match answer.recv_timeout(PATIENCE) {
+        match answer.recv_timeout(LOOKUP_TIMEOUT) {
             Ok(known) => *self.known.borrow_mut() = known,
             Err(RecvTimeoutError::Timeout) => self.late.set(Some(answer)),
             Err(RecvTimeoutError::Disconnected) => {}
@@ -44,7 +44,7 @@ impl Names {
         self.known.borrow().clone()
     }
 
-    fn ask(&self) -> Receiver<Known> {
+    fn ask(&self) -> Receiver<CachedNames> {
         let (known, answer) = channel();
         let client = self.client.clone();
         self.runtime.spawn(async move {
@@ -55,7 +55,7 @@ impl Names {
                 client.list_connectors(),
             );
             // Servers do not have all of these.
-            let _ = known.send(Known {
+            let _ = known.send(CachedNames {
                 streams: names(streams, |stream| stream.name),
                 views: names(views, |view| view.id),
                 queries: names(queries, |query| query.id),

@@ -1,6 +1,6 @@
 //! Rows on stdout: a table for people, JSON lines for programs.
 
-use super::growing::GrowingTable;
+use super::live_table::LiveTable;
 use super::statement::Statement;
 use crate::show::Show;
 use crate::stdout::written;
@@ -12,14 +12,14 @@ use std::io::{IsTerminal as _, Write as _, stdout};
 /// Writes the rows of one SELECT as they come.
 pub(super) enum RowPrinter {
     Lines,
-    Table(GrowingTable),
+    Table(LiveTable),
 }
 
 impl RowPrinter {
     pub fn new(statement: &Statement, show: Show) -> Self {
         match show.json || !stdout().is_terminal() {
             true => RowPrinter::Lines,
-            false => RowPrinter::Table(GrowingTable::new(statement.selected())),
+            false => RowPrinter::Table(LiveTable::new(statement.selected())),
         }
     }
 

@@ -4,7 +4,7 @@ use super::answer;
 use super::rows::{RowPrinter, json_line};
 use super::statement::Statement;
 use crate::show::Show;
-use crate::stdout::{ReaderGone, reader_gone, say};
+use crate::stdout::{ReaderGone, print_line, reader_gone};
 use crate::text::plain;
 use anyhow::Result;
 use hstreamdb::{Client, plain_row};
@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 /// How long the server may take to end a query whose reader has stopped.
-const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where and how statements run.
 pub(super) struct Session<'a> {
@@ -54,17 +54,17 @@ impl Session<'_> {
         };
         let answer: Vec<_> = answer.into_iter().map(plain_row).collect();
         if self.show.json {
-            answer.iter().try_for_each(|object| say(json_line(object)))?;
+            answer.iter().try_for_each(|object| print_line(json_line(object)))?;
         } else if statement.is_select() {
             let mut printer = RowPrinter::new(statement, self.show);
             let rows = answer::selected(answer);
             if rows.is_empty() && stdout().is_terminal() {
-                say("No rows.")?;
+                print_line("No rows.")?;
             }
             printer.print(&rows)?;
             printer.finish()?;
         } else {
-            say(answer::text(&answer, statement))?;
+            print_line(answer::text(&answer, statement))?;
         }
         Ok(Outcome::Done)
     }
@@ -110,7 +110,7 @@ impl Session<'_> {
         if !matches!(&outcome, Err(error) if error.is::<ReaderGone>()) {
             printer.finish()?;
         }
-        match tokio::time::timeout(CLOSE_WITHIN, rows.close()).await {
+        match tokio::time::timeout(CLOSE_TIMEOUT, rows.close()).await {
             Ok(Err(error)) => eprintln!("hstream: {}", plain(&error.to_string())),
             Ok(Ok(())) => {}
             Err(_) => eprintln!("hstream: the server has not confirmed the end of the query"),

@@ -1,13 +1,13 @@
 //! Statements that a user types.
 
 use super::command::Command;
+use super::diagnostic;
 use super::editor::{Editor, Typed};
-use super::mistake;
 use super::names::Names;
 use super::session::{Outcome, Session};
 use super::statement::Splitter;
 use crate::interrupt::CtrlC;
-use crate::stdout::say;
+use crate::stdout::print_line;
 use crate::text::plain;
 use anyhow::Result;
 use std::process::ExitCode;
@@ -30,7 +30,7 @@ exit, \\q and Ctrl-D end the shell.";
 pub(super) async fn run(session: &Session<'_>) -> Result<ExitCode> {
     let mut ctrl_c = CtrlC::listen()?;
     let mut editor = Editor::new(Names::new(session.client.clone()))?;
-    say("SQL for HStreamDB. Statements end with a semicolon; help shows some, Ctrl-D ends.")?;
+    print_line("SQL for HStreamDB. Statements end with a semicolon; help shows some, Ctrl-D ends.")?;
     loop {
         let text = match editor.read(&mut ctrl_c)? {
             Typed::Text(text) => text,
@@ -39,8 +39,8 @@ pub(super) async fn run(session: &Session<'_>) -> Result<ExitCode> {
         };
         match Command::of(&text) {
             Some(Command::Exit) => return Ok(ExitCode::SUCCESS),
-            Some(Command::Help) => say(HELP)?,
-            Some(Command::Unknown) => say("There is no such command; help shows what there is.")?,
+            Some(Command::Help) => print_line(HELP)?,
+            Some(Command::Unknown) => print_line("There is no such command; help shows what there is.")?,
             None => run_all(session, &text, &mut ctrl_c).await,
         }
     }
@@ -59,7 +59,7 @@ async fn run_all(session: &Session<'_>, text: &str, ctrl_c: &mut CtrlC) {
             match session.run(&statement, ctrl_c.pressed()).await {
                 Ok(Outcome::Done) => {}
                 Ok(Outcome::Ended | Outcome::GivenUp) => return,
-                Err(error) => return mistake::tell(&error, &statement, session.show),
+                Err(error) => return diagnostic::report(&error, &statement, session.show),
             }
         }
     }

@@ -90,7 +90,7 @@ pub(super) struct Splitter {
     /// Where its last piece of code ends.
     code_end: usize,
     /// Where it begins.
-    place: (usize, usize),
+    position: (usize, usize),
     /// The piece that did not end in its line, and where it begins.
     open: Option<(Kind, usize)>,
     /// Lines that were read.
@@ -134,10 +134,10 @@ impl Splitter {
             rest = behind;
         }
         if self.text.len() > MAX_BYTES {
-            let (line, most) = (self.place.0, MAX_BYTES >> 20);
-            return Err(
-                self.told(&format!("the statement that begins in line {line} has no end within {most} MiB"))
-            );
+            let (line, most) = (self.position.0, MAX_BYTES >> 20);
+            return Err(self.error_message(&format!(
+                "the statement that begins in line {line} has no end within {most} MiB"
+            )));
         }
         Ok(statements)
     }
@@ -147,7 +147,7 @@ impl Splitter {
             if kind.is_idle() {
                 return;
             }
-            self.place = (self.lines, column);
+            self.position = (self.lines, column);
         }
         self.text.push_str(piece);
         if !kind.is_idle() {
@@ -159,7 +159,7 @@ impl Splitter {
     fn take(&mut self) -> Option<Statement> {
         let mut text = std::mem::take(&mut self.text);
         text.truncate(std::mem::take(&mut self.code_end));
-        let (line, column) = self.place;
+        let (line, column) = self.position;
         (!text.is_empty()).then(|| Statement { text, line, column, input: self.input.clone() })
     }
 
@@ -177,17 +177,19 @@ impl Splitter {
             Some((Kind::Text, line)) => Some(('\'', line)),
             Some((Kind::Quoted, line)) => Some(('"', line)),
             Some((Kind::BlockComment, line)) => {
-                return Err(self.told(&format!("the comment that begins in line {line} has no end")));
+                return Err(self.error_message(&format!("the comment that begins in line {line} has no end")));
             }
             _ => None,
         };
         match sign {
-            Some((quote, line)) => Err(self.told(&format!("a {quote} in line {line} has no counterpart"))),
+            Some((quote, line)) => {
+                Err(self.error_message(&format!("a {quote} in line {line} has no counterpart")))
+            }
             None => Ok(self.take()),
         }
     }
 
-    fn told(&self, reason: &str) -> String {
+    fn error_message(&self, reason: &str) -> String {
         match &self.input {
             Some(input) => format!("{input}: {reason}"),
             None => reason.to_owned(),

@@ -1,11 +1,11 @@
 //! Words of the language that the shell completes.
 
 /// What statements begin with.
-pub(super) const BEGINNINGS: &[&str] =
+pub(super) const STATEMENT_KEYWORDS: &[&str] =
     &["SELECT", "SHOW", "CREATE", "INSERT", "DROP", "EXPLAIN", "TERMINATE", "PAUSE", "RESUME"];
 
 /// What follows some words.
-pub(super) const FOLLOWING: &[(&str, &[&str])] = &[
+pub(super) const NEXT_KEYWORDS: &[(&str, &[&str])] = &[
     ("SHOW", &["STREAMS", "QUERIES", "VIEWS", "CONNECTORS"]),
     ("CREATE", &["STREAM", "VIEW", "SOURCE", "SINK", "OR"]),
     ("DROP", &["STREAM", "VIEW", "QUERY", "CONNECTOR"]),

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 /// A worker that says nothing for this long is stuck.
-const SILENCE: Duration = Duration::from_secs(90);
+const WORKER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A language of the suite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -128,9 +128,9 @@ impl Language {
         let mut counted = 0;
         let mut done = None;
         loop {
-            let line = timeout(SILENCE, lines.next_line())
+            let line = timeout(WORKER_TIMEOUT, lines.next_line())
                 .await
-                .with_context(|| format!("the {name} worker said nothing for {SILENCE:?}"))??;
+                .with_context(|| format!("the {name} worker said nothing for {WORKER_TIMEOUT:?}"))??;
             let Some(line) = line else { break };
             let event = serde_json::from_str(&line)
                 .with_context(|| format!("the {name} worker said {line:?}, which is no event"))?;
@@ -145,9 +145,9 @@ impl Language {
             progress.advance(rows.saturating_sub(counted));
             counted = counted.max(rows);
         }
-        let status = timeout(SILENCE, child.wait())
+        let status = timeout(WORKER_TIMEOUT, child.wait())
             .await
-            .with_context(|| format!("the {name} worker did not end within {SILENCE:?}"))??;
+            .with_context(|| format!("the {name} worker did not end within {WORKER_TIMEOUT:?}"))??;
         ensure!(status.success(), "the {name} worker failed ({status})");
         match done {
             Some(done) => Ok(done),

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 /// An adapter that answers nothing for this long hangs.
-const ANSWER_WITHIN: Duration = Duration::from_secs(40);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// How an adapter is started.
 #[derive(Debug, Clone)]
@@ -104,8 +104,8 @@ impl Adapter {
     /// # Errors
     /// When the adapter hangs, ends or says something that is no answer.
     pub async fn answer(&mut self) -> Result<Answer> {
-        let line = timeout(ANSWER_WITHIN, self.output.next_line()).await.with_context(|| {
-            format!("the {} adapter gave no answer within {ANSWER_WITHIN:?}", self.language)
+        let line = timeout(ANSWER_TIMEOUT, self.output.next_line()).await.with_context(|| {
+            format!("the {} adapter gave no answer within {ANSWER_TIMEOUT:?}", self.language)
         })??;
         self.pending = false;
         let Some(line) = line else { bail!("the {} adapter ended", self.language) };

@@ -17,7 +17,7 @@ use std::{
 use tonic::{Request, transport::Channel};
 
 /// Bound on the delivery of one batch.
-const RECEIVE_WITHIN: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Names of the three sets.
 pub const SETS: [&str; 3] = ["routing", "codec", "errors"];
@@ -157,7 +157,7 @@ impl Check {
             let expected = u64::from(batch.batch_size);
             let request = api::AppendRequest { stream_name: stream.into(), shard_id, records: Some(batch) };
             self.raw.append(Request::new(request)).await?;
-            let end = Instant::now() + RECEIVE_WITHIN;
+            let end = Instant::now() + RECEIVE_TIMEOUT;
             let mut received = 0;
             while received < expected {
                 ensure!(Instant::now() < end, "{name}: {received} of {expected} records arrived");

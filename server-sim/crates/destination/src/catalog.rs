@@ -26,7 +26,7 @@ pub struct Stream {
     /// Declared fields in the order of the schema.
     pub fields: Vec<(String, ColumnKind)>,
     pub mode: Mode,
-    pub older: Older,
+    pub older: EarlierRecords,
 }
 
 /// Which records stay.
@@ -40,7 +40,7 @@ pub enum Mode {
 
 /// What happens to the records of earlier runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Older {
+pub enum EarlierRecords {
     Stay,
     /// Those of earlier generations go when all of this one has arrived.
     GoWith(u64),
@@ -126,9 +126,9 @@ impl Stream {
         let wrong = |what: &str| Failure::config(format!("stream {name:?}: {what}"));
         let mode = destination_sync_mode.as_deref().unwrap_or("append");
         let older = match (generation_id, minimum_generation_id) {
-            (None, None) if mode == "overwrite" => Older::Go,
-            (_, None | Some(0)) => Older::Stay,
-            (Some(generation), Some(minimum)) if generation == minimum => Older::GoWith(generation),
+            (None, None) if mode == "overwrite" => EarlierRecords::Go,
+            (_, None | Some(0)) => EarlierRecords::Stay,
+            (Some(generation), Some(minimum)) if generation == minimum => EarlierRecords::GoWith(generation),
             _ => return Err(wrong("minimum_generation_id must be 0 or equal to generation_id")),
         };
         let mode = match mode {
@@ -211,7 +211,7 @@ mod tests {
             name: "users".to_owned(),
             fields: fields.zip(kinds).collect(),
             mode: Mode::Append,
-            older: Older::Stay,
+            older: EarlierRecords::Stay,
         };
         assert_eq!(catalog.streams, [expected]);
         assert_eq!(catalog.find(None, "users"), Some(0));
@@ -240,11 +240,15 @@ mod tests {
                 "minimum_generation_id": minimum}))
             .map(|stream| stream.older)
         };
-        assert_eq!(older("append", Some(3), Some(0)), Ok(Older::Stay));
-        assert_eq!(older("append", Some(3), Some(3)), Ok(Older::GoWith(3)));
-        assert_eq!(older("overwrite", Some(3), Some(0)), Ok(Older::Stay), "the ids decide, not the mode");
-        assert_eq!(older("overwrite", None, None), Ok(Older::Go));
-        assert_eq!(older("append", None, None), Ok(Older::Stay));
+        assert_eq!(older("append", Some(3), Some(0)), Ok(EarlierRecords::Stay));
+        assert_eq!(older("append", Some(3), Some(3)), Ok(EarlierRecords::GoWith(3)));
+        assert_eq!(
+            older("overwrite", Some(3), Some(0)),
+            Ok(EarlierRecords::Stay),
+            "the ids decide, not the mode"
+        );
+        assert_eq!(older("overwrite", None, None), Ok(EarlierRecords::Go));
+        assert_eq!(older("append", None, None), Ok(EarlierRecords::Stay));
         assert!(older("append", Some(3), Some(2)).is_err());
     }
 

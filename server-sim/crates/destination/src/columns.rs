@@ -3,8 +3,8 @@
 use crate::{
     catalog::{RECORD_ID, Stream},
     json,
+    key_value::{self, KeyValueDetector},
     schema::ColumnKind,
-    wrapped::{self, Seen},
 };
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ pub struct Columns {
     by_field: HashMap<String, usize>,
     /// Where in the record the value of each column stands; kept from record to record for its memory.
     values: Vec<Option<(usize, usize)>>,
-    /// Whether a row may be inside its record, see [`wrapped`].
+    /// Whether a row may be inside its record, see [`key_value`].
     unwraps: bool,
     /// Declared fields that get their column with the first record that has them.
     later: Vec<(String, ColumnKind)>,
@@ -27,8 +27,8 @@ impl Columns {
         stream: &Stream,
         existing: impl Iterator<Item = &'a str>,
     ) -> (Columns, Vec<(String, ColumnKind)>) {
-        let unwraps = wrapped::are_unwrapped(stream, existing);
-        let [fields, later] = wrapped::fields(stream, unwraps);
+        let unwraps = key_value::are_unwrapped(stream, existing);
+        let [fields, later] = key_value::fields(stream, unwraps);
         (Columns { unwraps, later, ..Columns::default() }, fields)
     }
 
@@ -68,7 +68,7 @@ impl Columns {
     pub fn read(&mut self, record: &str) -> serde_json::Result<Vec<(String, ColumnKind)>> {
         self.values.clear();
         self.values.resize(self.names.len(), None);
-        let (mut unknown, mut seen) = (Vec::new(), Seen::default());
+        let (mut unknown, mut seen) = (Vec::new(), KeyValueDetector::default());
         json::members(record, |field, value| {
             seen.member(&field, value);
             self.take(record, &field, value, &mut unknown);

@@ -10,13 +10,13 @@ use std::{fmt, path::PathBuf};
 /// Where records go.
 #[derive(Debug)]
 pub struct Config {
-    pub place: Place,
+    pub place: Target,
     /// The table or file of the one stream there is; by default it is called like the stream.
     pub table: Option<String>,
 }
 
 #[derive(Debug)]
-pub enum Place {
+pub enum Target {
     Postgres(Server),
     /// The file of the database.
     Sqlite(PathBuf),
@@ -153,13 +153,13 @@ impl Config {
             "postgresql" => {
                 let server = Server::of(&keys)?;
                 permissions.server(&server.host, server.port)?;
-                Place::Postgres(server)
+                Target::Postgres(server)
             }
             "sqlite" => {
                 let path = keys.required("path", "the file of the SQLite database")?;
-                Place::Sqlite(permissions.file(&path, false)?)
+                Target::Sqlite(permissions.file(&path, false)?)
             }
-            "jsonl" => Place::JsonLines(permissions.file(&keys.text("path")?.unwrap_or_default(), true)?),
+            "jsonl" => Target::JsonLines(permissions.file(&keys.text("path")?.unwrap_or_default(), true)?),
             _ => return Err(Failure::config("\"type\" must be postgresql, sqlite or jsonl")),
         };
         Ok(Config { place, table: keys.text("table")? })
@@ -228,7 +228,7 @@ mod tests {
         let config = json!({"host": "db", "port": "5433", "user": "u", "password": "hidden", "database": "d", "table": "t",
             "stream": "s", "task.reader.fromOffset": "EARLIEST"});
         let config = parse(config).unwrap();
-        let Place::Postgres(server) = &config.place else { panic!("{config:?}") };
+        let Target::Postgres(server) = &config.place else { panic!("{config:?}") };
         assert_eq!((&*server.host, server.port, &*server.user, &*server.database), ("db", 5433, "u", "d"));
         assert_eq!(server.password.as_ref().unwrap().0, "hidden");
         assert_eq!((config.table.as_deref(), server.encryption), (Some("t"), Encryption::Prefer));

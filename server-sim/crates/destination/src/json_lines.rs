@@ -6,10 +6,10 @@
 //! grow within each shard, and the small file has the last one of every shard. Other records may be there twice after that.
 
 use crate::{
-    catalog::{Catalog, Mode, Older, RECORD_ID},
+    catalog::{Catalog, EarlierRecords, Mode, RECORD_ID},
     failure::{Failure, Result},
     json,
-    name::{fitting, marked},
+    name::{fit_to_limit, with_checksum},
     write::Store,
 };
 use serde::{Deserialize, Serialize};
@@ -23,11 +23,11 @@ use std::{
 };
 
 /// Records that wait to be written to a file, in bytes.
-const MAX_WAITING: usize = 256 << 10;
+const MAX_BUFFERED_BYTES: usize = 256 << 10;
 /// The name of a file may have 255 bytes; this leaves room for what is added.
 const MAX_NAME: usize = 200;
 /// How long another process, for example one that is about to end, may keep a file.
-const LOCKED_AT_MOST: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A folder with a file for each stream.
 pub struct JsonLines {
@@ -116,14 +116,14 @@ fn file_name(stream: &str) -> String {
     let safe = stream.replace(['/', '\0'], "_");
     let safe = if safe.starts_with('.') { format!("_{safe}") } else { safe };
     if safe == stream {
-        fitting(stream, MAX_NAME).into_owned()
+        fit_to_limit(stream, MAX_NAME).into_owned()
     } else {
-        format!("{}{}", fitting(&safe, MAX_NAME - 9), &marked(stream, 9))
+        format!("{}{}", fit_to_limit(&safe, MAX_NAME - 9), &with_checksum(stream, 9))
     }
 }
 
 impl Lines {
-    fn open(folder: &Path, name: &str, older: Older) -> Result<Lines> {
+    fn open(folder: &Path, name: &str, older: EarlierRecords) -> Result<Lines> {
         let path = folder.join(format!("{name}.jsonl"));
         let beside = |end: &str| folder.join(format!(".{name}.jsonl.{end}"));
         let (state_path, new_path) = (beside("state"), beside("new"));
@@ -149,9 +149,9 @@ impl Lines {
             }
         }
         let replace = match older {
-            Older::Stay => false,
-            Older::Go => state.length > 0,
-            Older::GoWith(generation) => {
+            EarlierRecords::Stay => false,
+            EarlierRecords::Go => state.length > 0,
+            EarlierRecords::GoWith(generation) => {
                 let known = state.generation == Some(generation);
                 if state.length == 0 {
                     state.generation = Some(generation);
@@ -177,7 +177,8 @@ impl Lines {
             lines.file = File::options().append(true).create(true).open(&new_path).map_err(fail)?;
             lines.file.set_len(0).map_err(fail)?;
             lines.replacement = Some(new_path);
-            let generation = if let Older::GoWith(generation) = older { Some(generation) } else { None };
+            let generation =
+                if let EarlierRecords::GoWith(generation) = older { Some(generation) } else { None };
             lines.state = State { generation, ..State::default() };
             lines.changed = true;
         } else if let Err(error) = fs::remove_file(&new_path)
@@ -198,7 +199,7 @@ impl Lines {
         self.changed = true;
         self.waiting.extend_from_slice(record.as_bytes());
         self.waiting.push(b'\n');
-        if self.waiting.len() > MAX_WAITING { self.flush() } else { Ok(()) }
+        if self.waiting.len() > MAX_BUFFERED_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -251,7 +252,7 @@ fn sync_folder(path: &Path) -> io::Result<()> {
 fn lock(path: &Path) -> Result<File> {
     let fail = |error: io::Error| Failure::file(&format!("lock {}", path.display()), &error);
     let file = File::options().write(true).create(true).truncate(false).open(path).map_err(fail)?;
-    let end = Instant::now() + LOCKED_AT_MOST;
+    let end = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),

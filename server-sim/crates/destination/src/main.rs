@@ -9,19 +9,19 @@ mod config;
 mod failure;
 mod json;
 mod json_lines;
+mod key_value;
 mod message;
 mod name;
 mod permissions;
 mod postgres;
+mod rejected;
 mod schema;
 mod sqlite;
-mod unfit;
-mod wrapped;
 mod write;
 
 use catalog::Catalog;
 use clap::{Parser, Subcommand};
-use config::{Config, Place};
+use config::{Config, Target};
 use failure::{Failure, Result};
 use json_lines::JsonLines;
 use permissions::Permissions;
@@ -89,9 +89,9 @@ fn main() -> ExitCode {
 fn check(config: &Path, permissions: &Permissions) -> Result<()> {
     let Config { place, table } = Config::parse(&read(config)?, permissions)?;
     match place {
-        Place::Postgres(server) => postgres::check(&server, table.as_deref()),
-        Place::Sqlite(path) => sqlite::check(&path),
-        Place::JsonLines(folder) => json_lines::check(&folder),
+        Target::Postgres(server) => postgres::check(&server, table.as_deref()),
+        Target::Sqlite(path) => sqlite::check(&path),
+        Target::JsonLines(folder) => json_lines::check(&folder),
     }
 }
 
@@ -109,12 +109,12 @@ fn write(config: &Path, catalog: &Path, permissions: &Permissions) -> Result<()>
         write::run(&catalog, store, input, &mut message::send)
     };
     match place {
-        Place::Postgres(server) => run(&mut postgres::Database::open(&server, table.as_deref(), &catalog)?),
-        Place::Sqlite(path) => {
+        Target::Postgres(server) => run(&mut postgres::Database::open(&server, table.as_deref(), &catalog)?),
+        Target::Sqlite(path) => {
             let connection = sqlite::connect(&path)?;
             run(&mut sqlite::Database::open(&connection, table.as_deref(), &catalog)?)
         }
-        Place::JsonLines(folder) => run(&mut JsonLines::open(&folder, table.as_deref(), &catalog)?),
+        Target::JsonLines(folder) => run(&mut JsonLines::open(&folder, table.as_deref(), &catalog)?),
     }
 }
 

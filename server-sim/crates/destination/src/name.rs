@@ -3,21 +3,21 @@
 use std::borrow::Cow;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What [`marked`] adds.
-const MARK: usize = 9;
+/// What [`with_checksum`] adds.
+const CHECKSUM_SUFFIX_BYTES: usize = 9;
 
 /// The name itself, or, if it is empty, longer than `limit` bytes or contains a NUL, a shortened one that no other name gets.
-pub fn fitting(name: &str, limit: usize) -> Cow<'_, str> {
+pub fn fit_to_limit(name: &str, limit: usize) -> Cow<'_, str> {
     if name.is_empty() || name.len() > limit || name.contains('\0') {
-        Cow::Owned(marked(name, limit))
+        Cow::Owned(with_checksum(name, limit))
     } else {
         Cow::Borrowed(name)
     }
 }
 
 /// The beginning of the name and a checksum of all of it, at most `limit` bytes.
-pub fn marked(name: &str, limit: usize) -> String {
-    let start = &name[..name.floor_char_boundary(limit - MARK)];
+pub fn with_checksum(name: &str, limit: usize) -> String {
+    let start = &name[..name.floor_char_boundary(limit - CHECKSUM_SUFFIX_BYTES)];
     format!("{}_{:08x}", start.replace('\0', "_"), xxh3_64(name.as_bytes()) as u32)
 }
 
@@ -32,13 +32,13 @@ mod tests {
 
     #[test]
     fn names_stay_unless_they_cannot() {
-        assert_eq!(fitting("Order \"id\"; DROP", 63), "Order \"id\"; DROP");
+        assert_eq!(fit_to_limit("Order \"id\"; DROP", 63), "Order \"id\"; DROP");
         assert_eq!(quoted("Order \"id\"; DROP"), "\"Order \"\"id\"\"; DROP\"");
         let long = "ä".repeat(40);
-        let (one, other) = (fitting(&long, 63), format!("{long}b"));
+        let (one, other) = (fit_to_limit(&long, 63), format!("{long}b"));
         assert!(one.starts_with(&"ä".repeat(27)) && one.len() == 63, "{one}");
-        assert_ne!(one, fitting(&other, 63), "two long names that begin alike stay two");
-        assert_eq!(one, fitting(&long, 63));
-        assert!(fitting("", 63).starts_with('_') && !fitting("a\0b", 63).contains('\0'));
+        assert_ne!(one, fit_to_limit(&other, 63), "two long names that begin alike stay two");
+        assert_eq!(one, fit_to_limit(&long, 63));
+        assert!(fit_to_limit("", 63).starts_with('_') && !fit_to_limit("a\0b", 63).contains('\0'));
     }
 }

@@ -1,7 +1,7 @@
 //! The command `write`: records into a place, and states back once it holds what came before them.
 
 use crate::{
-    catalog::{Catalog, Older},
+    catalog::{Catalog, EarlierRecords},
     failure::{Failure, Result},
     message::Message,
 };
@@ -145,7 +145,7 @@ impl Run<'_> {
                 // The runtime knows, and sends all of it again.
                 (Progress::Incomplete, _) => return Ok(()),
                 // Runtimes without generations have no other way to say that it is complete.
-                (_, Older::Go) => {}
+                (_, EarlierRecords::Go) => {}
                 _ => {
                     return Err(Failure::transient(format!(
                         "the input ended before the stream {described} was complete, so its older records stay and the new ones are dropped"

@@ -4,7 +4,7 @@
 use anyhow::Result;
 use clap::Parser;
 use hstream_conformance::{
-    failover::{JetStreamReport, JetStreamSettings, Victim, Way, run_on_jetstream},
+    failover::{FailureMode, JetStreamReport, JetStreamSettings, Victim, run_on_jetstream},
     language::Language,
 };
 use std::{path::PathBuf, process::ExitCode};
@@ -29,8 +29,8 @@ struct Arguments {
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Victim::ALL)]
     victims: Vec<Victim>,
     /// How, each as often as it is named.
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Way::USUAL)]
-    ways: Vec<Way>,
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = FailureMode::DEFAULT_MIX)]
+    ways: Vec<FailureMode>,
     /// When the peers sync what they write: `always`, or a time such as `10s`; as NATS has it if it is missing.
     #[arg(long)]
     sync_interval: Option<String>,

@@ -1,6 +1,6 @@
 //! What one language does all the time: one process appends, another one consumes.
 
-use super::stream::{PATIENCE, STREAM, subscription};
+use super::stream::{SETTLE_TIMEOUT, STREAM, subscription};
 use crate::adapter::{Adapter, AdapterCommand, Failure};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
@@ -18,18 +18,18 @@ use std::{
 use tokio::{sync::watch, time::sleep};
 
 /// Between two appends of one language.
-const PAUSE: Duration = Duration::from_millis(40);
+const APPEND_INTERVAL: Duration = Duration::from_millis(40);
 /// Shards that one append goes to. Every record is a batch, and every consumer takes one batch at a time: more of them than the
 /// slowest language can take on a busy machine would measure that.
-const AT_A_TIME: usize = 2;
+const SHARDS_PER_APPEND: usize = 2;
 /// A consumer that has had something that was appended so lately has had everything before.
 const UP_TO_DATE: Duration = Duration::from_secs(1);
 /// Longest wait for one batch.
-const RECEIVE: Duration = Duration::from_millis(500);
+const RECEIVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Of every payload.
-const BYTES: usize = 100;
+const PAYLOAD_BYTES: usize = 100;
 /// Between two looks at what is waited for.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How far the run is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
@@ -109,14 +109,14 @@ impl Appending {
         let options = json!({ "batch_max_age_ms": 5 });
         adapter.done(&json!({ "do": "producer", "stream": STREAM, "options": options })).await?;
         let lane = load.history.lane(Promise::ExactlyOnce);
-        let mut turns = load.keys.chunks(AT_A_TIME).cycle();
+        let mut turns = load.keys.chunks(SHARDS_PER_APPEND).cycle();
         while *load.phases.borrow() == Phase::Load {
             let keys = turns.next().context("no shards")?;
             let numbers: Vec<u64> = keys.iter().map(|_| load.history.invoke(lane)).collect();
             let records: Vec<Value> = numbers
                 .iter()
                 .zip(keys)
-                .map(|(number, key)| json!([key, BASE64.encode(payload(*number, BYTES))]))
+                .map(|(number, key)| json!([key, BASE64.encode(payload(*number, PAYLOAD_BYTES))]))
                 .collect();
             let begun = Instant::now();
             numbers.iter().for_each(|number| load.clock.invoked(*number, begun));
@@ -129,7 +129,7 @@ impl Appending {
                 load.history.resolve(*number, Outcome::Stored(id_of(id)?));
             }
             lock(&self.successes).push((begun, done));
-            sleep(PAUSE).await;
+            sleep(APPEND_INTERVAL).await;
         }
         self.ended.store(true, Ordering::Release);
         adapter.done(&json!({ "do": "close" })).await?;
@@ -219,7 +219,7 @@ impl Consuming {
         adapter.done(&attach).await?;
         let consumer = load.history.attach(self.number, false);
         while *load.phases.borrow() < Phase::Leave {
-            let receive = json!({ "do": "receive", "consumer": "main", "timeout_ms": RECEIVE.as_millis() as u64, "ack": true });
+            let receive = json!({ "do": "receive", "consumer": "main", "timeout_ms": RECEIVE_TIMEOUT.as_millis() as u64, "ack": true });
             let answer = adapter.call(&receive).await?;
             let answer = answer.map_err(|failure| failed(&self.language, "receive", &failure))?;
             let records = records_of(&answer)?;
@@ -269,7 +269,7 @@ fn id_of(id: &Value) -> Result<Id> {
 
 /// Waits until every language has appended and received something.
 pub(super) async fn begun(appending: &[Arc<Appending>], consuming: &[Arc<Consuming>]) -> Result<()> {
-    within(PATIENCE, || {
+    within(SETTLE_TIMEOUT, || {
         let waits = appending
             .iter()
             .filter(|of| lock(&of.successes).is_empty())
@@ -285,7 +285,7 @@ pub(super) async fn begun(appending: &[Arc<Appending>], consuming: &[Arc<Consumi
 
 /// Waits until nothing is appended any more.
 pub(super) async fn ended(appending: &[Arc<Appending>]) -> Result<()> {
-    within(PATIENCE, || {
+    within(SETTLE_TIMEOUT, || {
         let goes_on = appending.iter().filter(|of| !of.ended.load(Ordering::Acquire));
         goes_on.map(|of| format!("{} still appends", of.language)).collect()
     })
@@ -294,7 +294,7 @@ pub(super) async fn ended(appending: &[Arc<Appending>]) -> Result<()> {
 
 /// Waits until every subscription has had and acknowledged everything.
 pub(super) async fn drained(consuming: &[Arc<Consuming>], stored: &[(Id, u64)]) -> Result<()> {
-    within(PATIENCE, || {
+    within(SETTLE_TIMEOUT, || {
         let left = |of: &Consuming| {
             let acked = lock(&of.acked);
             stored.iter().filter(|(id, _)| !acked.contains(id)).count()
@@ -311,7 +311,7 @@ pub(super) async fn drained(consuming: &[Arc<Consuming>], stored: &[(Id, u64)]) 
 pub(super) async fn caught_up(consuming: &[Arc<Consuming>], limit: Duration) {
     let end = Instant::now() + limit;
     while Instant::now() < end && !consuming.iter().all(|of| of.is_up_to_date()) {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -323,7 +323,7 @@ async fn within(limit: Duration, complaints: impl Fn() -> Vec<String>) -> Result
             return Ok(());
         }
         ensure!(Instant::now() < end, "after {limit:?} {}", left.join(", "));
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -11,7 +11,9 @@ mod timeline;
 mod witness;
 
 pub use faults::Fault;
-pub use jetstream::{Figures, JetStreamReport, JetStreamSettings, Round, Victim, Way, run_on_jetstream};
+pub use jetstream::{
+    FailureMode, JetStreamReport, JetStreamSettings, RecoveryTimes, Round, Victim, run_on_jetstream,
+};
 pub use pauses::{DESIGN_APPEND, DESIGN_SUBSCRIPTION, Pauses, Row};
 
 use crate::adapter::AdapterCommand;
@@ -26,15 +28,22 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use stream::{PATIENCE, SHARDS, STREAM, everything, subscription};
+use stream::{SETTLE_TIMEOUT, SHARDS, STREAM, read_all, subscription};
 use timeline::Timeline;
 use tokio::sync::watch;
 use witness::Witness;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RecoveryTimes`")]
+pub type Figures = RecoveryTimes;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FailureMode`")]
+pub type Way = FailureMode;
+
 /// So long a fault waits for consumers that are behind, so that most begin when everything goes on.
 const CATCH_UP: Duration = Duration::from_secs(5);
 /// A node that was started again serves within this time.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What to do.
 #[derive(Debug, Clone)]
@@ -115,10 +124,10 @@ pub async fn run(settings: &Settings) -> Result<Report> {
         // Everybody has begun.
         load::begun(&appending, &consuming).await?;
         let rounds = disturb(&cluster, settings, &consuming, &history).await?;
-        cluster.await_ready(READY_WITHIN).await?;
+        cluster.await_ready(READY_TIMEOUT).await?;
         phase.send_replace(Phase::Drain);
         load::ended(&appending).await?;
-        let stored = everything(&cluster.url()).await?;
+        let stored = read_all(&cluster.url()).await?;
         load::drained(&consuming, &stored).await?;
         for number in 0..consuming.len() {
             history.note(Event::Drained { subscription: number as u32 });
@@ -143,7 +152,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
     // What was lost matters more than who waited too long.
     let summary = history.check().map_err(|violations| anyhow::anyhow!("{violations}"))?;
     let pauses = pauses?;
-    direct.close(PATIENCE).await?;
+    direct.close(SETTLE_TIMEOUT).await?;
     cluster.shutdown().await;
     let count = |fault| rounds.iter().filter(|round| round.fault == fault).count();
     let faults = Fault::ALL.into_iter().map(|fault| (fault, count(fault))).filter(|(_, n)| *n > 0).collect();
@@ -167,7 +176,7 @@ async fn disturb(
         let round = plan.round(&cluster.nodes().collect::<Vec<_>>(), owners);
         // What the server did not make durable may come again from here on …
         history.note(Event::Restarted);
-        let round = round.happen(cluster, READY_WITHIN).await?;
+        let round = round.happen(cluster, READY_TIMEOUT).await?;
         // … until here.
         history.note(Event::Restarted);
         println!("{round}");

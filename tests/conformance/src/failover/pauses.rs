@@ -14,7 +14,7 @@ pub const DESIGN_APPEND: Duration = Duration::from_secs(1);
 /// Design: a subscription moves again after the kill of its owner, p99.
 pub const DESIGN_SUBSCRIPTION: Duration = Duration::from_secs(6);
 /// What is asserted: generous, as the machine may be busy.
-const MOST: Duration = Duration::from_secs(30);
+const MAX_RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// Many waits of one kind.
 #[derive(Debug, Clone, Default)]
@@ -61,14 +61,22 @@ impl Pauses {
                 let pause = of.first_after(round.at);
                 let pause =
                     pause.with_context(|| format!("{} appended nothing after {round}", of.language))?;
-                ensure!(pause < MOST, "{} waited {pause:.1?} for an append after {round}", of.language);
+                ensure!(
+                    pause < MAX_RECOVERY_TIME,
+                    "{} waited {pause:.1?} for an append after {round}",
+                    of.language
+                );
                 pauses.add(round.fault, APPEND, &of.language, pause);
             }
             for of in consuming.iter().filter(|of| round.owned.contains(&of.language)) {
                 let pause = of.first_after(round.at);
                 let pause =
                     pause.with_context(|| format!("{} received nothing after {round}", of.language))?;
-                ensure!(pause < MOST, "{} waited {pause:.1?} for a record after {round}", of.language);
+                ensure!(
+                    pause < MAX_RECOVERY_TIME,
+                    "{} waited {pause:.1?} for a record after {round}",
+                    of.language
+                );
                 pauses.add(round.fault, SUBSCRIPTION, &of.language, pause);
             }
         }
@@ -93,7 +101,7 @@ impl Pauses {
                     of.language,
                     pause.as_secs_f64(),
                     of.between(round.at, pause),
-                    timeline.told(&subscription(&of.language), round.at, round.at + pause),
+                    timeline.describe(&subscription(&of.language), round.at, round.at + pause),
                 ));
             }
         }

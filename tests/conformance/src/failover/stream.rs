@@ -9,14 +9,14 @@ pub(super) const STREAM: &str = "failover";
 /// Two for every node of three, so that every kill takes the node of some.
 pub(super) const SHARDS: u32 = 6;
 /// Everything comes to an end within this time once the faults are over.
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) fn subscription(language: &str) -> String {
     format!("failover-{language}")
 }
 
 /// All that is stored, in its order.
-pub(super) async fn everything(url: &str) -> Result<Vec<(Id, u64)>> {
+pub(super) async fn read_all(url: &str) -> Result<Vec<(Id, u64)>> {
     let client = Client::connect(url).await?;
     let mut stored = Vec::new();
     for shard in client.list_shards(STREAM).await? {
@@ -32,6 +32,6 @@ pub(super) async fn everything(url: &str) -> Result<Vec<(Id, u64)>> {
             }
         }
     }
-    client.close(PATIENCE).await?;
+    client.close(SETTLE_TIMEOUT).await?;
     Ok(stored)
 }

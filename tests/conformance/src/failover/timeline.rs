@@ -18,11 +18,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::{Channel, Endpoint};
 
 /// Between two questions to one node about one subscription.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that has not answered for this long is silent.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Changes that are told of one wait.
-const MOST: usize = 60;
+const MAX_CHANGES: usize = 60;
 
 /// A node says something else than before.
 #[derive(Debug, Clone)]
@@ -48,7 +48,8 @@ impl Timeline {
         let end = CancellationToken::new();
         let mut tasks = Vec::new();
         for (node, address) in nodes {
-            let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(ANSWER_WITHIN);
+            let endpoint =
+                Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(ANSWER_TIMEOUT);
             let api = HStreamApiClient::new(endpoint.connect_lazy());
             for subscription in &subscriptions {
                 let asking = ask(node, api.clone(), subscription.clone(), changes.clone());
@@ -65,7 +66,7 @@ impl Timeline {
     }
 
     /// What changed between two moments, in seconds after `zero`, with what was so before.
-    pub(super) fn told(&self, subscription: &str, zero: Instant, until: Instant) -> String {
+    pub(super) fn describe(&self, subscription: &str, zero: Instant, until: Instant) -> String {
         let changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
         let all = changes.get(subscription).map_or(&[][..], Vec::as_slice);
         let begin = zero.checked_sub(Duration::from_millis(500)).unwrap_or(zero);
@@ -77,7 +78,7 @@ impl Timeline {
                 .iter()
                 .filter_map(|node| all.iter().rev().find(|change| change.node == *node && change.at < begin)),
         );
-        shown.extend(all.iter().filter(|change| change.at >= begin && change.at <= until).take(MOST));
+        shown.extend(all.iter().filter(|change| change.at >= begin && change.at <= until).take(MAX_CHANGES));
         let line = |change: &&Change| {
             let seconds = match change.at.checked_duration_since(zero) {
                 Some(after) => after.as_secs_f64(),
@@ -98,7 +99,7 @@ impl Drop for Timeline {
 async fn ask(node: u32, api: HStreamApiClient<Channel>, subscription: String, changes: Changes) {
     let mut last = String::new();
     loop {
-        let says = match timeout(ANSWER_WITHIN, answer(node, api.clone(), &subscription)).await {
+        let says = match timeout(ANSWER_TIMEOUT, answer(node, api.clone(), &subscription)).await {
             Ok(Ok(says)) => says,
             Ok(Err(error)) => format!("refuses: {error:#}"),
             Err(_) => "says nothing".to_owned(),
@@ -109,7 +110,7 @@ async fn ask(node: u32, api: HStreamApiClient<Channel>, subscription: String, ch
             let change = Change { at: Instant::now(), node, says };
             changes.entry(subscription.clone()).or_default().push(change);
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

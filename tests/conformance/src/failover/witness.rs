@@ -1,6 +1,6 @@
 //! What only somebody who looks from outside notices: owners that overlap, checkpoints that go back.
 
-use super::stream::PATIENCE;
+use super::stream::SETTLE_TIMEOUT;
 use anyhow::{Context as _, Result, bail, ensure};
 use hstreamdb::{Client, Consumer, ConsumerEvent};
 use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient};
@@ -22,7 +22,7 @@ pub(super) const LEASE_OVER_STORE: Duration = Duration::from_secs(10);
 /// Consumers of the watched subscription: when it moves, one of them may still be served by the old owner.
 const CONSUMERS: usize = 2;
 /// Between two looks at the checkpoints.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The number of the node that the cluster names as the owner.
 pub(super) async fn owner_of(address: SocketAddr, subscription: &str) -> Result<u32> {
@@ -104,7 +104,7 @@ impl Witness {
         for task in self.tasks {
             task.await??;
         }
-        self.client.close(PATIENCE).await?;
+        self.client.close(SETTLE_TIMEOUT).await?;
         let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner).clone();
         served.sort_by_key(Served::began);
         let moves = served.windows(2).filter(|pair| pair[0].node != pair[1].node).count();
@@ -113,7 +113,7 @@ impl Witness {
             overlap <= self.lease,
             "two nodes served one subscription for {overlap:.1?}, a lease is {:?}:\n{}",
             self.lease,
-            told(&served)
+            describe(&served)
         );
         Ok((moves, overlap))
     }
@@ -147,7 +147,7 @@ async fn follow(
             }
         }
     }
-    consumer.stop(PATIENCE).await?;
+    consumer.stop(SETTLE_TIMEOUT).await?;
     Ok(())
 }
 
@@ -168,7 +168,7 @@ fn longest_overlap(served: &[Served]) -> Duration {
 }
 
 /// Who served when, a line for each session; times count from the first delivery.
-fn told(served: &[Served]) -> String {
+fn describe(served: &[Served]) -> String {
     let Some(base) = served.iter().map(Served::began).min() else { return String::new() };
     let since = |time: Instant| time.duration_since(base).as_secs_f64();
     let line = |served: &Served| {
@@ -221,7 +221,7 @@ async fn look(client: Client, subscriptions: Vec<String>, ended: CancellationTok
                 }
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(looks)
 }

@@ -18,23 +18,23 @@ use std::{
 use tonic::transport::Channel;
 
 mod appending;
-mod place;
+mod deployment;
+mod other_cluster;
 mod reading;
 mod receiving;
-mod stranger;
 
-use place::Place;
+use deployment::Deployment;
 
 const STREAM: &str = "conformance";
 const SUBSCRIPTION: &str = "conformance-reader";
 /// Programs of connectors, from the folder of this crate.
 const FIXTURES: &str = "../../server-sim/tests/connectors/fixtures";
 /// Bound on what a step expects to come.
-const RECEIVE_WITHIN: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same where it is expected not to come, because the server is broken or the language cannot.
-const RECEIVE_WITHIN_BROKEN: Duration = Duration::from_secs(5);
+const BROKEN_RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before something is asked for again.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs `scenario`; `broken` makes the server a broken one, to see that the scenario notices.
 ///
@@ -42,19 +42,19 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// What did not hold.
 pub async fn run(scenario: &Scenario, command: &AdapterCommand, broken: Option<Fault>) -> Result<()> {
     let fixtures = scenario.connectors.then(|| command.folder.join(FIXTURES));
-    let place = Place::start(scenario, fixtures.as_deref(), broken).await?;
+    let deployment = Deployment::start(scenario, fixtures.as_deref(), broken).await?;
     let hopeless = broken.is_some() || scenario.except.contains_key(&command.language);
     let mut run = Run {
         adapter: Adapter::start(command)?,
         command: command.clone(),
-        place,
+        deployment,
         history: History::default(),
         appended: 0,
         started: Vec::new(),
         times: HashMap::new(),
-        within: if hopeless { RECEIVE_WITHIN_BROKEN } else { RECEIVE_WITHIN },
+        within: if hopeless { BROKEN_RECEIVE_TIMEOUT } else { RECEIVE_TIMEOUT },
     };
-    run.adapter.done(&json!({ "do": "connect", "url": run.place.url() })).await?;
+    run.adapter.done(&json!({ "do": "connect", "url": run.deployment.url() })).await?;
     let stream = json!({ "name": STREAM, "options": { "shard_count": scenario.shards } });
     run.adapter.manage("create_stream", &stream).await?;
     if scenario.subscribe {
@@ -70,7 +70,7 @@ pub async fn run(scenario: &Scenario, command: &AdapterCommand, broken: Option<F
 struct Run {
     adapter: Adapter,
     command: AdapterCommand,
-    place: Place,
+    deployment: Deployment,
     history: History,
     /// Numbers the records.
     appended: usize,
@@ -133,31 +133,31 @@ impl Run {
                 self.new_millisecond().await?;
             }
             Step::CheckRouting {} => self.check_routing().await?,
-            Step::Fault { fault } => self.place.proxy()?.set(*fault),
+            Step::Fault { fault } => self.deployment.proxy()?.set(*fault),
             Step::Operator { command } => {
-                let url = self.place.proxy()?.url().replace("hstream://", "http://");
+                let url = self.deployment.proxy()?.url().replace("hstream://", "http://");
                 let mut proxy = HStreamApiClient::connect(url).await?;
                 proxy.send_admin_command(AdminCommandRequest { command: command.clone() }).await?;
             }
-            Step::CutConnections {} => self.place.proxy()?.cut_connections(),
-            Step::AnnounceStranger { records } => self.announce_stranger(*records).await?,
-            Step::KillServer {} => self.place.kill_server()?,
+            Step::CutConnections {} => self.deployment.proxy()?.cut_connections(),
+            Step::AnnounceStranger { records } => self.announce_other_cluster(*records).await?,
+            Step::KillServer {} => self.deployment.kill_server()?,
             Step::KillNode { which, append } => {
-                let (nodes, which) = (self.place.nodes()?, *which);
+                let (nodes, which) = (self.deployment.nodes()?, *which);
                 self.append_while(*append, async move { nodes.kill(which, SUBSCRIPTION).await }).await?;
             }
             Step::StartNode { append } => {
-                let nodes = self.place.nodes()?;
+                let nodes = self.deployment.nodes()?;
                 self.append_while(*append, async move { nodes.start_again().await }).await?;
             }
             Step::RollingRestart { append } => {
-                let nodes = self.place.nodes()?;
+                let nodes = self.deployment.nodes()?;
                 self.append_while(*append, async move { nodes.roll().await }).await?;
             }
             Step::KillClient {} => {
                 self.adapter.kill().await?;
                 self.adapter = Adapter::start(&self.command)?;
-                self.adapter.done(&json!({ "do": "connect", "url": self.place.url() })).await?;
+                self.adapter.done(&json!({ "do": "connect", "url": self.deployment.url() })).await?;
             }
             Step::Call { name, arguments, answer, eventually } => {
                 let command = self.managing(name, arguments).await?;
@@ -208,7 +208,7 @@ impl Run {
         while !done {
             done = tokio::select! {
                 result = &mut doing => result.map(|()| true)?,
-                () = tokio::time::sleep(ASK_AGAIN) => false,
+                () = tokio::time::sleep(POLL_INTERVAL) => false,
             };
             let records = self.numbered(records, 12, 0);
             self.append(records, false, None).await?;
@@ -242,7 +242,7 @@ impl Run {
                 return Ok(());
             }
             ensure!(eventually && Instant::now() < end, "the answer is {answer}, not {expected}");
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -263,7 +263,7 @@ impl Run {
 
     /// The server itself, past the proxy.
     async fn raw(&self) -> Result<HStreamApiClient<Channel>> {
-        let port = self.place.port().await?;
+        let port = self.deployment.port().await?;
         Ok(HStreamApiClient::connect(format!("http://127.0.0.1:{port}")).await?)
     }
 
@@ -319,7 +319,7 @@ impl Run {
             }
             "$time" => self.times.get(which).map(|time| time.to_string().into()),
             "$node" => {
-                let url = self.place.url();
+                let url = self.deployment.url();
                 let mut nodes = url.trim_start_matches("hstream://").split(',');
                 nodes.nth(which.parse()?).map(Value::from)
             }

@@ -10,7 +10,7 @@ use std::{
 };
 
 /// How long a reader that has given everything and does not end is listened to.
-const SILENCE: Duration = Duration::from_millis(300);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Run {
     pub(super) async fn read(&mut self, read: &Read) -> Result<()> {
@@ -62,7 +62,7 @@ impl Run {
             let left = deadline.saturating_duration_since(Instant::now());
             ensure!(!left.is_zero(), "{} of {} records came, and no end", ids.len(), expected.len());
             let complete = !read.ends && ids.len() >= expected.len();
-            let wait = if complete { SILENCE } else { left };
+            let wait = if complete { IDLE_TIMEOUT } else { left };
             let answer = match self.read_batch(wait).await? {
                 Ok(answer) => answer,
                 Err(failure) if failure.kind == "codec" && unreadable < read.unreadable => {

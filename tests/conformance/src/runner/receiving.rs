@@ -1,6 +1,6 @@
 //! Steps of consumers.
 
-use super::{ASK_AGAIN, RECEIVE_WITHIN, Run, SUBSCRIPTION};
+use super::{POLL_INTERVAL, RECEIVE_TIMEOUT, Run, SUBSCRIPTION};
 use crate::{adapter::Failure, expect, scenario::ExpectedError};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
@@ -11,13 +11,13 @@ use std::{
 };
 
 /// One wait of several consumers that take turns.
-const TURN: Duration = Duration::from_millis(50);
+const RECEIVE_SLICE: Duration = Duration::from_millis(50);
 
 /// Less than a call takes that waits for its own handler: three quarters of the default timeout of 30 s.
-const LEFT_WITHIN: Duration = Duration::from_secs(15);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Bound on telling a consumer that it is over.
-const TOLD_WITHIN: Duration = Duration::from_secs(5);
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A received record.
 pub(super) struct Received {
@@ -50,7 +50,7 @@ impl Run {
             for (consumer, count) in consumers.iter().zip(&mut received) {
                 let left = end.saturating_duration_since(Instant::now());
                 ensure!(!left.is_zero(), "{count} of {wanted} records arrived in time at {consumer}");
-                let wait = if consumers.len() > 1 { TURN.min(left) } else { left };
+                let wait = if consumers.len() > 1 { RECEIVE_SLICE.min(left) } else { left };
                 let batch = self.batch(consumer, wait, ack).await?;
                 ensure!(!batch.unreadable, "a batch cannot be read");
                 *count += batch.ids.len();
@@ -121,7 +121,7 @@ impl Run {
     }
 
     pub(super) async fn ended(&mut self, consumer: &str, error: &ExpectedError) -> Result<()> {
-        let end = Instant::now() + TOLD_WITHIN;
+        let end = Instant::now() + END_TIMEOUT;
         while Instant::now() < end {
             let left = end.saturating_duration_since(Instant::now());
             let answer = self.ask_batch(consumer, left, false).await?;
@@ -129,7 +129,7 @@ impl Run {
                 return expect::failed(answer, error);
             }
             // What was on its way may come before the end.
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         bail!("the consumer was not told")
     }
@@ -138,7 +138,7 @@ impl Run {
         let began = Instant::now();
         let command = json!({ "do": "leave_in_handler", "subscription": SUBSCRIPTION, "close": close });
         let answer = self.adapter.done(&command).await?;
-        ensure!(began.elapsed() < LEFT_WITHIN, "the handler waited for itself for {:?}", began.elapsed());
+        ensure!(began.elapsed() < LEAVE_TIMEOUT, "the handler waited for itself for {:?}", began.elapsed());
         let handled = records(&answer)?;
         ensure!(!handled.is_empty(), "no record was handled");
         for record in handled {
@@ -154,7 +154,7 @@ impl Run {
         within: Duration,
         ack: bool,
     ) -> Result<Result<Map<String, Value>, Failure>> {
-        let timeout_ms = within.min(RECEIVE_WITHIN).as_millis() as u64;
+        let timeout_ms = within.min(RECEIVE_TIMEOUT).as_millis() as u64;
         let command = json!({ "do": "receive", "consumer": consumer, "timeout_ms": timeout_ms, "ack": ack });
         self.adapter.call(&command).await
     }

@@ -2,7 +2,7 @@
 
 use super::{
     encryption,
-    reason::{self, Reason as _},
+    error::{self, ErrorContext as _},
 };
 use crate::{
     config::{Encryption, Server},
@@ -13,9 +13,9 @@ use postgres::{Client, Config, NoTls, config::SslMode};
 use std::time::Duration;
 
 /// How long the server may take to answer a new connection.
-const CONNECT_WITHIN: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this time without an answer to what was sent, the connection counts as dead.
-const DEAD_AFTER: Duration = Duration::from_secs(60);
+const DEAD_CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the session relies on, as far as this version of PostgreSQL has it. Times without a zone are in UTC. A backslash in a text
 /// is a backslash. No limit ends a long transaction, but waiting for a lock does end. Locks of a client whose machine has gone are
@@ -43,9 +43,9 @@ pub fn connect(server: &Server) -> Result<Client> {
         .user(&server.user)
         .dbname(&server.database)
         .application_name("hstream-destination")
-        .connect_timeout(CONNECT_WITHIN)
-        .tcp_user_timeout(DEAD_AFTER)
-        .keepalives_idle(DEAD_AFTER)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_user_timeout(DEAD_CONNECTION_TIMEOUT)
+        .keepalives_idle(DEAD_CONNECTION_TIMEOUT)
         .ssl_mode(match server.encryption {
             Encryption::Disable => SslMode::Disable,
             Encryption::Prefer => SslMode::Prefer,
@@ -58,7 +58,7 @@ pub fn connect(server: &Server) -> Result<Client> {
         Encryption::Disable => config.connect(NoTls),
         _ => config.connect(encryption::connector(server)?),
     };
-    let mut client = client.map_err(|error| reason::of_connecting(&error, server))?;
+    let mut client = client.map_err(|error| error::of_connecting(&error, server))?;
     for settings in [SESSION, DURABLE] {
         client.batch_execute(settings).reason("set up the session")?;
     }
@@ -70,9 +70,9 @@ pub fn schema(client: &mut Client, server: &Server) -> Result<String> {
     if let Some(schema) = &server.schema {
         return Ok(schema.clone());
     }
-    const DOING: &str = "ask for the schema of the user";
-    let row = client.query_one("SELECT current_schema()::text", &[]).reason(DOING)?;
-    Ok(row.try_get::<_, Option<String>>(0).reason(DOING)?.unwrap_or_else(|| "public".to_owned()))
+    const OPERATION: &str = "ask for the schema of the user";
+    let row = client.query_one("SELECT current_schema()::text", &[]).reason(OPERATION)?;
+    Ok(row.try_get::<_, Option<String>>(0).reason(OPERATION)?.unwrap_or_else(|| "public".to_owned()))
 }
 
 /// Creates a schema that is not there. `IF NOT EXISTS` alone would ask for a right that it does not need.

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `connection` | from the settings to a session |
 //! | `encryption` | whose certificate is accepted |
-//! | `reason` | errors of the server as sentences |
+//! | `error` | errors of the server as sentences |
 //! | `table` | one stream and its table: definition, growth, merging |
 //! | `rows` | values as COPY takes them |
 //!
@@ -13,24 +13,24 @@
 
 mod connection;
 mod encryption;
-mod reason;
+mod error;
 mod rows;
 mod table;
 
 use crate::{
-    catalog::{Catalog, Older},
+    catalog::{Catalog, EarlierRecords},
     config::Server,
     failure::{Failure, Result},
     message,
-    name::{fitting, quoted},
+    name::{fit_to_limit, quoted},
     write::Store,
 };
 use ::postgres::Client;
-use reason::Reason as _;
+use error::ErrorContext as _;
 use table::{MAX_NAME, Table};
 
 /// Rows of all streams that wait for their COPY, in bytes.
-const MAX_WAITING: usize = 2 << 20;
+const MAX_BUFFERED_BYTES: usize = 2 << 20;
 
 /// Which generation the records of a table are of. It exists only where a runtime has asked to replace older ones.
 const GENERATIONS: &str = "_hstream_generations";
@@ -49,15 +49,15 @@ impl Database {
     /// Connects and makes a table ready for every stream.
     ///
     /// # Errors
-    /// When the server refuses; see [`reason`].
+    /// When the server refuses; see [`error`].
     pub fn open(server: &Server, table: Option<&str>, catalog: &Catalog) -> Result<Database> {
         let mut client = connection::connect(server)?;
         let default = connection::schema(&mut client, server)?;
         let (mut tables, mut replacing) = (Vec::new(), Vec::new());
         for (number, stream) in catalog.streams.iter().enumerate() {
             let schema = stream.namespace.as_deref().map_or(&*default, |namespace| namespace);
-            let schema = fitting(schema, MAX_NAME);
-            let name = fitting(table.unwrap_or(&stream.name), MAX_NAME);
+            let schema = fit_to_limit(schema, MAX_NAME);
+            let name = fit_to_limit(table.unwrap_or(&stream.name), MAX_NAME);
             let open = |client: &mut Client| -> Result<(Table, Option<String>)> {
                 connection::create_schema(client, &schema)?;
                 let table = Table::open(client, &schema, &name, stream, number)?;
@@ -100,7 +100,7 @@ impl Store for Database {
         if let Some(table) = self.tables.get_mut(stream) {
             self.waiting += table.write(&mut self.client, record)?;
         }
-        if self.waiting > MAX_WAITING { self.flush() } else { Ok(()) }
+        if self.waiting > MAX_BUFFERED_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn commit(&mut self) -> Result<()> {
@@ -128,24 +128,24 @@ impl Store for Database {
 }
 
 /// SQL that takes the older records away, if there are any that have to go.
-fn replace(client: &mut Client, schema: &str, name: &str, older: Older) -> Result<Option<String>> {
-    const DOING: &str = "find out which generation the records are of";
+fn replace(client: &mut Client, schema: &str, name: &str, older: EarlierRecords) -> Result<Option<String>> {
+    const OPERATION: &str = "find out which generation the records are of";
     let table = format!("{}.{}", quoted(schema), quoted(name));
     let generations = format!("{}.{}", quoted(schema), quoted(GENERATIONS));
     // It is data, not SQL: a name in quotes of its own.
     let literal = format!("'{}'", name.replace('\'', "''"));
     let mark = match older {
-        Older::Stay => return Ok(None),
-        Older::Go => String::new(),
-        Older::GoWith(generation) => {
+        EarlierRecords::Stay => return Ok(None),
+        EarlierRecords::Go => String::new(),
+        EarlierRecords::GoWith(generation) => {
             let create = format!(
                 "CREATE TABLE IF NOT EXISTS {generations} (table_name text PRIMARY KEY, generation numeric NOT NULL)"
             );
-            client.batch_execute(&create).reason(DOING)?;
+            client.batch_execute(&create).reason(OPERATION)?;
             let known = format!(
                 "SELECT 1 FROM {generations} WHERE table_name = {literal} AND generation = {generation}"
             );
-            if !client.simple_query(&known).reason(DOING)?.iter().all(is_no_row) {
+            if !client.simple_query(&known).reason(OPERATION)?.iter().all(is_no_row) {
                 return Ok(None);
             }
             format!(
@@ -154,9 +154,9 @@ fn replace(client: &mut Client, schema: &str, name: &str, older: Older) -> Resul
             )
         }
     };
-    let any = client.simple_query(&format!("SELECT 1 FROM {table} LIMIT 1")).reason(DOING)?;
+    let any = client.simple_query(&format!("SELECT 1 FROM {table} LIMIT 1")).reason(OPERATION)?;
     if any.iter().all(is_no_row) {
-        client.batch_execute(&mark).reason(DOING)?;
+        client.batch_execute(&mark).reason(OPERATION)?;
         return Ok(None);
     }
     // DELETE and not TRUNCATE: those who read the table see the older records until the new ones are there.
@@ -172,7 +172,7 @@ fn is_no_row(message: &::postgres::SimpleQueryMessage) -> bool {
 /// # Errors
 /// When the server cannot be reached, refuses the user, or the user may not write.
 pub fn check(server: &Server, table: Option<&str>) -> Result<()> {
-    const DOING: &str = "ask for the rights of the user";
+    const OPERATION: &str = "ask for the rights of the user";
     let mut client = connection::connect(server)?;
     let schema = connection::schema(&mut client, server)?;
     let user = &server.user;
@@ -184,10 +184,10 @@ pub fn check(server: &Server, table: Option<&str>) -> Result<()> {
                     (SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = $1),
                     (SELECT has_table_privilege(c.oid, 'INSERT') AND has_table_privilege(c.oid, 'SELECT')
                      FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2)",
-            &[&&*fitting(&schema, MAX_NAME), &table.map(|table| fitting(table, MAX_NAME).into_owned())],
+            &[&&*fit_to_limit(&schema, MAX_NAME), &table.map(|table| fit_to_limit(table, MAX_NAME).into_owned())],
         )
-        .reason(DOING)?;
-    let get = |column: usize| row.try_get::<_, Option<bool>>(column).reason(DOING);
+        .reason(OPERATION)?;
+    let get = |column: usize| row.try_get::<_, Option<bool>>(column).reason(OPERATION);
     let refused = |what: String| Err(Failure::config(what));
     if get(0)? == Some(true) {
         return refused(

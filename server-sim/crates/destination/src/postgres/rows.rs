@@ -22,7 +22,7 @@ pub enum ColumnType {
 
 /// Why a value cannot go into its column.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum ConversionError {
     /// The number fits once the column is `numeric`.
     TooLarge,
     /// The column is of another type.
@@ -45,7 +45,12 @@ impl ColumnType {
     }
 
     /// Adds a value, given as JSON text, to a row. `replaced` counts characters that the server cannot hold.
-    pub fn push(self, row: &mut Vec<u8>, value: Option<&str>, replaced: &mut u64) -> Result<(), Misfit> {
+    pub fn push(
+        self,
+        row: &mut Vec<u8>,
+        value: Option<&str>,
+        replaced: &mut u64,
+    ) -> Result<(), ConversionError> {
         let Some(value) = value else {
             row.extend_from_slice(b"\\N");
             return Ok(());
@@ -64,14 +69,14 @@ impl ColumnType {
         let text = match self {
             ColumnType::Bigint | ColumnType::Integer => match integer() {
                 Some(integer) => integer,
-                None if self == ColumnType::Bigint && number() => return Err(Misfit::TooLarge),
-                None => return Err(Misfit::Type),
+                None if self == ColumnType::Bigint && number() => return Err(ConversionError::TooLarge),
+                None => return Err(ConversionError::Type),
             },
-            ColumnType::Numeric if !number() => return Err(Misfit::Type),
-            ColumnType::Boolean if !matches!(&*text, "true" | "false") => return Err(Misfit::Type),
+            ColumnType::Numeric if !number() => return Err(ConversionError::Type),
+            ColumnType::Boolean if !matches!(&*text, "true" | "false") => return Err(ConversionError::Type),
             // The server would also read "now" and "tomorrow", and a number as a date without separators.
             ColumnType::Time if first != b'"' || !text.starts_with(|first: char| first.is_ascii_digit()) => {
-                return Err(Misfit::Type);
+                return Err(ConversionError::Type);
             }
             _ => Cow::Borrowed(&*text),
         };
@@ -115,21 +120,21 @@ mod tests {
         assert_eq!(push("jsonb", r#""a""#), row(r#""a""#));
         assert_eq!(push("numeric", "1.2500"), row("1.2500"));
         assert_eq!(push("bigint", "9223372036854775807"), row("9223372036854775807"));
-        assert_eq!(push("bigint", "9223372036854775808"), Err(Misfit::TooLarge));
-        assert_eq!(push("bigint", "1.5"), Err(Misfit::TooLarge));
+        assert_eq!(push("bigint", "9223372036854775808"), Err(ConversionError::TooLarge));
+        assert_eq!(push("bigint", "1.5"), Err(ConversionError::TooLarge));
         assert_eq!(push("bigint", "5.0"), row("5"));
-        assert_eq!(push("integer", "1.5"), Err(Misfit::Type));
+        assert_eq!(push("integer", "1.5"), Err(ConversionError::Type));
         assert_eq!(
             push("timestamp with time zone", r#""2024-01-02T03:04:05Z""#),
             row("2024-01-02T03:04:05Z")
         );
-        assert_eq!(push("timestamp with time zone", r#""now""#), Err(Misfit::Type));
-        assert_eq!(push("date", "20240102"), Err(Misfit::Type));
+        assert_eq!(push("timestamp with time zone", r#""now""#), Err(ConversionError::Type));
+        assert_eq!(push("date", "20240102"), Err(ConversionError::Type));
         assert_eq!(push("boolean", "true"), row("true"));
-        assert_eq!(push("boolean", "1"), Err(Misfit::Type));
+        assert_eq!(push("boolean", "1"), Err(ConversionError::Type));
         assert_eq!(push("bigint", r#""17""#), row("17"));
-        assert_eq!(push("bigint", r#""seventeen""#), Err(Misfit::Type));
-        assert_eq!(push("numeric(10,2)", "true"), Err(Misfit::Type));
+        assert_eq!(push("bigint", r#""seventeen""#), Err(ConversionError::Type));
+        assert_eq!(push("numeric(10,2)", "true"), Err(ConversionError::Type));
         let mut row = Vec::new();
         ColumnType::Other.push(&mut row, None, &mut 0).unwrap();
         assert_eq!(row, b"\\N");
@@ -206,8 +211,8 @@ mod tests {
                         let integer: i64 = integer.parse().unwrap();
                         prop_assert!(text.parse() == Ok(integer) || text.parse() == Ok(integer as f64), "{}", text);
                     }
-                    Err(Misfit::TooLarge) => prop_assert!(to == ColumnType::Bigint && text.parse::<f64>().is_ok()),
-                    Err(Misfit::Type) => prop_assert!(text.parse::<i64>().is_err()),
+                    Err(ConversionError::TooLarge) => prop_assert!(to == ColumnType::Bigint && text.parse::<f64>().is_ok()),
+                    Err(ConversionError::Type) => prop_assert!(text.parse::<i64>().is_err()),
                 }
             }
             // What a column takes is the text itself.

@@ -1,16 +1,16 @@
 //! One stream and its table: columns that grow with the records, and rows that replace what came before them.
 
 use super::{
-    reason::{Reason as _, of_call},
-    rows::{ColumnType, Misfit},
+    error::{ErrorContext as _, of_call},
+    rows::{ColumnType, ConversionError},
 };
 use crate::{
     catalog::{Mode, RECORD_ID, Stream},
     columns::Columns,
     failure::{Failure, Result},
-    name::{fitting, marked, quoted},
+    name::{fit_to_limit, quoted, with_checksum},
+    rejected::{Refused, RejectionPolicy},
     schema::ColumnKind,
-    unfit::{Refused, Unfit},
 };
 use postgres::{Client, Error, Statement, error::SqlState};
 use std::{
@@ -66,7 +66,7 @@ pub struct Table {
     /// Whether the temporary table has rows of this transaction.
     used: bool,
     replaced: u64,
-    unfit: Unfit,
+    unfit: RejectionPolicy,
 }
 
 impl Table {
@@ -112,7 +112,7 @@ impl Table {
             ids: HashSet::new(),
             used: false,
             replaced: 0,
-            unfit: Unfit::wanted(),
+            unfit: RejectionPolicy::from_env(),
         };
         let mut needed = match &stream.mode {
             Mode::Latest { key, cursor } => key.iter().chain(cursor).cloned().collect(),
@@ -137,9 +137,9 @@ impl Table {
             if self.columns.of_field(field).is_some() {
                 continue;
             }
-            let mut name = fitting(field, MAX_NAME).into_owned();
+            let mut name = fit_to_limit(field, MAX_NAME).into_owned();
             if SYSTEM_COLUMNS.contains(&&*name) || self.columns.names().contains(&name) {
-                name = marked(field, MAX_NAME);
+                name = with_checksum(field, MAX_NAME);
             }
             let sql = self.existing.entry(name.clone()).or_insert_with(|| {
                 // Ids are compared byte by byte, which is several times faster than by the rules of a language.
@@ -236,7 +236,7 @@ impl Table {
                             "a record for the table {} has no value for {field:?}, which is a part of its primary key",
                             self.sql
                         ));
-                        return self.unfit.leave_out(self.columns.id(record), failure).map(|()| 0);
+                        return self.unfit.reject(self.columns.id(record), failure).map(|()| 0);
                     }
                 }
             }
@@ -244,16 +244,16 @@ impl Table {
             let Err((column, misfit)) = self.push(record) else { return Ok(self.rows.len() - start) };
             self.rows.truncate(start);
             match misfit {
-                Misfit::TooLarge => self.widen(client, column)?,
-                Misfit::Type => {
+                ConversionError::TooLarge => self.widen(client, column)?,
+                ConversionError::Type => {
                     let id = self.columns.id(record);
-                    return self.unfit.leave_out(id, self.misfit(column, id)).map(|()| 0);
+                    return self.unfit.reject(id, self.conversion_error(column, id)).map(|()| 0);
                 }
             }
         }
     }
 
-    fn push(&mut self, record: &str) -> std::result::Result<(), (usize, Misfit)> {
+    fn push(&mut self, record: &str) -> std::result::Result<(), (usize, ConversionError)> {
         for (column, (_, of_type)) in self.types.iter().enumerate() {
             if column > 0 {
                 self.rows.push(b'\t');
@@ -285,7 +285,7 @@ impl Table {
     }
 
     /// Names the record and not the value: who may see how a connector is doing need not be allowed to read the stream.
-    fn misfit(&self, column: usize, id: Option<&str>) -> Failure {
+    fn conversion_error(&self, column: usize, id: Option<&str>) -> Failure {
         let (table, field, name) = (&self.sql, self.columns.field(column), &self.columns.names()[column]);
         let record = id.map_or_else(|| "a record".to_owned(), |id| format!("the record {id}"));
         let change =
@@ -293,12 +293,12 @@ impl Table {
         // Records of HStream have ids, and cannot be corrected.
         let remedy = match (id, self.unfit) {
             (None, _) => format!("correct the records, or {change}"),
-            (Some(_), Unfit::EndsTheRun) => {
+            (Some(_), RejectionPolicy::EndsTheRun) => {
                 format!(
                     "set \"error_stream\" for the connector, so that such records are left out, or {change}"
                 )
             }
-            (Some(_), Unfit::IsReported) => format!("to keep such records, {change}"),
+            (Some(_), RejectionPolicy::IsReported) => format!("to keep such records, {change}"),
         };
         Failure::config(format!(
             "the field {field:?} of {record} in the stream {} does not fit its column in {table}, which is {}; {remedy}",
@@ -319,8 +319,10 @@ impl Table {
         }
         let mut rows = std::mem::take(&mut self.rows);
         match self.unfit {
-            Unfit::EndsTheRun => self.send(client, &rows, &doing).map_err(|refused| refused.failure)?,
-            Unfit::IsReported => self.sift(client, &rows, &doing)?,
+            RejectionPolicy::EndsTheRun => {
+                self.send(client, &rows, &doing).map_err(|refused| refused.failure)?
+            }
+            RejectionPolicy::IsReported => self.copy_valid_rows(client, &rows, &doing)?,
         }
         rows.clear();
         self.rows = rows;
@@ -350,7 +352,7 @@ impl Table {
     }
 
     /// Sends rows and leaves out those that the server refuses. Not every error names its row, so they are found by halves.
-    fn sift(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> Result<()> {
+    fn copy_valid_rows(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> Result<()> {
         let mut parts = vec![rows];
         while let Some(part) = parts.pop() {
             client.batch_execute("SAVEPOINT hstream_rows").reason(doing)?;
@@ -366,7 +368,7 @@ impl Table {
                 .reason(doing)?;
             match halves(part) {
                 Some((first, second)) => parts.extend([second, first]),
-                None => self.unfit.leave_out(self.id_of(part).as_deref(), failure)?,
+                None => self.unfit.reject(self.id_of(part).as_deref(), failure)?,
             }
         }
         Ok(())
@@ -416,7 +418,7 @@ impl Table {
                 context.strip_prefix(&*named(*column)).is_some_and(|rest| rest.starts_with(": "))
             })?;
             let row = rows.split(|byte| *byte == b'\n').nth(line.parse::<usize>().ok()?.checked_sub(1)?)?;
-            Some(self.misfit(column, self.id_of(row).as_deref()))
+            Some(self.conversion_error(column, self.id_of(row).as_deref()))
         };
         place().unwrap_or_else(|| {
             Failure::config(format!(

@@ -4,12 +4,12 @@ use crate::failure::{Failure, Result};
 use rusqlite::{Error, ErrorCode};
 
 /// Says what was tried when a call failed.
-pub(super) trait Reason<T> {
+pub(super) trait ErrorContext<T> {
     /// `doing` follows "cannot".
     fn reason(self, doing: &str) -> Result<T>;
 }
 
-impl<T> Reason<T> for rusqlite::Result<T> {
+impl<T> ErrorContext<T> for rusqlite::Result<T> {
     fn reason(self, doing: &str) -> Result<T> {
         self.map_err(|error| reason(&error, doing))
     }

@@ -11,19 +11,19 @@ mod table;
 mod values;
 
 use crate::{
-    catalog::{Catalog, Older},
+    catalog::{Catalog, EarlierRecords},
     failure::{Failure, Result},
     message,
     name::quoted,
     write::Store,
 };
-use error::Reason as _;
+use error::ErrorContext as _;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use std::{path::Path, time::Duration};
 use table::Table;
 
 /// How long another program may keep the database locked.
-const LOCKED_AT_MOST: Duration = Duration::from_secs(30);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Which generation the records of a table are of. It exists only where a runtime has asked to replace older ones.
 const GENERATIONS: &str = "_hstream_generations";
@@ -47,7 +47,7 @@ pub fn connect(path: &Path) -> Result<Connection> {
     let flags =
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).reason(&doing)?;
-    connection.busy_timeout(LOCKED_AT_MOST).reason(&doing)?;
+    connection.busy_timeout(LOCK_TIMEOUT).reason(&doing)?;
     // With a write-ahead log those who read never wait for us; FULL makes every commit durable.
     connection.pragma_update(None, "journal_mode", "WAL").reason(&doing)?;
     connection.pragma_update(None, "synchronous", "FULL").reason(&doing)?;
@@ -122,20 +122,20 @@ impl Store for Database<'_> {
 }
 
 /// SQL that takes the older records away, if there are any that have to go.
-fn replace(connection: &Connection, name: &str, older: Older) -> Result<Option<String>> {
-    const DOING: &str = "find out which generation the records are of";
+fn replace(connection: &Connection, name: &str, older: EarlierRecords) -> Result<Option<String>> {
+    const OPERATION: &str = "find out which generation the records are of";
     let (table, generations) = (quoted(name), quoted(GENERATIONS));
     let mark = match older {
-        Older::Stay => return Ok(None),
-        Older::Go => String::new(),
-        Older::GoWith(generation) => {
+        EarlierRecords::Stay => return Ok(None),
+        EarlierRecords::Go => String::new(),
+        EarlierRecords::GoWith(generation) => {
             let create = format!(
                 "CREATE TABLE IF NOT EXISTS {generations} (table_name TEXT PRIMARY KEY, generation TEXT NOT NULL)"
             );
-            connection.execute_batch(&create).reason(DOING)?;
+            connection.execute_batch(&create).reason(OPERATION)?;
             let known = format!("SELECT 1 FROM {generations} WHERE table_name = ?1 AND generation = ?2");
             let known = connection.query_row(&known, (name, generation.to_string()), |_| Ok(())).optional();
-            if known.reason(DOING)?.is_some() {
+            if known.reason(OPERATION)?.is_some() {
                 return Ok(None);
             }
             let literal = name.replace('\'', "''");
@@ -143,8 +143,8 @@ fn replace(connection: &Connection, name: &str, older: Older) -> Result<Option<S
         }
     };
     let any = connection.query_row(&format!("SELECT 1 FROM {table} LIMIT 1"), (), |_| Ok(())).optional();
-    if any.reason(DOING)?.is_none() {
-        connection.execute_batch(&mark).reason(DOING)?;
+    if any.reason(OPERATION)?.is_none() {
+        connection.execute_batch(&mark).reason(OPERATION)?;
         return Ok(None);
     }
     Ok(Some(format!("DELETE FROM {table}; {mark}")))

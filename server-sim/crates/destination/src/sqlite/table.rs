@@ -1,16 +1,16 @@
 //! One stream and its table: columns that grow with the records, and rows that replace what came before them.
 
 use super::{
-    error::{Reason as _, reason},
+    error::{ErrorContext as _, reason},
     values::Affinity,
 };
 use crate::{
     catalog::{Mode, RECORD_ID, Stream},
     columns::Columns,
     failure::{Failure, Result},
-    name::{fitting, marked, quoted},
+    name::{fit_to_limit, quoted, with_checksum},
+    rejected::{Refused, RejectionPolicy},
     schema::ColumnKind,
-    unfit::{Refused, Unfit},
 };
 use rusqlite::{Connection, ErrorCode, Statement};
 
@@ -34,7 +34,7 @@ pub struct Table<'a> {
     sql: String,
     insert: Option<Statement<'a>>,
     replaced: u64,
-    unfit: Unfit,
+    unfit: RejectionPolicy,
 }
 
 impl<'a> Table<'a> {
@@ -43,9 +43,9 @@ impl<'a> Table<'a> {
         // SQLite keeps names that begin so for itself.
         let reserved = name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("sqlite_"));
         let name = if reserved {
-            marked(&format!("_{name}"), MAX_NAME)
+            with_checksum(&format!("_{name}"), MAX_NAME)
         } else {
-            fitting(name, MAX_NAME).into_owned()
+            fit_to_limit(name, MAX_NAME).into_owned()
         };
         let existing = existing(connection, &name)?;
         let (columns, mut fields) = Columns::new(stream, existing.iter().map(|(name, _)| name.as_str()));
@@ -60,7 +60,7 @@ impl<'a> Table<'a> {
             sql: String::new(),
             insert: None,
             replaced: 0,
-            unfit: Unfit::wanted(),
+            unfit: RejectionPolicy::from_env(),
         };
         let mut needed = match &stream.mode {
             Mode::Latest { key, cursor } => key.iter().chain(cursor).cloned().collect(),
@@ -127,8 +127,8 @@ impl<'a> Table<'a> {
     /// The column of a new field. SQLite does not tell upper from lower case in names: a field `id` takes the column `ID`, unless
     /// that belongs to a field `ID`.
     fn column(&self, field: &str, fields: &[(String, ColumnKind)]) -> String {
-        let name = fitting(field, MAX_NAME);
-        let own = marked(field, MAX_NAME);
+        let name = fit_to_limit(field, MAX_NAME);
+        let own = with_checksum(field, MAX_NAME);
         let there = |name: &str| self.existing.iter().any(|(existing, _)| existing == name);
         if is_row_number(&name) && there(&own) {
             return own;
@@ -176,7 +176,7 @@ impl<'a> Table<'a> {
 
     /// Name of the index that makes rows unique, if this program has created it.
     fn index(&self) -> String {
-        quoted(&marked(&format!("{}_{}", self.name, self.unique_names()), MAX_NAME))
+        quoted(&with_checksum(&format!("{}_{}", self.name, self.unique_names()), MAX_NAME))
     }
 
     /// Adds a row. One that is there and differs is brought up to date; one that comes again changes nothing.
@@ -235,14 +235,14 @@ impl<'a> Table<'a> {
                         "a record for the table {:?} has no value for {field:?}, which is a part of its primary key",
                         self.name
                     ));
-                    return self.unfit.leave_out(self.columns.id(record), failure);
+                    return self.unfit.reject(self.columns.id(record), failure);
                 }
             }
             match self.insert(record) {
                 Ok(None) => return Ok(()),
                 Ok(Some(column)) => self.untype(column)?,
                 Err(Refused { failure, is_of_a_row: true }) => {
-                    return self.unfit.leave_out(self.columns.id(record), failure);
+                    return self.unfit.reject(self.columns.id(record), failure);
                 }
                 Err(Refused { failure, .. }) => return Err(failure),
             }
@@ -275,7 +275,7 @@ impl<'a> Table<'a> {
     /// Takes the type from a column, so that it keeps every value as it is. SQLite cannot do that in place.
     fn untype(&mut self, column: usize) -> Result<()> {
         let (table, name) = (quoted(&self.name), self.columns.names()[column].clone());
-        let own = marked(&name, MAX_NAME);
+        let own = with_checksum(&name, MAX_NAME);
         let (old, new) = (quoted(&name), quoted(&own));
         let doing =
             format!("let the column {name:?} of the table {table} keep numbers with all their digits");

@@ -32,7 +32,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 /// Bound on a call that has no other.
-const CALL_WITHIN: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Most bytes a batch may take decompressed.
 const MAX_CONTENT: usize = 64 << 20;
 /// Records of a key asked for at a time.
@@ -165,7 +165,7 @@ impl Adapter {
                     while consumer.responses.message().await?.is_some() {}
                     Ok::<_, Status>(())
                 };
-                let clean = timeout(CALL_WITHIN, end).await.is_ok_and(|end| end.is_ok());
+                let clean = timeout(CALL_TIMEOUT, end).await.is_ok_and(|end| end.is_ok());
                 return Ok(json!({ "clean": clean }));
             }
             "open_reader" => {
@@ -181,7 +181,7 @@ impl Adapter {
                 }
             }
             "close" => *self = Adapter::default(),
-            "call" => return within(CALL_WITHIN, managing::manage(&mut self.client()?, command)).await,
+            "call" => return within(CALL_TIMEOUT, managing::manage(&mut self.client()?, command)).await,
             other => return Err(missing(&format!("command {other:?}"))),
         }
         Ok(json!({}))
@@ -227,7 +227,7 @@ impl Adapter {
             batch_max_records: number(option(command, "batch_max_records"), 100) as usize,
             compression,
             delivery_timeout: match number(option(command, "delivery_timeout_ms"), 0) {
-                0 => CALL_WITHIN,
+                0 => CALL_TIMEOUT,
                 ms => Duration::from_millis(ms as u64),
             },
         })
@@ -270,7 +270,7 @@ impl Adapter {
         let _ = requests.try_send(first);
         let mut client = self.client()?;
         let call = client.streaming_fetch(ReceiverStream::new(outgoing));
-        let responses = within(CALL_WITHIN, call).await?.into_inner();
+        let responses = within(CALL_TIMEOUT, call).await?.into_inner();
         Ok(Consumer { subscription, name, requests, responses })
     }
 

@@ -18,15 +18,15 @@ use tokio::time::{sleep, timeout};
 
 const NODES: u32 = 3;
 /// Copies of everything, one on each peer.
-pub(super) const COPIES: u32 = 3;
+pub(super) const REPLICAS: u32 = 3;
 /// A folder for the logs of the nodes, if somebody wants to read them.
 const LOGS: &str = "HSTREAM_FAILOVER_LOGS";
 /// Everything that runs is well again within this time.
-const WELL_WITHIN: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Between two looks.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Of one call to one node.
-const CALL: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// See the module.
 pub(super) struct Machines {
@@ -42,7 +42,7 @@ struct Node {
 
 impl Machines {
     pub(super) async fn start(sync_interval: Option<String>, binary: Option<PathBuf>) -> Result<Machines> {
-        let options = NatsOptions { peers: COPIES as usize, sync_interval, ..NatsOptions::for_nodes() };
+        let options = NatsOptions { peers: REPLICAS as usize, sync_interval, ..NatsOptions::for_nodes() };
         let nats = tokio::task::spawn_blocking(|| Nats::start(options)).await??;
         let folder = tempfile::tempdir()?;
         let logs = std::env::var_os(LOGS).map(PathBuf::from);
@@ -110,15 +110,15 @@ impl Machines {
     /// Waits until every peer and every node is there, and everybody knows it.
     pub(super) async fn well(&self) -> Result<()> {
         self.nats.ready().await?;
-        let end = Instant::now() + WELL_WITHIN;
+        let end = Instant::now() + RECOVERY_TIMEOUT;
         loop {
             let looks = join_all(self.nodes.iter().map(|node| seen_by(node.address()))).await;
             let missing = looks.into_iter().find_map(Result::err);
             let Some(missing) = missing else { return Ok(()) };
             if Instant::now() > end {
-                bail!("the nodes are not well after {WELL_WITHIN:?}: {missing:#}");
+                bail!("the nodes are not well after {RECOVERY_TIMEOUT:?}: {missing:#}");
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -127,7 +127,7 @@ impl Machines {
         let mut owners = Vec::new();
         for name in names {
             for address in self.addresses() {
-                let asked = timeout(CALL, witness::owner_of(address, &subscription(name))).await;
+                let asked = timeout(CALL_TIMEOUT, witness::owner_of(address, &subscription(name))).await;
                 if let Ok(Ok(owner)) = asked {
                     owners.push((name.clone(), owner.saturating_sub(1) as usize));
                     break;
@@ -161,7 +161,8 @@ async fn seen_by(address: SocketAddr) -> Result<()> {
         let mut node = HStreamApiClient::connect(format!("http://{address}")).await?;
         Ok::<_, anyhow::Error>(node.describe_cluster(()).await?.into_inner())
     };
-    let described = timeout(CALL, ask).await.with_context(|| format!("{address} does not answer"))??;
+    let described =
+        timeout(CALL_TIMEOUT, ask).await.with_context(|| format!("{address} does not answer"))??;
     let running =
         described.server_nodes_status.iter().filter(|node| node.state == NodeState::Running as i32).count();
     if running < NODES as usize {

@@ -5,11 +5,11 @@ mod machines;
 mod rounds;
 mod tails;
 
-pub use rounds::{Figures, Round, Victim, Way};
+pub use rounds::{FailureMode, RecoveryTimes, Round, Victim};
 
 use super::{
     load::{self, Appending, Clock, Consuming, Load, Phase},
-    stream::{PATIENCE, SHARDS, STREAM, everything, subscription},
+    stream::{SETTLE_TIMEOUT, SHARDS, STREAM, read_all, subscription},
     witness::{self, Witness},
 };
 use crate::adapter::AdapterCommand;
@@ -17,7 +17,7 @@ use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use hstream_testkit::history::{Event, History, Id, Summary, record_of};
 use hstreamdb::{Client, Offset, StartFrom, StreamOptions, SubscriptionOptions};
-use machines::{COPIES, Machines};
+use machines::{Machines, REPLICAS};
 use rounds::Plan;
 use std::{
     path::PathBuf,
@@ -41,7 +41,7 @@ pub struct JetStreamSettings {
     /// Who fails.
     pub victims: Vec<Victim>,
     /// How.
-    pub ways: Vec<Way>,
+    pub ways: Vec<FailureMode>,
     /// `sync_interval` of the peers.
     pub sync_interval: Option<String>,
     /// Who makes the load; each of them appends, and consumes from a subscription of its own.
@@ -56,7 +56,7 @@ pub struct JetStreamReport {
     /// What the history holds.
     pub summary: Summary,
     /// How long everybody waited.
-    pub figures: Figures,
+    pub figures: RecoveryTimes,
     /// Longest time in which two nodes delivered the records of one subscription.
     pub longest_overlap: Duration,
     /// Moves of the subscription that was watched for it.
@@ -77,7 +77,7 @@ pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamR
     let history = Arc::new(History::default());
     let url = machines.url();
     let direct = Client::connect(&url).await?;
-    let stream = StreamOptions::new().shard_count(SHARDS).replication_factor(COPIES);
+    let stream = StreamOptions::new().shard_count(SHARDS).replication_factor(REPLICAS);
     direct.create_stream(STREAM, stream).await?;
     let names: Vec<String> = settings.languages.iter().map(|language| language.language.clone()).collect();
     for name in names.iter().map(String::as_str).chain([witness::NAME]) {
@@ -111,7 +111,7 @@ pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamR
         phase.send_replace(Phase::Drain);
         load::ended(&appending).await?;
         reading_ends.cancel();
-        let stored = everything(&url).await?;
+        let stored = read_all(&url).await?;
         load::drained(&consuming, &stored).await?;
         for number in 0..consuming.len() {
             history.note(Event::Drained { subscription: number as u32 });
@@ -129,7 +129,7 @@ pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamR
         moves > 0 || !rounds.iter().any(|round| round.moves(witness::NAME)),
         "a node that served the watched subscription was away for long, and nobody else took it"
     );
-    let figures = Figures::of(&rounds, &appending, &consuming);
+    let figures = RecoveryTimes::of(&rounds, &appending, &consuming);
     match &figures {
         Ok(figures) => println!("\n{figures}\n"),
         Err(error) => println!("\n{error:#}\n"),
@@ -137,7 +137,7 @@ pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamR
     // What was lost matters more than who waited too long.
     let summary = history.check().map_err(|violations| anyhow::anyhow!("{violations}"))?;
     let figures = figures?;
-    direct.close(PATIENCE).await?;
+    direct.close(SETTLE_TIMEOUT).await?;
     Ok(JetStreamReport { summary, figures, longest_overlap, moves, looks, readings })
 }
 
@@ -209,6 +209,6 @@ async fn read_again(url: String, history: Arc<History>, ended: CancellationToken
         }
         sleep(READ_AGAIN).await;
     }
-    client.close(PATIENCE).await?;
+    client.close(SETTLE_TIMEOUT).await?;
     Ok(readings)
 }

@@ -26,7 +26,7 @@ const LONG: f64 = 0.34;
 /// Between two rounds.
 const REST: std::ops::Range<u64> = 500..2_000;
 /// What is asserted of every wait: generous, as the machine may be busy.
-const MOST: Duration = Duration::from_secs(60);
+const MAX_RECOVERY_TIME: Duration = Duration::from_secs(60);
 
 /// Who fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -41,7 +41,7 @@ pub enum Victim {
 
 /// How.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum Way {
+pub enum FailureMode {
     /// SIGKILL, and started again later.
     Kill,
     /// SIGSTOP, and SIGCONT later.
@@ -53,9 +53,13 @@ impl Victim {
     pub const ALL: [Victim; 3] = [Victim::Peer, Victim::Node, Victim::Both];
 }
 
-impl Way {
+impl FailureMode {
     /// All of them; twice as many kills as pauses.
-    pub const USUAL: [Way; 3] = [Way::Kill, Way::Kill, Way::Pause];
+    pub const DEFAULT_MIX: [FailureMode; 3] = [FailureMode::Kill, FailureMode::Kill, FailureMode::Pause];
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `DEFAULT_MIX`")]
+    pub const USUAL: [FailureMode; 3] = Self::DEFAULT_MIX;
 }
 
 /// One fault.
@@ -64,7 +68,7 @@ pub struct Round {
     /// Who.
     pub victim: Victim,
     /// How.
-    pub way: Way,
+    pub way: FailureMode,
     peer: usize,
     node: usize,
     /// Whether the peer led the cluster.
@@ -87,8 +91,8 @@ impl fmt::Display for Round {
             Victim::Both => write!(f, "{peer}{leading} and {node} were")?,
         }
         let way = match self.way {
-            Way::Kill => "killed",
-            Way::Pause => "paused",
+            FailureMode::Kill => "killed",
+            FailureMode::Pause => "paused",
         };
         write!(f, " {way} for {:.1?}; all was well {:.1?} after that", self.lasting, self.well_after)
     }
@@ -107,7 +111,7 @@ impl Round {
         self.led = peer && machines.nats.leader().is_ok_and(|leader| leader == self.peer);
         self.at = Instant::now();
         match self.way {
-            Way::Kill => {
+            FailureMode::Kill => {
                 if peer {
                     machines.nats.kill(self.peer)?;
                 }
@@ -115,7 +119,7 @@ impl Round {
                     machines.kill(self.node)?;
                 }
             }
-            Way::Pause => {
+            FailureMode::Pause => {
                 if peer {
                     machines.nats.pause(self.peer)?;
                 }
@@ -127,7 +131,7 @@ impl Round {
         sleep(self.lasting).await;
         let ended = Instant::now();
         match self.way {
-            Way::Kill => {
+            FailureMode::Kill => {
                 if peer {
                     machines.nats.restart(self.peer)?;
                 }
@@ -135,7 +139,7 @@ impl Round {
                     machines.start_again(self.node).await?;
                 }
             }
-            Way::Pause => {
+            FailureMode::Pause => {
                 if peer {
                     machines.nats.resume(self.peer)?;
                 }
@@ -154,11 +158,11 @@ impl Round {
 pub(super) struct Plan {
     random: StdRng,
     victims: Vec<Victim>,
-    ways: Vec<Way>,
+    ways: Vec<FailureMode>,
 }
 
 impl Plan {
-    pub(super) fn new(seed: u64, victims: Vec<Victim>, ways: Vec<Way>) -> Plan {
+    pub(super) fn new(seed: u64, victims: Vec<Victim>, ways: Vec<FailureMode>) -> Plan {
         let random = StdRng::seed_from_u64(seed);
         Plan { random, victims, ways }
     }
@@ -166,7 +170,7 @@ impl Plan {
     /// The next fault. Mostly to a node that owns something, so that many subscriptions have to move.
     pub(super) fn round(&mut self, owners: Vec<(String, usize)>) -> Round {
         let victim = self.victims.choose(&mut self.random).copied().unwrap_or(Victim::Both);
-        let way = self.ways.choose(&mut self.random).copied().unwrap_or(Way::Kill);
+        let way = self.ways.choose(&mut self.random).copied().unwrap_or(FailureMode::Kill);
         let owner = owners.choose(&mut self.random).map(|(_, node)| *node);
         let any = self.random.random_range(0..3);
         let node = if self.random.random_bool(0.7) { owner.unwrap_or(any) } else { any };
@@ -197,17 +201,17 @@ impl Plan {
 
 /// How long everybody waited, by what failed.
 #[derive(Debug, Default)]
-pub struct Figures {
-    rows: BTreeMap<(Victim, Way, &'static str), Row>,
+pub struct RecoveryTimes {
+    rows: BTreeMap<(Victim, FailureMode, &'static str), Row>,
 }
 
-impl Figures {
+impl RecoveryTimes {
     pub(super) fn of(
         rounds: &[Round],
         appending: &[Arc<Appending>],
         consuming: &[Arc<Consuming>],
-    ) -> Result<Figures> {
-        let mut figures = Figures::default();
+    ) -> Result<RecoveryTimes> {
+        let mut figures = RecoveryTimes::default();
         for round in rounds {
             let mut add = |what, wait| {
                 figures.rows.entry((round.victim, round.way, what)).or_default().add(wait);
@@ -215,13 +219,21 @@ impl Figures {
             for of in appending {
                 let wait = of.first_after(round.at);
                 let wait = wait.with_context(|| format!("{} appended nothing after {round}", of.language))?;
-                ensure!(wait < MOST, "{} waited {wait:.1?} for an append after {round}", of.language);
+                ensure!(
+                    wait < MAX_RECOVERY_TIME,
+                    "{} waited {wait:.1?} for an append after {round}",
+                    of.language
+                );
                 add("first append", wait);
             }
             for of in consuming {
                 let wait = of.first_after(round.at);
                 let wait = wait.with_context(|| format!("{} received nothing after {round}", of.language))?;
-                ensure!(wait < MOST, "{} waited {wait:.1?} for a record after {round}", of.language);
+                ensure!(
+                    wait < MAX_RECOVERY_TIME,
+                    "{} waited {wait:.1?} for a record after {round}",
+                    of.language
+                );
                 let owned = round.owned.contains(&of.language);
                 add(if owned { "first record, its owner failed" } else { "first record" }, wait);
             }
@@ -231,7 +243,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for RecoveryTimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| who | how | what | times | p50 | p90 | longest |")?;
         write!(f, "| --- | --- | --- | --- | --- | --- | --- |")?;

@@ -10,9 +10,9 @@ use tonic::transport::Channel;
 use crate::failover::stream::STREAM;
 
 /// Between two looks.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A node that is away is passed over.
-const ASK: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Looks at tails until it is told to end.
 pub(super) struct Tails {
@@ -44,7 +44,7 @@ async fn look(nodes: Vec<SocketAddr>, shards: Vec<u64>, ended: CancellationToken
             break;
         }
         let (node, shard) = (nodes[number % nodes.len()], shards[(number / nodes.len()) % shards.len()]);
-        if let Ok(Ok(id)) = timeout(ASK, ask(&mut wires, node, shard)).await {
+        if let Ok(Ok(id)) = timeout(REQUEST_TIMEOUT, ask(&mut wires, node, shard)).await {
             answers += 1;
             let before = known.insert(shard, id).unwrap_or_default();
             ensure!(
@@ -54,7 +54,7 @@ async fn look(nodes: Vec<SocketAddr>, shards: Vec<u64>, ended: CancellationToken
         } else {
             wires.remove(&node);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(answers)
 }

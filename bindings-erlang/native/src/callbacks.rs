@@ -1,6 +1,6 @@
 //! Functions of the application that the core asks: for tokens, and for the addresses of hosts.
 
-use crate::listener::Speaker;
+use crate::listener::ListenerSender;
 use hstreamdb::{AuthToken, ClientBuilder, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
@@ -21,14 +21,14 @@ pub struct Question(Mutex<Option<oneshot::Sender<Answer>>>);
 impl Resource for Question {}
 
 async fn ask(
-    speaker: &Speaker,
+    speaker: &ListenerSender,
     operation: &'static str,
     about: impl for<'a> FnOnce(Env<'a>) -> Term<'a>,
 ) -> Result<(Vec<String>, u64)> {
     let (send, answered) = oneshot::channel();
     {
         let question = ResourceArc::new(Question(Mutex::new(Some(send))));
-        speaker.tell(|env| (question, about(env)).encode(env));
+        speaker.notify(|env| (question, about(env)).encode(env));
     }
     let failed = |reason: String| Error::new(ErrorKind::Unauthenticated, operation).with_message(reason);
     match answered.await {
@@ -38,7 +38,7 @@ async fn ask(
 }
 
 /// `token_provider`.
-pub fn provide_tokens(builder: ClientBuilder, speaker: Speaker) -> ClientBuilder {
+pub fn provide_tokens(builder: ClientBuilder, speaker: ListenerSender) -> ClientBuilder {
     builder.token_provider(move || {
         let speaker = speaker.clone();
         async move {
@@ -51,7 +51,7 @@ pub fn provide_tokens(builder: ClientBuilder, speaker: Speaker) -> ClientBuilder
 }
 
 /// `name_resolver`.
-pub fn resolve_names(builder: ClientBuilder, speaker: Speaker) -> ClientBuilder {
+pub fn resolve_names(builder: ClientBuilder, speaker: ListenerSender) -> ClientBuilder {
     builder.name_resolver(move |host| {
         let speaker = speaker.clone();
         async move {

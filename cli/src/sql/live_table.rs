@@ -8,13 +8,13 @@ use serde_json::Value as Json;
 use unicode_width::UnicodeWidthStr as _;
 
 /// What a column takes beside its content: two blanks and a line.
-const FRAME: usize = 3;
+const COLUMN_PADDING: usize = 3;
 /// Columns that have to share a terminal are at least so wide. Where they cannot be, each row gets a table of its own.
-const NARROWEST: usize = 8;
+const MIN_COLUMN_WIDTH: usize = 8;
 
 /// Draws rows below each other. A column grows when a value does not fit; then the header is drawn again.
 #[derive(Debug, Default)]
-pub(super) struct GrowingTable {
+pub(super) struct LiveTable {
     /// Names in the order of the SELECT, without blanks.
     selected: Vec<String>,
     columns: Vec<Column>,
@@ -29,9 +29,9 @@ struct Column {
     wanted: usize,
 }
 
-impl GrowingTable {
+impl LiveTable {
     pub fn new(selected: Vec<String>) -> Self {
-        GrowingTable { selected, ..GrowingTable::default() }
+        LiveTable { selected, ..LiveTable::default() }
     }
 
     /// The lines for more rows on a terminal of this width.
@@ -76,7 +76,7 @@ impl GrowingTable {
         match self.columns.iter_mut().find(|column| column.name == name) {
             // Later rows will need more, too: the header shall not come again with each.
             Some(column) if value > column.wanted && !is_first => {
-                column.wanted = value.max(column.wanted * 3 / 2).max(NARROWEST);
+                column.wanted = value.max(column.wanted * 3 / 2).max(MIN_COLUMN_WIDTH);
             }
             Some(column) => column.wanted = column.wanted.max(value),
             None => {
@@ -118,7 +118,7 @@ impl GrowingTable {
 /// Shares a terminal among columns: those that want little get it, the others the same. `None` if that is too little.
 fn shared(wanted: &[usize], terminal: Option<usize>) -> Option<Vec<usize>> {
     let Some(terminal) = terminal else { return Some(wanted.to_vec()) };
-    let mut left = terminal.checked_sub(FRAME * wanted.len() + 1)?;
+    let mut left = terminal.checked_sub(COLUMN_PADDING * wanted.len() + 1)?;
     let mut sorted = wanted.to_vec();
     sorted.sort_unstable();
     let mut most = usize::MAX;
@@ -130,7 +130,7 @@ fn shared(wanted: &[usize], terminal: Option<usize>) -> Option<Vec<usize>> {
         }
         left -= width;
     }
-    (most >= NARROWEST).then(|| wanted.iter().map(|width| *width.min(&most)).collect())
+    (most >= MIN_COLUMN_WIDTH).then(|| wanted.iter().map(|width| *width.min(&most)).collect())
 }
 
 fn cell(value: &Json) -> Cell {
@@ -161,8 +161,8 @@ mod tests {
         serde_json::from_value(json).unwrap()
     }
 
-    fn table_of(selected: &[&str]) -> GrowingTable {
-        GrowingTable::new(selected.iter().map(|name| (*name).to_owned()).collect())
+    fn table_of(selected: &[&str]) -> LiveTable {
+        LiveTable::new(selected.iter().map(|name| (*name).to_owned()).collect())
     }
 
     #[test]

@@ -7,10 +7,10 @@ use std::io::Read as _;
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// Those of a table below a first line without any. A bar more often stands between the values of one cell.
-const TRIED: [u8; 3] = [b',', b';', b'\t'];
+const FALLBACK_DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
 
 /// Rows that are looked at. Titles and notes above a table are fewer.
-const LOOKED_AT: usize = 20;
+const MAX_INSPECTED_ROWS: usize = 20;
 
 /// The character that the first line has most of, outside of quotes. `None` if it has none of them.
 pub(super) fn delimiter(start: &[u8]) -> Option<u8> {
@@ -38,7 +38,7 @@ pub(super) fn delimiter(start: &[u8]) -> Option<u8> {
 /// # Errors
 /// If the first row has fewer columns than the table below it, with the options that decide.
 pub(super) fn check(start: &[u8], line: u64, delimiter: Option<u8>) -> Result<(), String> {
-    let tried = delimiter.as_ref().map_or(&TRIED[..], std::slice::from_ref);
+    let tried = delimiter.as_ref().map_or(&FALLBACK_DELIMITERS[..], std::slice::from_ref);
     let found = tried.iter().find_map(|tried| Some((*tried, names_below(&rows(start, line, *tried))?)));
     let Some((delimiter, [(first, title), (below, names)])) = found else { return Ok(()) };
     let columns = if title == 1 { "column" } else { "columns" };
@@ -65,7 +65,7 @@ fn rows(start: &[u8], line: u64, delimiter: u8) -> Vec<(u64, ByteRecord)> {
         .from_reader(start.chain(&b"\n"[..]));
     let mut rows = Vec::new();
     let mut row = ByteRecord::new();
-    while rows.len() < LOOKED_AT && reader.read_byte_record(&mut row).unwrap_or(false) {
+    while rows.len() < MAX_INSPECTED_ROWS && reader.read_byte_record(&mut row).unwrap_or(false) {
         if !is_empty(&row) {
             rows.push((line_of(&row, reader.position()) + line - 1, row.clone()));
         }

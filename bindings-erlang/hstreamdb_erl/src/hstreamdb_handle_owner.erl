@@ -1,6 +1,6 @@
 %% @private A process that keeps a client or producer open under a name: it opens it, again and again while that fails, and closes it
 %% when it is stopped. A producer is opened anew when its client was started again.
--module(hstreamdb_keeper).
+-module(hstreamdb_handle_owner).
 
 -behaviour(gen_server).
 
@@ -9,7 +9,7 @@
 -export([start_link/2, child_spec/3]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
--type keeper() :: #{
+-type spec() :: #{
     %% Called with the handle of the client that is needed.
     open := fun((reference() | none) -> {ok, term()} | {error, hstreamdb:error()}),
     close := fun((term()) -> term()),
@@ -20,7 +20,7 @@
 -record(state, {
     name :: hstreamdb_names:name(),
     %% Of functions only, so that nothing secret is printed.
-    keeper :: keeper(),
+    spec :: spec(),
     %% `none' until it is open.
     handle = none :: term(),
     %% The monitor of the client's process.
@@ -28,8 +28,8 @@
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t()
 }).
 
--spec start_link(hstreamdb_names:name(), keeper()) -> gen_server:start_ret().
-start_link(Name, Keeper) -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, {Name, Keeper}, []).
+-spec start_link(hstreamdb_names:name(), spec()) -> gen_server:start_ret().
+start_link(Name, Spec) -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, {Name, Spec}, []).
 
 %% @doc The specification of a child that `Module:start_link(Options)' starts. Supervisors print it, so the options are hidden.
 %% Closing may take as long as `close_ms' says.
@@ -42,23 +42,23 @@ child_spec(Module, Id, Options) ->
         modules => [Module]
     }.
 
--spec init({hstreamdb_names:name(), keeper()}) -> {ok, #state{}, {continue, open}}.
-init({Name, Keeper}) ->
+-spec init({hstreamdb_names:name(), spec()}) -> {ok, #state{}, {continue, open}}.
+init({Name, Spec}) ->
     process_flag(trap_exit, true),
     logger:set_process_metadata(#{domain => [hstreamdb], name => Name}),
-    {ok, #state{name = Name, keeper = Keeper}, {continue, open}}.
+    {ok, #state{name = Name, spec = Spec}, {continue, open}}.
 
 -spec handle_continue(open, #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_continue(open, State) -> open(State).
 
-open(#state{keeper = Keeper} = State) ->
-    Needed = maps:get(needs, Keeper, none),
+open(#state{spec = Spec} = State) ->
+    Needed = maps:get(needs, Spec, none),
     case hstreamdb_names:holder(Needed) of
         undefined ->
             {error, Error} = hstreamdb_retry:no_client(Needed),
             failed(Error, State);
         {Client, Process} ->
-            case hstreamdb_retry:attempt(fun() -> (maps:get(open, Keeper))(Client) end) of
+            case hstreamdb_retry:attempt(fun() -> (maps:get(open, Spec))(Client) end) of
                 {ok, Handle} ->
                     Monitor = hstreamdb_names:watch(Process),
                     ok = hstreamdb_names:set_handle(State#state.name, Handle),
@@ -68,8 +68,8 @@ open(#state{keeper = Keeper} = State) ->
             end
     end.
 
-failed(Error, #state{keeper = Keeper, retry = Retry} = State) ->
-    case hstreamdb_retry:failed(Error, maps:get(when_refused, Keeper, wait), Retry) of
+failed(Error, #state{spec = Spec, retry = Retry} = State) ->
+    case hstreamdb_retry:failed(Error, maps:get(when_refused, Spec, wait), Retry) of
         {again, Next} -> {noreply, State#state{retry = Next}};
         stop -> {stop, {shutdown, Error}, State}
     end.
@@ -99,7 +99,7 @@ terminate(_Reason, State) -> close(State).
 
 close(#state{handle = none}) ->
     ok;
-close(#state{name = Name, keeper = #{close := Close}, handle = Handle}) ->
+close(#state{name = Name, spec = #{close := Close}, handle = Handle}) ->
     %% From now on the name stands for nothing. What was appended before is sent, ahead of what goes into the next producer.
     ok = hstreamdb_names:unset_handle(Name),
     _ = Close(Handle),

@@ -8,16 +8,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How often it is written. A copy that is killed repeats what it copied since then.
-const EVERY: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Checkpoint {
     file: Option<PathBuf>,
     position: Option<StreamPosition>,
     saved: Instant,
 }
 
-impl Place {
+impl Checkpoint {
     /// # Errors
     /// If the file is there and holds something else.
     pub fn open(file: Option<PathBuf>) -> Result<Self> {
@@ -28,7 +28,7 @@ impl Place {
         let position = text.map(|text| text.trim().parse::<StreamPosition>()).transpose();
         let position =
             position.with_context(|| format!("{} does not hold the place of a copy", shown(&file)))?;
-        Ok(Place { file, position, saved: Instant::now() })
+        Ok(Checkpoint { file, position, saved: Instant::now() })
     }
 
     /// Where an earlier run ended.
@@ -48,7 +48,7 @@ impl Place {
         if let Some(position) = &mut self.position {
             position.advance(record);
         }
-        if self.saved.elapsed() >= EVERY { self.save() } else { Ok(()) }
+        if self.saved.elapsed() >= SAVE_INTERVAL { self.save() } else { Ok(()) }
     }
 
     /// The file holds one place or the other whenever the program ends.

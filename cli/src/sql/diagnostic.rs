@@ -8,12 +8,12 @@ use std::fmt::Write as _;
 use unicode_width::UnicodeWidthChar as _;
 
 /// Characters of a line that are shown, and how many of them stand before the place.
-const SHOWN: usize = 100;
-const BEFORE: usize = 60;
+const MAX_EXCERPT_CHARS: usize = 100;
+const LEADING_CHARS: usize = 60;
 
 /// Says on stderr why a statement failed. People see its line, with a mark below the place that the server names.
-pub(super) fn tell(error: &Error, statement: &Statement, show: Show) {
-    let (text, place) = sentence(error, statement);
+pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
+    let (text, place) = message(error, statement);
     if show.json {
         let mut json = crate::error::as_json(error);
         if let Some(message) = json.pointer_mut("/error/message") {
@@ -31,14 +31,14 @@ pub(super) fn tell(error: &Error, statement: &Statement, show: Show) {
 }
 
 /// The error with its place in the input, and that place in the statement if the server names one.
-fn sentence(error: &Error, statement: &Statement) -> (String, Option<(usize, usize)>) {
+fn message(error: &Error, statement: &Statement) -> (String, Option<(usize, usize)>) {
     let input = statement.input.as_deref();
     let of_server = error.downcast_ref::<hstreamdb::Error>().into_iter().flat_map(|error| {
         let extra = error.extra().and_then(|extra| extra.as_str());
         extra.into_iter().chain([error.message()])
     });
     for text in of_server {
-        if let Some((before, (line, column), behind)) = placed(text) {
+        if let Some((before, (line, column), behind)) = split_at_position(text) {
             let first = if line == 1 { statement.column } else { 1 };
             let (in_input, at) = (statement.line + line.saturating_sub(1), first + column.saturating_sub(1));
             let input = input.map(|input| format!("{input}: ")).unwrap_or_default();
@@ -55,7 +55,7 @@ fn sentence(error: &Error, statement: &Statement) -> (String, Option<(usize, usi
 }
 
 /// Splits a text at `<line 2, column 8>`.
-fn placed(text: &str) -> Option<(&str, (usize, usize), &str)> {
+fn split_at_position(text: &str) -> Option<(&str, (usize, usize), &str)> {
     let (before, rest) = text.split_once("<line ")?;
     let (place, behind) = rest.split_once('>')?;
     let (line, column) = place.split_once(", column ")?;
@@ -66,11 +66,12 @@ fn placed(text: &str) -> Option<(&str, (usize, usize), &str)> {
 fn marked(line: &str, column: usize) -> String {
     let before = column.saturating_sub(1);
     let length = line.chars().count();
-    let start = if length > SHOWN { before.saturating_sub(BEFORE) } else { 0 };
+    let start = if length > MAX_EXCERPT_CHARS { before.saturating_sub(LEADING_CHARS) } else { 0 };
     let part = |from: usize, to: usize| plain(&line.chars().skip(from).take(to - from).collect::<String>());
-    let (left, right) = (part(start, before.max(start)), part(before, length.min(start + SHOWN).max(before)));
+    let (left, right) =
+        (part(start, before.max(start)), part(before, length.min(start + MAX_EXCERPT_CHARS).max(before)));
     let cut = |is_cut: bool| if is_cut { "…" } else { "" };
-    let (begins, ends) = (cut(start > 0), cut(length > start + SHOWN));
+    let (begins, ends) = (cut(start > 0), cut(length > start + MAX_EXCERPT_CHARS));
     let blanks = left.chars().map(|character| match character {
         '\t' => "\t".to_owned(),
         character => " ".repeat(character.width().unwrap_or(0)),
@@ -95,7 +96,7 @@ mod tests {
 
     #[test]
     fn places_are_those_of_the_input() {
-        let said = |text: &str, input| sentence(&refused(text), &statement(input));
+        let said = |text: &str, input| message(&refused(text), &statement(input));
         let (text, place) = said("Parse exception at <line 2, column 7>: found FORM", Some("a.sql"));
         assert_eq!(text, "a.sql: Parse exception at <line 13, column 7>: found FORM");
         assert_eq!(place, Some((2, 7)));
@@ -123,7 +124,7 @@ mod tests {
         let line = format!("{}X{}", "a".repeat(200), "b".repeat(200));
         let shown = marked(&line, 201);
         let (part, mark) = shown.split_once('\n').unwrap();
-        assert_eq!(part.chars().count(), SHOWN + 2);
+        assert_eq!(part.chars().count(), MAX_EXCERPT_CHARS + 2);
         assert_eq!(part.chars().position(|character| character == 'X'), Some(mark.len() - 1));
         assert!(part.starts_with('…') && part.ends_with('…'), "{part}");
     }

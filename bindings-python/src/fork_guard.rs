@@ -4,24 +4,24 @@ use std::{mem::ManuallyDrop, ops::Deref, process};
 
 /// Belongs to the process that made it. Dropping most objects of the core wakes tasks, which takes locks of the runtime; one that a
 /// thread of the parent held at the moment of the fork stays locked in the child. The child therefore lets the memory be.
-pub struct Own<T> {
+pub struct ForkGuard<T> {
     value: ManuallyDrop<T>,
     process: u32,
 }
 
-impl<T> Own<T> {
+impl<T> ForkGuard<T> {
     /// Of this process.
     pub fn new(value: T) -> Self {
-        Own { value: ManuallyDrop::new(value), process: process::id() }
+        ForkGuard { value: ManuallyDrop::new(value), process: process::id() }
     }
 
     /// Whether this is the process that made it, and not a child.
-    pub fn is_ours(&self) -> bool {
+    pub fn is_same_process(&self) -> bool {
         self.process == process::id()
     }
 }
 
-impl<T> Deref for Own<T> {
+impl<T> Deref for ForkGuard<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -29,9 +29,9 @@ impl<T> Deref for Own<T> {
     }
 }
 
-impl<T> Drop for Own<T> {
+impl<T> Drop for ForkGuard<T> {
     fn drop(&mut self) {
-        if self.is_ours() {
+        if self.is_same_process() {
             // SAFETY: it is dropped here only, and not used afterwards.
             unsafe { ManuallyDrop::drop(&mut self.value) }
         }

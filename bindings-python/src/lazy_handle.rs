@@ -13,7 +13,7 @@ enum State<B, T> {
 }
 
 /// The life of such a handle: builder `B` first, core object `T` once open.
-pub struct Slot<B, T> {
+pub struct LazyHandle<B, T> {
     noun: &'static str,
     /// The method that opens it.
     opener: &'static str,
@@ -22,10 +22,10 @@ pub struct Slot<B, T> {
     state: Mutex<State<B, T>>,
 }
 
-impl<B, T: Clone> Slot<B, T> {
+impl<B, T: Clone> LazyHandle<B, T> {
     /// A handle not opened yet; error texts call it `noun`, and name the method `opener`.
     pub fn new(noun: &'static str, opener: &'static str, caller: &Caller, builder: B) -> Self {
-        Slot { noun, opener, blocking: caller.is_blocking(), state: Mutex::new(State::New(builder)) }
+        LazyHandle { noun, opener, blocking: caller.is_blocking(), state: Mutex::new(State::New(builder)) }
     }
 
     fn state(&self) -> MutexGuard<'_, State<B, T>> {
@@ -82,7 +82,7 @@ impl<B, T: Clone> Slot<B, T> {
     }
 
     fn how_to_open(&self) -> String {
-        let Slot { noun, opener, blocking, .. } = self;
+        let LazyHandle { noun, opener, blocking, .. } = self;
         let (block, wait) = if *blocking { ("with", "") } else { ("async with", "await ") };
         format!("it is not open yet: use `{block}`, or `{wait}{noun}.{opener}()` where no block can stand")
     }

@@ -1,10 +1,10 @@
 //! Inputs that are not text, such as compressed files and spreadsheets.
 
-use super::recipe::Format;
+use super::record_mapping::Format;
 use std::path::Path;
 
 /// Bytes of an input that tell what it is.
-pub(super) const TELLING: usize = 16;
+pub(super) const SIGNATURE_BYTES: usize = 16;
 
 /// What to do with a file of some kind.
 #[derive(Clone, Copy)]
@@ -16,7 +16,7 @@ enum Remedy {
 }
 
 /// What files begin with. No text has these control characters.
-const KINDS: [(&[u8], Remedy); 10] = [
+const SIGNATURES: [(&[u8], Remedy); 10] = [
     (b"\x1f\x8b\x08", Remedy::Unpack("zcat")),
     (b"\x28\xb5\x2f\xfd", Remedy::Unpack("zstdcat")),
     (b"\xfd7zXZ\0", Remedy::Unpack("xzcat")),
@@ -31,7 +31,7 @@ const KINDS: [(&[u8], Remedy); 10] = [
 
 /// Why an input that begins like this makes no records, and what to do instead; `None` if it may be text.
 pub(super) fn refusal(start: &[u8], name: Option<&Path>) -> Option<String> {
-    let (_, remedy) = KINDS.iter().find(|(magic, _)| start.starts_with(magic))?;
+    let (_, remedy) = SIGNATURES.iter().find(|(magic, _)| start.starts_with(magic))?;
     Some(match remedy {
         Remedy::Save(kind) => {
             format!(

@@ -10,8 +10,8 @@ use prost::Message as _;
 
 impl Run {
     /// See [`Step::AnnounceStranger`](crate::scenario::Step::AnnounceStranger).
-    pub(super) async fn announce_stranger(&mut self, records: usize) -> Result<()> {
-        let port = self.place.start_stranger()?;
+    pub(super) async fn announce_other_cluster(&mut self, records: usize) -> Result<()> {
+        let port = self.deployment.start_other_cluster()?;
         let mut wire = HStreamApiClient::connect(format!("http://127.0.0.1:{port}")).await?;
         let stream = Stream {
             stream_name: STREAM.into(),
@@ -45,7 +45,7 @@ impl Run {
         };
         let request = AppendRequest { stream_name: STREAM.into(), shard_id, records: Some(batch) };
         wire.append(request).await?;
-        self.place.proxy()?.announce(port);
+        self.deployment.proxy()?.announce(port);
         Ok(())
     }
 }

@@ -60,14 +60,14 @@ impl NativeReply {
 
 /// A function of the application, by the number that TypeScript knows it by.
 #[derive(Clone)]
-pub struct Asked {
+pub struct Callback {
     port: Port,
     to: f64,
 }
 
-impl Asked {
+impl Callback {
     pub fn new(port: &Port, to: f64) -> Self {
-        Asked { port: port.clone(), to }
+        Callback { port: port.clone(), to }
     }
 
     /// Asks and waits for the answer. `question` fills in what is asked.
@@ -76,7 +76,7 @@ impl Asked {
         question: impl FnOnce(Question) -> Question + Send + 'static,
     ) -> Result<String, Thrown> {
         let (sender, answer) = oneshot::channel();
-        self.port.tell(self.to, move || {
+        self.port.notify(self.to, move || {
             question(Question { reply: NativeReply(Some(sender)), text: None, batch: None, tries: None })
         });
         answer.await.unwrap_or_else(|_| {

@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::Path;
 
 /// Longest line or row. No server takes a larger record.
-pub(super) const LONGEST: u64 = 8 << 20;
+pub(super) const MAX_LINE_BYTES: u64 = 8 << 20;
 
 /// What an input holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -27,7 +27,7 @@ pub(crate) enum Format {
     Records,
 }
 
-impl Recipe {
+impl RecordMapping {
     /// What an input with this name holds.
     pub fn format_of(&self, path: Option<&Path>) -> Format {
         let named = path.and_then(Format::of);
@@ -66,7 +66,7 @@ pub(super) enum Key {
 
 /// How records are made.
 #[derive(Debug, Clone)]
-pub(super) struct Recipe {
+pub(super) struct RecordMapping {
     /// `None`: as the name of the input says.
     pub format: Option<Format>,
     pub key: Key,
@@ -86,15 +86,15 @@ pub(super) struct Recipe {
 
 /// An input that makes no records, now or later.
 #[derive(Debug)]
-pub(super) struct Useless(pub String);
+pub(super) struct InvalidInput(pub String);
 
-impl fmt::Display for Useless {
+impl fmt::Display for InvalidInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Useless {}
+impl std::error::Error for InvalidInput {}
 
 /// Why a text that was decoded is not used: its bytes were none of the encoding.
 pub(super) fn undecodable(text: &str, decoded: Option<&'static Encoding>) -> Option<String> {

@@ -3,14 +3,14 @@
 //! The task of that coroutine can be cancelled when the future has its result already. Until the coroutine says that it has the
 //! result, the core's [`Handed`] stays here: the batch then comes with the next call.
 
-use crate::{bridge, caller::Caller, errors, lock::lock, own::Own};
+use crate::{bridge, caller::Caller, errors, fork_guard::ForkGuard, lock::lock};
 use hstreamdb::{ReceivedBatch, bindings::Handed};
 use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// What event loops were given and coroutines do not have yet.
 #[derive(Default)]
-pub struct Returned(Mutex<State>);
+pub struct PendingBatches(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -20,7 +20,7 @@ struct State {
     error: Option<PyErr>,
 }
 
-impl Returned {
+impl PendingBatches {
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.0)
     }
@@ -58,7 +58,7 @@ impl Returned {
 pub fn pull<'py>(
     py: Python<'py>,
     caller: &Caller,
-    returned: &Own<Arc<Returned>>,
+    returned: &ForkGuard<Arc<PendingBatches>>,
     next: impl Future<Output = hstreamdb::Result<Handed>> + Send + 'static,
     convert: impl FnOnce(Python<'_>, &[ReceivedBatch]) -> PyResult<Py<PyAny>> + Send + 'static,
 ) -> PyResult<Bound<'py, PyAny>> {
@@ -101,10 +101,10 @@ where
     static ARRIVE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = handle.py();
     let wanted = wanted.into_pyobject(py).map_err(Into::into)?.into_any().into_bound();
-    ARRIVE.import(py, "hstreamdb._arrival", "arrive")?.call1((handle, wanted))
+    ARRIVE.import(py, "hstreamdb._cancel_safe", "arrive")?.call1((handle, wanted))
 }
 
-/// The methods by which `hstreamdb._arrival` says whether a coroutine has what `_pull` gave.
+/// The methods by which `hstreamdb._cancel_safe` says whether a coroutine has what `_pull` gave.
 macro_rules! arrivals {
     ($base:ident) => {
         #[pymethods]

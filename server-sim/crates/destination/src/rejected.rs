@@ -10,7 +10,7 @@ const REPORTING: (&str, &str) = ("HSTREAM_REJECTED_RECORDS", "report");
 
 /// What becomes of a record that does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unfit {
+pub enum RejectionPolicy {
     /// The run ends before it.
     EndsTheRun,
     /// It is left out, and the runtime is told.
@@ -31,14 +31,14 @@ impl From<Failure> for Refused {
     }
 }
 
-impl Unfit {
+impl RejectionPolicy {
     /// What the runtime wants.
-    pub fn wanted() -> Unfit {
+    pub fn from_env() -> RejectionPolicy {
         let (name, value) = REPORTING;
         if std::env::var(name).is_ok_and(|found| found == value) {
-            Unfit::IsReported
+            RejectionPolicy::IsReported
         } else {
-            Unfit::EndsTheRun
+            RejectionPolicy::EndsTheRun
         }
     }
 
@@ -46,9 +46,9 @@ impl Unfit {
     ///
     /// # Errors
     /// `failure`, if the runtime takes no note of it or could not tell which record it is.
-    pub fn leave_out(self, id: Option<&str>, failure: Failure) -> Result<()> {
+    pub fn reject(self, id: Option<&str>, failure: Failure) -> Result<()> {
         match (self, id) {
-            (Unfit::IsReported, Some(id)) => message::send_rejected(id, &failure.message),
+            (RejectionPolicy::IsReported, Some(id)) => message::send_rejected(id, &failure.message),
             _ => Err(failure),
         }
     }

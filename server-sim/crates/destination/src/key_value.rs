@@ -36,13 +36,13 @@ pub fn fields(stream: &Stream, are_unwrapped: bool) -> [Vec<(String, ColumnKind)
 
 /// Looks for the form while the members of a record are read.
 #[derive(Debug, Default)]
-pub struct Seen<'a> {
+pub struct KeyValueDetector<'a> {
     key: Option<&'a str>,
     value: Option<&'a str>,
     others: bool,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> KeyValueDetector<'a> {
     pub fn member(&mut self, name: &str, text: &'a str) {
         let object = Some(text).filter(|text| text.starts_with('{'));
         match name {
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn a_row_is_inside_if_its_key_is_repeated() {
         let row = |record: &'static str| {
-            let mut seen = Seen::default();
+            let mut seen = KeyValueDetector::default();
             json::members(record, |name, text| seen.member(&name, text)).unwrap();
             seen.row()
         };

@@ -11,10 +11,10 @@ use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStre
 use std::{path::Path, sync::Arc, time::Duration};
 
 /// A node that was started again serves within this time.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// See the module.
-pub(super) enum Place {
+pub(super) enum Deployment {
     /// A process; the proxy hides that it is another one after a restart.
     Server {
         options: Box<ServerOptions>,
@@ -36,13 +36,13 @@ pub(super) struct Nodes {
     proxy: Option<RpcProxy>,
 }
 
-impl Place {
+impl Deployment {
     /// `fixtures` is the folder of connectors that a single node is to have.
     pub(super) async fn start(
         scenario: &Scenario,
         fixtures: Option<&Path>,
         broken: Option<Fault>,
-    ) -> Result<Place> {
+    ) -> Result<Deployment> {
         if scenario.nodes > 1 {
             let folder = tempfile::tempdir()?;
             let mut builder = TestCluster::builder().nodes(scenario.nodes);
@@ -55,7 +55,7 @@ impl Place {
                 Some(fault) => Some(RpcProxy::start_broken(port, fault).await?),
                 None => None,
             };
-            return Ok(Place::Cluster { cluster: Arc::new(Nodes { cluster, _folder: folder, proxy }) });
+            return Ok(Deployment::Cluster { cluster: Arc::new(Nodes { cluster, _folder: folder, proxy }) });
         }
         let folder = tempfile::tempdir()?;
         let mut options = ServerOptions::new(folder.path().join("data"));
@@ -64,14 +64,20 @@ impl Place {
         }
         let server = ServerProcess::start(&options)?;
         let proxy = RpcProxy::start_broken(server.port(), broken.unwrap_or(Fault::None)).await?;
-        Ok(Place::Server { options: Box::new(options), server: Some(server), proxy, stranger: None, folder })
+        Ok(Deployment::Server {
+            options: Box::new(options),
+            server: Some(server),
+            proxy,
+            stranger: None,
+            folder,
+        })
     }
 
     /// For clients.
     pub(super) fn url(&self) -> String {
         match self {
-            Place::Server { proxy, .. } => proxy.url(),
-            Place::Cluster { cluster } => {
+            Deployment::Server { proxy, .. } => proxy.url(),
+            Deployment::Cluster { cluster } => {
                 cluster.proxy.as_ref().map_or_else(|| cluster.cluster.url(), RpcProxy::url)
             }
         }
@@ -80,22 +86,22 @@ impl Place {
     /// The proxy before the only server.
     pub(super) fn proxy(&self) -> Result<&RpcProxy> {
         match self {
-            Place::Server { proxy, .. } => Ok(proxy),
-            Place::Cluster { .. } => anyhow::bail!("a cluster has no proxy to do that"),
+            Deployment::Server { proxy, .. } => Ok(proxy),
+            Deployment::Cluster { .. } => anyhow::bail!("a cluster has no proxy to do that"),
         }
     }
 
     /// A port of a server, past the proxy.
     pub(super) async fn port(&self) -> Result<u16> {
         match self {
-            Place::Server { server, .. } => Ok(server.as_ref().context("the server is down")?.port()),
-            Place::Cluster { cluster } => cluster.running_port().await,
+            Deployment::Server { server, .. } => Ok(server.as_ref().context("the server is down")?.port()),
+            Deployment::Cluster { cluster } => cluster.running_port().await,
         }
     }
 
     /// SIGKILL, then a start on the same directory.
     pub(super) fn kill_server(&mut self) -> Result<()> {
-        let Place::Server { options, server, proxy, .. } = self else {
+        let Deployment::Server { options, server, proxy, .. } = self else {
             anyhow::bail!("a cluster has no server process; kill a node")
         };
         if let Some(server) = server.take() {
@@ -109,8 +115,8 @@ impl Place {
     }
 
     /// Starts another cluster; its port.
-    pub(super) fn start_stranger(&mut self) -> Result<u16> {
-        let Place::Server { stranger, folder, .. } = self else {
+    pub(super) fn start_other_cluster(&mut self) -> Result<u16> {
+        let Deployment::Server { stranger, folder, .. } = self else {
             anyhow::bail!("a cluster announces its own nodes; give the scenario one")
         };
         let started = ServerProcess::start(&ServerOptions::new(folder.path().join("stranger")))?;
@@ -120,8 +126,8 @@ impl Place {
     /// The nodes of a cluster.
     pub(super) fn nodes(&self) -> Result<Arc<Nodes>> {
         match self {
-            Place::Cluster { cluster } => Ok(cluster.clone()),
-            Place::Server { .. } => anyhow::bail!("the scenario has one node only; give it `nodes`"),
+            Deployment::Cluster { cluster } => Ok(cluster.clone()),
+            Deployment::Server { .. } => anyhow::bail!("the scenario has one node only; give it `nodes`"),
         }
     }
 }
@@ -184,7 +190,7 @@ impl Nodes {
         for node in killed {
             self.cluster.restart(node).await?;
         }
-        Ok(self.cluster.await_ready(READY_WITHIN).await?)
+        Ok(self.cluster.await_ready(READY_TIMEOUT).await?)
     }
 
     /// Stops every node in order and starts it again, one after the other.
@@ -195,7 +201,7 @@ impl Nodes {
                 proxy.point_at(self.running_port().await?)?;
             }
             self.cluster.restart(node).await?;
-            self.cluster.await_ready(READY_WITHIN).await?;
+            self.cluster.await_ready(READY_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -11,13 +11,13 @@ use pyo3::{
 };
 
 /// The arguments of these names, for `ClientBase::call`.
-macro_rules! given {
+macro_rules! named_values {
     ($($name:ident),*) => {
         vec![$((stringify!($name).to_owned(), hstreamdb::bindings::Value::from($name))),*]
     };
 }
 
-pub(super) use given;
+pub(super) use named_values;
 
 macro_rules! forms {
     ($($(#[$doc:meta])+ $name:ident => $convert:expr;)+) => {

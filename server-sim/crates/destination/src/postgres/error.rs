@@ -8,12 +8,12 @@ use postgres::{Error, error::DbError};
 use std::{error::Error as _, io};
 
 /// Says what was tried when a call failed.
-pub trait Reason<T> {
+pub trait ErrorContext<T> {
     /// `doing` follows "cannot".
     fn reason(self, doing: &str) -> Result<T>;
 }
 
-impl<T> Reason<T> for std::result::Result<T, Error> {
+impl<T> ErrorContext<T> for std::result::Result<T, Error> {
     fn reason(self, doing: &str) -> Result<T> {
         self.map_err(|error| of_call(&error, doing))
     }
@@ -45,13 +45,13 @@ pub fn of_connecting(error: &Error, server: &Server) -> Failure {
                     "no PostgreSQL server listens at {host}:{port}; start it, or correct host and port"
                 ));
             }
-            io::ErrorKind::TimedOut => return silent(server),
+            io::ErrorKind::TimedOut => return connect_timeout(server),
             _ => {}
         }
     }
     let text = error.to_string();
     if text.contains("timeout") || text.contains("timed out") {
-        return silent(server);
+        return connect_timeout(server);
     }
     if text.contains("TLS") {
         let message = format!(
@@ -65,7 +65,7 @@ pub fn of_connecting(error: &Error, server: &Server) -> Failure {
     Failure::transient(format!("cannot reach PostgreSQL at {host}:{port}: {cause}"))
 }
 
-fn silent(Server { host, port, .. }: &Server) -> Failure {
+fn connect_timeout(Server { host, port, .. }: &Server) -> Failure {
     Failure::transient(format!(
         "PostgreSQL at {host}:{port} does not answer; look at host, port and the firewalls between"
     ))
