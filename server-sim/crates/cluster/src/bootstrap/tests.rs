@@ -7,7 +7,7 @@ use hstream_store::Expect;
 use hstream_store::disk::LocalDisk;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use tokio::time::Instant;
 
 const SOON: Duration = Duration::from_secs(10);

@@ -17,7 +17,7 @@ pub enum GossipError {
     Seeds(usize),
     /// What the node says about itself is too long for a packet.
     #[error("{0}")]
-    NodeMetadata(String),
+    Description(String),
     /// A living node of the cluster has the same number.
     #[error(
         "--server-id {id} is taken: the node at {address} is alive and has it; give this node another number, or \
@@ -42,7 +42,7 @@ pub enum GossipError {
     },
     /// A seed is a node that does not belong to this one.
     #[error("node {id} at {address} {difference}")]
-    HandshakeError {
+    Stranger {
         /// Where it gossips.
         address: SocketAddr,
         /// Its number, as it says.

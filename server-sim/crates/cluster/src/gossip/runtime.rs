@@ -125,7 +125,7 @@ impl Gossip {
         let myself =
             Arc::new(LocalIdentity::new(run, me.internal, cluster_name, store_id, cluster_identity.clone()));
         let (membership, first) = Membership::new(&me, settings, rng.random(), Instant::now().into_std())
-            .map_err(|error| GossipError::NodeMetadata(error.to_string()))?;
+            .map_err(|error| GossipError::Description(error.to_string()))?;
         let (inbox, messages) = Inbox::new();
         let nonces = StdRng::seed_from_u64(rng.random());
         let sync_client = Arc::new(SyncClient::new(net, myself.clone(), inbox.clone(), nonces));
@@ -186,7 +186,7 @@ impl Gossip {
     ///
     /// # Errors
     /// [`GossipError::DuplicateId`] and [`GossipError::IdLives`] when another node has the same number, and
-    /// [`GossipError::HandshakeError`] when the seeds that answered are none of us. This node must stop then.
+    /// [`GossipError::Stranger`] when the seeds that answered are none of us. This node must stop then.
     pub async fn join(&self) -> Result<(), GossipError> {
         let inner = &self.inner;
         joining::join(self.seeds(), inner.me.run().id, &inner.stop).await

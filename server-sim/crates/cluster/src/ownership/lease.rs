@@ -390,10 +390,7 @@ impl Leases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ownership::{Session, SessionStart};
     use crate::{Member, MemberState, Phase};
-    use hstream_store::disk::FaultDisk;
-    use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
     use std::sync::Arc;
 
     const LEASE: Duration = Duration::from_secs(3);
@@ -412,21 +409,6 @@ mod tests {
 
     async fn is_over(leases: &Leases, session: u64) -> bool {
         leases.status(&holder(session), Instant::now()) == Some(LeaseStatus::Over)
-    }
-
-    #[tokio::test]
-    async fn sessions_that_were_ended_stay_so_when_the_clock_goes_back() {
-        let disk = Arc::new(FaultDisk::new());
-        let store = EmbeddedStore::open(disk, EmbeddedOptions::default()).await.unwrap();
-        let meta = store.meta();
-        let later = u64::MAX / 2;
-        meta.put("lease/7", record(later).encode().unwrap(), Expect::Absent).await.unwrap();
-        end_sessions(&*meta).await.unwrap();
-        let start =
-            SessionStart { meta: meta.clone(), node: NodeId(7), address: "here".into(), lease: LEASE };
-        let _session = Session::begin(start).await.unwrap();
-        let leases = Leases::new(NodeId(1), LEASE);
-        assert_eq!(leases.look(&*meta, &holder(later)).await.unwrap(), LeaseStatus::Over);
     }
 
     #[tokio::test(start_paused = true)]

@@ -449,3 +449,31 @@ async fn check_free(start: &SessionStart) -> Result<(), BeginError> {
         _ => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ownership::lease::{LeaseStatus, Leases, end_sessions};
+    use crate::ownership::record::Holder;
+    use hstream_store::disk::FaultDisk;
+    use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+
+    const LEASE: Duration = Duration::from_secs(3);
+
+    #[tokio::test]
+    async fn sessions_that_were_ended_stay_so_when_the_clock_goes_back() {
+        let disk = Arc::new(FaultDisk::new());
+        let store = EmbeddedStore::open(disk, EmbeddedOptions::default()).await.unwrap();
+        let meta = store.meta();
+        let later = u64::MAX / 2;
+        let record = LeaseRecord::new(later, "here".into(), LEASE, None);
+        meta.put("lease/7", record.encode().unwrap(), Expect::Absent).await.unwrap();
+        end_sessions(&*meta).await.unwrap();
+        let start =
+            SessionStart { meta: meta.clone(), node: NodeId(7), address: "here".into(), lease: LEASE };
+        let _session = Session::begin(start).await.unwrap();
+        let leases = Leases::new(NodeId(1), LEASE);
+        let holder = Holder { node: NodeId(7), session: later, lease_ms: 3000 };
+        assert_eq!(leases.look(&*meta, &holder).await.unwrap(), LeaseStatus::Over);
+    }
+}

@@ -1,6 +1,6 @@
 //! What tells one run of one node from all others.
 
-use super::io::Peer;
+use super::peer::Peer;
 use crate::NodeId;
 use crate::listener::Address;
 use serde::{Deserialize, Serialize};

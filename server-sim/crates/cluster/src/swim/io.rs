@@ -1,10 +1,9 @@
 //! What goes into membership and what comes out.
 
+use super::peer::Peer;
 use super::timer::TimerToken;
 use crate::{NodeId, Phase};
 use bytes::Bytes;
-use std::fmt;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// What happened outside.
@@ -50,23 +49,6 @@ pub struct Packet {
     pub to: Peer,
     /// What.
     pub bytes: Bytes,
-}
-
-/// A run of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Peer {
-    /// Number of the node.
-    pub id: NodeId,
-    /// Its session.
-    pub generation: u64,
-    /// Where it gossips.
-    pub internal: SocketAddr,
-}
-
-impl fmt::Display for Peer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} at {} (generation {})", self.id, self.internal, self.generation)
-    }
 }
 
 /// What happened to a node, as this one sees it.

@@ -14,6 +14,7 @@ mod io;
 mod membership;
 mod node_metadata;
 mod packet;
+mod peer;
 mod records;
 mod settings;
 mod stats;
@@ -25,9 +26,10 @@ mod sim;
 #[cfg(test)]
 mod tests;
 
-pub use io::{Event, Input, Output, Packet, Peer};
+pub use io::{Event, Input, Output, Packet};
 pub use membership::{MAX_MEMBERS, MAX_PACKET, Membership};
 pub use node_metadata::{MAX_NODE_METADATA_BYTES, NodeMetadata, NodeMetadataTooLong};
+pub use peer::Peer;
 pub use records::MAX_RECORDS;
 pub use settings::GossipSettings;
 pub use stats::SwimStats;

@@ -1,8 +1,9 @@
 //! The members as they were after the last input, to tell what an input changed.
 
 use super::identity::{Identity, MemberKey};
-use super::io::{Event, Peer};
+use super::io::Event;
 use super::node_metadata::{MetadataTable, Run};
+use super::peer::Peer;
 use super::stats::SwimStats;
 use crate::listener::Advertised;
 use crate::{Member, MemberState, NodeId, Phase};

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Streams that are copied at the same time.
 const MAX_CONCURRENT_COPIES: usize = 4;

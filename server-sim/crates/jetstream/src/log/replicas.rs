@@ -3,7 +3,7 @@
 use super::demux::Demux;
 use super::engine::Engine;
 use super::lane::{Lane, LaneId};
-use super::replica_status::{Fault, ReplicaHealth, ReplicaStatus};
+use super::replica_status::{Fault, ReplicaStatus};
 use super::responses::ApiFailure;
 use super::settings::LogSettings;
 use hstream_store::{MissingCopies, ShardId, ShardSpec};

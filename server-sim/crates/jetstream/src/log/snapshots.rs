@@ -102,6 +102,7 @@ fn crc(shard: ShardId, bytes: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::lsn;
 
     #[test]
     fn parts_survive_and_no_flipped_bit_does() {

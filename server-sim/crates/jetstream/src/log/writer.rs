@@ -76,7 +76,7 @@ impl Engine {
         let accepted = self.enqueue(&shard, batch, deadline).await;
         match accepted.map_err(|error| with_outcome(error, false))? {
             Admission::Known(appended) => Ok(appended),
-            Admission::InLine(answer) => match timeout_at(deadline + QUEUE_ALLOWANCE, answer).await {
+            Admission::Queued(answer) => match timeout_at(deadline + QUEUE_ALLOWANCE, answer).await {
                 Ok(answer) => answer.unwrap_or(Err(StoreError::Closed)),
                 Err(_) => Err(with_outcome(unreachable("appending", "no answer in time"), true)),
             },
