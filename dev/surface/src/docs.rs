@@ -11,42 +11,53 @@ use hstreamdb::bindings::{
 use std::fmt::Write as _;
 
 const HEAD: &str = "\
-# Calls that manage
+# Management calls
 
-Every client has these calls, written from one table. What follows the semicolon is given by name: as keyword arguments in
-Python, and as a last argument that is an object in Node and a map in Erlang. In Rust they are methods of `Client`, with a type
-for such options where there are several. Appending, consuming and reading have pages of their own:
-[appending](appending.md), [consumers](consumers.md).
+Management calls create, inspect and delete streams, subscriptions and other resources. Every client has the same calls. In Python:
 
-A call can fail as `Unavailable`, `Timeout` and `Closed`, and with the errors that its line names. After `OutcomeUnknown` a call
-that changes something may have been applied; the client has not repeated it.
+```python
+import hstreamdb.sync
 
-Each call can have a timeout of its own, for all that it does: `timeout` in Python (seconds), `timeoutMs` in Node,
-`total_timeout_ms` in Erlang, `Client::call_within` in Rust. Without it the client's `total_timeout_ms` counts.
+with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\") as client:
+    client.create_stream(\"payments\", shard_count=4)
+    print(len(client.list_shards(\"payments\")), \"shards\")
+    client.delete_stream(\"payments\", timeout=10)
+```
+
+To write and read records, see [Appending](appending.md), [Consuming](consumers.md) and [Reading](reading.md).
+
+In the signatures below, the arguments after the semicolon are named. Pass them as keyword arguments in Python, as a final object in Node.js, and as a
+final map in Erlang. In Rust, the calls are methods of `Client`, and a call with several named arguments takes an options type.
+
+Any call can fail with `Unavailable`, `Timeout` or `Closed`, in addition to the errors in its row. `OutcomeUnknown` means that the server may have applied
+the change, and that the client has not retried it.
+
+To limit the total duration of one call, use `timeout` in Python (seconds), `timeoutMs` in Node.js, `total_timeout_ms` in Erlang, or `Client::call_within`
+in Rust. The default is the client's `total_timeout_ms`.
 ";
 
 const PUSH_QUERIES: &str = "
 ## Push queries
 
-`query` runs a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`, and gives its rows as they come, until it is closed.
+`query` runs a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. It streams the result rows until you close it.
 
-| | |
+| Language | Usage |
 | --- | --- |
 | Python | `async for row in client.query(sql)`; with `hstreamdb.sync`, `for row in client.query(sql)` |
-| Node | `for await (const row of await client.query(sql))` |
+| Node.js | `for await (const row of await client.query(sql))` |
 | Erlang | `{ok, Rows} = hstreamdb:query(Client, Sql)`, then `hstreamdb:read_rows(Rows, TimeoutMs)` |
 | Rust | `let mut rows = client.query(sql).await?`, then `rows.next().await?` |
 
-- The query sees the records that are appended after it has begun. `WITH (START = EARLIEST)` behind the statement adds those that are there.
-- Each row comes once, in the order of the results, also over lost connections and when the query moves to another node. A program that reads slowly
-  delays its own query only.
-- Numbers are numbers; dates, times and intervals are text in ISO 8601, and bytes are Base64.
-- For a statement that the server refuses, the error names the line and column.
-- The query takes only the right to read its sources, and no other client can see it. The server keeps rows until the client has received them, for
-  seven days at most. It removes the query when the rows or the client are closed, or within five minutes of a lost connection.
-- With published servers, and while a cluster has nodes of an earlier release, the client creates a query, a stream and a subscription whose names
-  begin with `cli_`, and removes them when the rows are closed. If the program is killed, our server removes them within five minutes. Published
-  servers keep them.
+- The query processes records that are appended after it starts. To include existing records, end the statement with `WITH (START = EARLIEST)`.
+- Each row is delivered exactly once and in order, even if the connection breaks or the query moves to another node. A slow client delays only its own query.
+- Numbers arrive as numbers. Dates, times and intervals are ISO 8601 strings, and bytes are Base64 strings.
+- If the server rejects the statement, the error gives the line and column.
+- The query needs only read permission on its sources, and is invisible to other clients.
+- The server retains rows until the client has received them, for up to seven days. It removes the query when you close the rows or the client, or within
+  five minutes of a lost connection.
+- With upstream servers, or while a cluster has nodes of an earlier release, the client emulates a push query. It creates a query, a stream and a
+  subscription whose names start with `cli_`, and deletes them when you close the rows. If your program is killed, this server deletes them within five
+  minutes. Upstream servers keep them.
 ";
 
 pub fn files() -> Vec<GeneratedFile> {
@@ -100,34 +111,39 @@ pub fn files() -> Vec<GeneratedFile> {
 const OPTIONS_HEAD: &str = "\
 # Options
 
-Options have the same names, units and defaults in every language: `batch_max_bytes` is a keyword argument in Python and a key of the
-options map in Erlang. In Node it is `batchMaxBytes`, and in Rust a method of the builder or `set(\"batch_max_bytes\", ...)`. A client refuses unknown
-names and values out of range.
+Options have the same names, units and defaults in every language. A client rejects unknown names and out-of-range values.
+
+| Language | Example |
+| --- | --- |
+| Python | `client.producer(\"orders\", batch_max_bytes=65536)` |
+| Node.js | `client.producer('orders', { batchMaxBytes: 65536 })` |
+| Erlang | `hstreamdb:producer(Client, \"orders\", #{batch_max_bytes => 65536})` |
+| Rust | `client.producer(\"orders\").batch_max_bytes(65536)`, or `set(\"batch_max_bytes\", ...)` on the builder |
 ";
 
 /// Every option with unit, range and default, by what it belongs to.
 fn all_options() -> String {
     let mut page = OPTIONS_HEAD.to_owned();
     let scopes = [
-        (OptionScope::Client, "Client", "Given to `connect`."),
+        (OptionScope::Client, "Client", "Pass these to `connect`."),
         (
             OptionScope::Producer,
             "Producer",
-            "Given to `producer`. [Appending](appending.md) explains batches and flow control.",
+            "Pass these to `producer`. [Appending](appending.md) explains batching and flow control.",
         ),
         (
             OptionScope::Consumer,
             "Consumer",
-            "Given to `consumer`, in Erlang to `subscribe`. See [Consuming](consumers.md).",
+            "Pass these to `consumer`, or to `subscribe` in Erlang. See [Consuming](consumers.md).",
         ),
         (
             OptionScope::Handler,
             "Handler",
-            "Given to `run` of a consumer, in Erlang as the map `handler` of `hstreamdb_consumer`.",
+            "Pass these to a consumer's `run`. In Erlang, put them in the `handler` map of `hstreamdb_consumer`.",
         ),
-        (OptionScope::Reader, "Reader", "Given to the calls that open a reader. See [Reading](reading.md)."),
-        (OptionScope::Stream, "Stream", "Given to `create_stream`."),
-        (OptionScope::Subscription, "Subscription", "Given to `create_subscription`."),
+        (OptionScope::Reader, "Reader", "Pass these when you open a reader. See [Reading](reading.md)."),
+        (OptionScope::Stream, "Stream", "Pass these to `create_stream`."),
+        (OptionScope::Subscription, "Subscription", "Pass these to `create_subscription`."),
     ];
     for (scope, title, about) in scopes {
         let _ = write!(
