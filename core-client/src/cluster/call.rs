@@ -201,6 +201,7 @@ impl Cluster {
         }
         let mut pauses = self.backoff();
         let mut tried: Vec<NodeAddress> = Vec::new();
+        let mut last_failure: Option<Error> = None;
         let most = self.retry_policy().max_attempts;
         let (mut tries, mut looks) = (0, 0);
         loop {
@@ -216,11 +217,13 @@ impl Cluster {
             let limit = self.try_timeout(operation, total).min(total.saturating_sub(started.elapsed()));
             let progress = Progress::default();
             let attempt = self.try_once(operation, target, &tried, &progress, f, (limit, policy));
+            let mut has_finished = false;
             let result = tokio::select! {
                 biased;
                 () = self.closed() => Err(self.closed_in(operation, &progress)),
                 result = progress.within(limit, started + total, attempt) => {
-                    result.unwrap_or_else(|| Err(self.too_late(operation, &progress, limit)))
+                    has_finished = result.is_some();
+                    result.unwrap_or_else(|| Err(self.too_late(operation, &progress, limit, last_failure.as_ref())))
                 }
             };
             let (node, stage) = progress.get();
@@ -253,6 +256,9 @@ impl Cluster {
                 return Err(retry::conclude(operation.effect, error)
                     .with_operation(operation.name)
                     .with_tries(tries, started.elapsed()));
+            }
+            if has_finished {
+                last_failure = Some(error);
             }
             self.metrics().call_retries.add(1);
         }
@@ -386,11 +392,19 @@ impl Cluster {
         }
     }
 
-    pub(super) fn too_late(&self, operation: Operation, progress: &Progress, limit: Duration) -> Error {
+    pub(super) fn too_late(
+        &self,
+        operation: Operation,
+        progress: &Progress,
+        limit: Duration,
+        last_failure: Option<&Error>,
+    ) -> Error {
         let (node, stage) = progress.get();
+        // The deadline can leave the last attempt almost no time. The failure before it is then the real cause.
+        let cause = last_failure.map(|failure| format!("; an earlier attempt failed: {}", failure.message()));
         let unavailable = |what| {
             Error::new(ErrorKind::Unavailable, operation.name)
-                .with_message(format!("{what} within {limit:?}"))
+                .with_message(format!("{what} within {limit:?}{}", cause.unwrap_or_default()))
         };
         let error = match stage {
             Stage::Sent | Stage::Silent => Error::new(ErrorKind::Timeout, operation.name)
