@@ -1,5 +1,4 @@
-//! What a client logs, in a process of its own: a test beside it that has no subscriber can make `tracing` take an event for
-//! one that is not wanted.
+//! Log output of a client during an outage.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::eventually;
@@ -37,6 +36,9 @@ async fn a_lost_server_is_a_line_for_the_client_and_one_for_all_its_consumers() 
     let written = Written::default();
     let output = written.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || output.clone()).finish();
+    // With only one dispatcher, `tracing` asks the current thread whether an event is wanted and caches the answer for all threads.
+    // Another test in this process would then disable the events that this one counts.
+    let _second_dispatcher = tracing::Dispatch::new(tracing_subscriber::registry());
     let _listening = tracing::subscriber::set_default(subscriber);
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
