@@ -291,7 +291,7 @@ impl Cluster {
             biased;
             () = self.closed() => Err(self.closed_error("look up shard")),
             result = routed => result.unwrap_or_else(|_| {
-                let error = self.too_late(Operation::read("look up shard"), &progress, limit);
+                let error = self.too_late(Operation::read("look up shard"), &progress, limit, None);
                 if let (Some(node), _) = progress.get() {
                     self.mark_suspect(&node, &error);
                 }
