@@ -30,15 +30,15 @@ pub(crate) struct TestFolder {
 }
 
 impl TestFolder {
-    /// Makes a folder in `place` that only this user can read. Its name contains `kind`.
+    /// Makes a folder in `parent` that only this user can read. Its name contains `kind`.
     ///
     /// # Errors
     /// What the operating system reports.
-    pub(crate) fn create(place: &Path, kind: &str) -> io::Result<TestFolder> {
+    pub(crate) fn create(parent: &Path, kind: &str) -> io::Result<TestFolder> {
         let make = |start: &str| {
             let only_for_this_user = Permissions::from_mode(0o700);
             let name = format!("{start}{kind}");
-            tempfile::Builder::new().prefix(&name).permissions(only_for_this_user).tempdir_in(place)
+            tempfile::Builder::new().prefix(&name).permissions(only_for_this_user).tempdir_in(parent)
         };
         if let Some(prefix) = prefix() {
             for _ in 0..MAX_ATTEMPTS {
@@ -59,9 +59,9 @@ impl TestFolder {
     }
 }
 
-/// Removes the folders in `place` whose owners were killed. Blocks the thread until that is done.
-pub(crate) fn remove_left(place: &Path) {
-    let (Some(prefix), Ok(entries)) = (prefix(), fs::read_dir(place)) else { return };
+/// Removes the folders in `parent` whose owners were killed. Blocks the thread until that is done.
+pub(crate) fn remove_left(parent: &Path) {
+    let (Some(prefix), Ok(entries)) = (prefix(), fs::read_dir(parent)) else { return };
     let is_ours = |name: &OsStr| name.as_bytes().starts_with(prefix.as_bytes());
     for entry in entries.flatten().filter(|entry| is_ours(&entry.file_name())) {
         let path = entry.path();
@@ -108,19 +108,19 @@ mod tests {
 
     #[test]
     fn folders_of_owners_that_start_and_end_at_the_same_time_stay_until_their_owner_ends() {
-        let place = tempfile::tempdir().unwrap();
+        let parent = tempfile::tempdir().unwrap();
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
                     for _ in 0..200 {
-                        let folder = TestFolder::create(place.path(), "").unwrap();
+                        let folder = TestFolder::create(parent.path(), "").unwrap();
                         fs::write(folder.path().join("file"), "").unwrap();
-                        remove_left(place.path());
+                        remove_left(parent.path());
                         assert!(folder.path().join("file").exists());
                     }
                 });
             }
         });
-        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 0);
     }
 }

@@ -28,9 +28,9 @@ pub(super) fn append_batches(
         let text = format!("{} batches in one call; this server takes at most {MAX_BATCHES}", batches.len());
         return Err(ServerError::new(Class::InvalidRequest, text));
     }
-    let appended = |(place, batch): (u32, ShardBatch)| {
+    let appended = |(index, batch): (u32, ShardBatch)| {
         let node = node.clone();
-        async move { outcome(&node, place, batch).await }
+        async move { outcome(&node, index, batch).await }
     };
     let outcomes: FuturesUnordered<_> = (0..).zip(batches).map(appended).collect();
     let answer = outcomes
@@ -39,11 +39,11 @@ pub(super) fn append_batches(
     Ok(with_capabilities(Response::new(answer.boxed())))
 }
 
-async fn outcome(node: &Access, place: u32, batch: ShardBatch) -> AppendOutcome {
+async fn outcome(node: &Access, index: u32, batch: ShardBatch) -> AppendOutcome {
     let producer = stamp(&batch);
     match append(node, batch.shard_id, Some(batch.records), producer).await {
         Ok(appended) => AppendOutcome {
-            batch: place,
+            batch: index,
             batch_id: appended.lsn,
             records: appended.records,
             is_repeat: appended.repeat,
@@ -52,7 +52,7 @@ async fn outcome(node: &Access, place: u32, batch: ShardBatch) -> AppendOutcome 
         Err(error) => {
             let status = status(error);
             let (code, message) = (status.code() as i32, status.message().to_owned());
-            AppendOutcome { batch: place, code, message, ..Default::default() }
+            AppendOutcome { batch: index, code, message, ..Default::default() }
         }
     }
 }

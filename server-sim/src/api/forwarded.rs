@@ -1,6 +1,6 @@
 //! What this node does for clients that came to other nodes.
 
-use super::fetch::fetch_for_other;
+use super::fetch::fetch_forwarded;
 use super::forwarded_identity::verify_identity;
 use super::{connector, node_stats};
 use crate::cluster::gossip::{CallsForOthers, Fetched};
@@ -36,7 +36,7 @@ impl CallsForOthers for ForwardedCalls {
         request: Request<Streaming<wire::StreamingFetchRequest>>,
     ) -> Result<Response<Fetched>, Status> {
         let node = self.check(&request)?;
-        let (keys, messages, extensions) = fetch_for_other(&node, request).await?.into_parts();
+        let (keys, messages, extensions) = fetch_forwarded(&node, request).await?.into_parts();
         let messages: Fetched = messages;
         Ok(Response::from_parts(keys, messages, extensions))
     }

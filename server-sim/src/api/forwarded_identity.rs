@@ -74,18 +74,18 @@ pub(super) fn verify_identity(node: &NodeContext, keys: &MetadataMap) -> Result<
         let text = "this port is for nodes of the cluster; clients call the other one";
         status(ServerError::new(Class::Unauthenticated, text))
     };
-    let Some(told) = keys.get_bin(CALLER) else {
+    let Some(header) = keys.get_bin(CALLER) else {
         if !node.ownership.have_earlier_release() {
             return Err(refused());
         }
         return node.config.tokens.check(keys);
     };
-    let told = told.to_bytes().map_err(|_| refused())?;
-    read(&CallKey::own(), node.me(), &told).ok_or_else(refused)
+    let header = header.to_bytes().map_err(|_| refused())?;
+    read(&CallKey::own(), node.me(), &header).ok_or_else(refused)
 }
 
-fn read(key: &CallKey, me: NodeId, told: &[u8]) -> Option<Principal> {
-    let (content, signature) = told.split_at_checked(told.len().checked_sub(SIGNATURE)?)?;
+fn read(key: &CallKey, me: NodeId, header: &[u8]) -> Option<Principal> {
+    let (content, signature) = header.split_at_checked(header.len().checked_sub(SIGNATURE)?)?;
     if !key.has_signed(&signed(me, content), signature) {
         return None;
     }

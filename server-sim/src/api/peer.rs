@@ -46,7 +46,7 @@ impl Peer {
             .node
             .peers
             .channel(self.internal)
-            .map_err(|error| self.unreachable_status(&error.to_string()))?;
+            .map_err(|error| self.unreachable_reason(&error.to_string()))?;
         let client = NodeClient::new(channel);
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
     }
@@ -60,7 +60,7 @@ impl Peer {
             .node
             .peers
             .channel(self.internal)
-            .map_err(|error| self.unreachable_status(&error.to_string()))?;
+            .map_err(|error| self.unreachable_reason(&error.to_string()))?;
         let client = HStreamApiClient::new(channel);
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
     }
@@ -69,10 +69,10 @@ impl Peer {
     ///
     /// # Errors
     /// Why there can be none, as a sentence.
-    pub(super) fn with_identity(&self, origin: &Origin) -> Result<MetadataMap, String> {
-        let mut keys = origin.passed_on();
+    pub(super) fn identity_metadata(&self, origin: &Origin) -> Result<MetadataMap, String> {
+        let mut keys = origin.forwarded_metadata();
         attach_identity(&self.node, self.id, self.internal, self.node.caller(), &mut keys)
-            .map_err(|why| self.unreachable_status(&why))?;
+            .map_err(|why| self.unreachable_reason(&why))?;
         Ok(keys)
     }
 
@@ -87,7 +87,7 @@ impl Peer {
         tokio::select! {
             () = self.node.stop.cancelled() => "the server is stopping".to_owned(),
             told = gone => match told {
-                true => self.unreachable_status("it is down, or has begun anew"),
+                true => self.unreachable_reason("it is down, or has begun anew"),
                 // No news comes any more; the stop follows.
                 false => std::future::pending().await,
             },
@@ -95,11 +95,11 @@ impl Peer {
     }
 
     /// Why a call has failed on the way to it, if it did; otherwise the status is its own answer.
-    pub(super) fn is_transport_failure(&self, status: &Status) -> Option<String> {
-        status.source().is_some().then(|| self.unreachable_status(status.message()))
+    pub(super) fn transport_failure(&self, status: &Status) -> Option<String> {
+        status.source().is_some().then(|| self.unreachable_reason(status.message()))
     }
 
-    pub(super) fn unreachable_status(&self, why: &str) -> String {
+    pub(super) fn unreachable_reason(&self, why: &str) -> String {
         format!("node {}, which {}, cannot be reached: {why}", self.id, self.does)
     }
 }
@@ -140,11 +140,11 @@ async fn pass<C, T, R, F: Future<Output = Result<Response<R>, Status>>>(
 ) -> Result<Response<R>, Status> {
     let unavailable = |text: String| status(ServerError::plain(Code::Unavailable, text));
     let client = client.map_err(unavailable)?;
-    let keys = to.with_identity(&Origin::of(&request)).map_err(unavailable)?;
+    let keys = to.identity_metadata(&Origin::of(&request)).map_err(unavailable)?;
     let mut passed = Request::new(request.into_inner());
     *passed.metadata_mut() = keys;
     tokio::select! {
-        answer = call(client, passed) => answer.map_err(|status| match to.is_transport_failure(&status) {
+        answer = call(client, passed) => answer.map_err(|status| match to.transport_failure(&status) {
             Some(why) => unavailable(why),
             None => status,
         }),

@@ -42,13 +42,13 @@ pub(super) async fn owner(node: &NodeContext, kind: Kind, id: &str) -> Result<No
 pub(super) async fn here(node: &NodeContext, kind: Kind, id: &str) -> Result<()> {
     if node.is_isolated() {
         // Who owns it now this node does not see.
-        return Err(elsewhere(kind));
+        return Err(wrong_node(kind));
     }
-    if owner(node, kind, id).await? == node.me() { Ok(()) } else { Err(elsewhere(kind)) }
+    if owner(node, kind, id).await? == node.me() { Ok(()) } else { Err(wrong_node(kind)) }
 }
 
 /// What published servers say of something that another node serves.
-pub(super) fn elsewhere(kind: Kind) -> ServerError {
+pub(super) fn wrong_node(kind: Kind) -> ServerError {
     let what = match kind {
         Kind::Subscription => "Subscription",
         Kind::ShardReader => "ShardReader",

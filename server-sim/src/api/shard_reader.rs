@@ -71,7 +71,7 @@ pub(super) async fn read(
     };
     let (received_records, charge) = tokio::select! {
         error = revoked => return Err(error),
-        outcome = readers.poll(&request.reader_id, request.max_records) => outcome.map_err(elsewhere)?,
+        outcome = readers.poll(&request.reader_id, request.max_records) => outcome.map_err(wrong_node)?,
         // A poll may wait long; nothing is lost by answering "nothing yet".
         () = node.stop.cancelled() => (Vec::new(), None),
     };
@@ -95,13 +95,13 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteShardReaderReques
     let delete = move |node: Access| async move {
         node.reader(&request.reader_id).await?.readers.delete(&request.reader_id).await
     };
-    run_detached(node, delete).await.map_err(elsewhere)
+    run_detached(node, delete).await.map_err(wrong_node)
 }
 
 /// Says it as published servers do.
-fn elsewhere(error: ServerError) -> ServerError {
+fn wrong_node(error: ServerError) -> ServerError {
     match error.class() {
-        Some(Class::WrongServer) => placement::elsewhere(Kind::ShardReader),
+        Some(Class::WrongServer) => placement::wrong_node(Kind::ShardReader),
         _ => error,
     }
 }

@@ -132,7 +132,7 @@ async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String
         signals.next().await
     };
     let Restored { streams, warnings } = tokio::select! {
-        restored = restore.run(store, &stop, &say) => restored.map_err(|error| error.to_string())?,
+        restored = restore.run(store, &stop, &print_line) => restored.map_err(|error| error.to_string())?,
         signal = second_signal => {
             return Err(format!(
                 "{signal} received again, stopped at once; streams may be left in {}, and the next restore to it deletes them",

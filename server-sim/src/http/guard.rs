@@ -76,7 +76,7 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
     // If the browser tells that the page is from here, that holds behind every proxy.
     if site != Some(b"same-origin") {
         let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
-        let origin = origin.and_then(|origin| origin.into_parts().authority).ok_or_else(from_elsewhere)?;
+        let origin = origin.and_then(|origin| origin.into_parts().authority).ok_or_else(cross_origin)?;
         let is_asked = asked.iter().chain(&forwarded).any(|host| host.eq_ignore_ascii_case(origin.as_str()));
         // A page at another port may be that of another program. Web servers have their usual port, which is left out.
         let is_listed = origin.port().is_none() && hosts.are_given(origin.host());

@@ -47,11 +47,11 @@ impl Hosts {
     /// Those of a node with this configuration, which tells its clients these addresses.
     pub(crate) fn new(config: &NodeConfig, advertised: &Advertised) -> Hosts {
         let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let told =
+        let addresses =
             std::iter::once(&advertised.main).chain(advertised.extra.iter().map(|(_, address)| address));
         // The port does not matter here.
         let seeds = config.cluster.seed_nodes.iter().filter_map(|seed| Seed::parse(seed, 1).ok());
-        let own = told.map(|address| canonical(&address.host));
+        let own = addresses.map(|address| canonical(&address.host));
         let own = own.chain(seeds.map(|seed| canonical(seed.host())));
         let own = own.chain(config.cluster.gossip_address.as_deref().map(canonical));
         Hosts {

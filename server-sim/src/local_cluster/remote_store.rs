@@ -45,12 +45,12 @@ impl RemoteRuntime {
 #[derive(Debug)]
 pub(super) struct RemoteLog {
     log: Arc<dyn LogStore>,
-    elsewhere: RemoteRuntime,
+    remote: RemoteRuntime,
 }
 
 impl RemoteLog {
     pub(super) fn over(log: Arc<dyn LogStore>, runtime: Handle) -> Arc<dyn LogStore> {
-        Arc::new(Layered(RemoteLog { log, elsewhere: RemoteRuntime(runtime) }))
+        Arc::new(Layered(RemoteLog { log, remote: RemoteRuntime(runtime) }))
     }
 }
 
@@ -63,7 +63,7 @@ impl Layer for RemoteLog {
         &self,
         call: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        self.elsewhere.run(call).await
+        self.remote.run(call).await
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
@@ -81,12 +81,12 @@ impl Layer for RemoteLog {
 #[derive(Debug)]
 pub(super) struct RemoteMeta {
     meta: Arc<dyn MetaStore>,
-    elsewhere: RemoteRuntime,
+    remote: RemoteRuntime,
 }
 
 impl RemoteMeta {
     pub(super) fn new(meta: Arc<dyn MetaStore>, runtime: Handle) -> Arc<Self> {
-        Arc::new(RemoteMeta { meta, elsewhere: RemoteRuntime(runtime) })
+        Arc::new(RemoteMeta { meta, remote: RemoteRuntime(runtime) })
     }
 }
 
@@ -94,27 +94,27 @@ impl RemoteMeta {
 impl MetaStore for RemoteMeta {
     async fn get(&self, key: &str) -> Result<Option<Versioned>> {
         let (meta, key) = (self.meta.clone(), key.to_owned());
-        self.elsewhere.run(async move { meta.get(&key).await }).await
+        self.remote.run(async move { meta.get(&key).await }).await
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, Versioned)>> {
         let (meta, prefix) = (self.meta.clone(), prefix.to_owned());
-        self.elsewhere.run(async move { meta.list(&prefix).await }).await
+        self.remote.run(async move { meta.list(&prefix).await }).await
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect) -> Result<u64> {
         let (meta, key) = (self.meta.clone(), key.to_owned());
-        self.elsewhere.run(async move { meta.put(&key, value, expect).await }).await
+        self.remote.run(async move { meta.put(&key, value, expect).await }).await
     }
 
     async fn put_many(&self, values: Vec<(String, Bytes)>, guard: Option<Guard>) -> Result<Written> {
         let meta = self.meta.clone();
-        self.elsewhere.run(async move { meta.put_many(values, guard).await }).await
+        self.remote.run(async move { meta.put_many(values, guard).await }).await
     }
 
     async fn delete(&self, key: &str, expect: Expect) -> Result<()> {
         let (meta, key) = (self.meta.clone(), key.to_owned());
-        self.elsewhere.run(async move { meta.delete(&key, expect).await }).await
+        self.remote.run(async move { meta.delete(&key, expect).await }).await
     }
 
     fn watch(&self, prefix: &str) -> MetaWatch {
@@ -123,7 +123,7 @@ impl MetaStore for RemoteMeta {
 
     async fn settle(&self) -> Result<bool> {
         let meta = self.meta.clone();
-        self.elsewhere.run(async move { meta.settle().await }).await
+        self.remote.run(async move { meta.settle().await }).await
     }
 }
 

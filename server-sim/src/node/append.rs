@@ -74,12 +74,12 @@ fn check(node: &Access, bytes: Option<Bytes>) -> Result<(Bytes, u32)> {
         return Err(ServerError::new(Class::InvalidRecordSize, bytes.len()));
     }
     // The number is the client's claim, and every answer that names the batch grows with it.
-    let most = MESSAGE_BYTES.saturating_sub(bytes.len()) / ID_BYTES;
-    if batch.batch_size as usize > most.max(1) {
+    let max_records = MESSAGE_BYTES.saturating_sub(bytes.len()) / ID_BYTES;
+    if batch.batch_size as usize > max_records.max(1) {
         return Err(ServerError::new(
             Class::InvalidRequest,
             format!(
-                "batchSize is {}, but a batch of {} bytes may hold at most {most} records, because their ids must fit into one message",
+                "batchSize is {}, but a batch of {} bytes may hold at most {max_records} records, because their ids must fit into one message",
                 batch.batch_size,
                 bytes.len()
             ),

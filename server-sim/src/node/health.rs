@@ -29,7 +29,7 @@ impl Health {
     pub(super) async fn new() -> Self {
         let health =
             Health { reporter: HealthReporter::new(), phase: Arc::new(watch::Sender::new(Phase::Starting)) };
-        health.tell(Phase::Starting).await;
+        health.set_phase(Phase::Starting).await;
         health
     }
 
@@ -39,7 +39,7 @@ impl Health {
     }
 
     /// Tells probes how far the node is.
-    pub(super) async fn tell(&self, phase: Phase) {
+    pub(super) async fn set_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
         let status = match phase {
             Phase::Running => ServingStatus::Serving,
@@ -52,7 +52,7 @@ impl Health {
 
     /// Tells those who wait for changes that the node stops, and ends their calls.
     pub(super) async fn end(mut self) {
-        self.tell(Phase::Draining).await;
+        self.set_phase(Phase::Draining).await;
         for name in NAMES {
             self.reporter.clear_service_status(name).await;
         }

@@ -22,11 +22,11 @@ type NodeRun = (NodeId, u64);
 /// Tells gossip which suspects have no session any more, until the node stops.
 pub(super) async fn confirm(gossip: Gossip, ownership: Arc<Ownership>, stop: CancellationToken) {
     let mut members = gossip.members();
-    let mut told = BTreeSet::<NodeRun>::new();
+    let mut reported = BTreeSet::<NodeRun>::new();
     loop {
         let suspects = suspects(&members.borrow_and_update());
-        told.retain(|run| suspects.contains(run));
-        let waits = suspects.difference(&told).map(|&run| {
+        reported.retain(|run| suspects.contains(run));
+        let waits = suspects.difference(&reported).map(|&run| {
             let ownership = &ownership;
             async move {
                 over(ownership, run).await;
@@ -38,7 +38,7 @@ pub(super) async fn confirm(gossip: Gossip, ownership: Arc<Ownership>, stop: Can
             () = stop.cancelled() => return,
             changed = members.changed() => if changed.is_err() { return },
             Some(run) = waits.next() => {
-                told.insert(run);
+                reported.insert(run);
                 gossip.session_over(run.0, run.1).await;
             }
         }

@@ -70,7 +70,7 @@ impl Membership {
     ) -> Result<Membership, StartError> {
         let MembershipStart { config, advertised, meta, exclusive, net, progress } = start;
         // An earlier run of this node, or another node on its store, may have to be waited for.
-        let patience = 2 * config.cluster.lease;
+        let max_wait = 2 * config.cluster.lease;
         let node = NodeId(config.server_id);
         let describe = |generation, internal| Member {
             id: node,
@@ -87,12 +87,12 @@ impl Membership {
                 true => Session::exclusive(node),
                 false => {
                     let alone = check_alone(meta, node, config.cluster.lease);
-                    progress.wait("it looks whether others use its store", patience, alone).await??;
+                    progress.wait("it looks whether others use its store", max_wait, alone).await??;
                     let Address { host, port } = &advertised.main;
                     let (meta, address, lease) =
                         (meta.clone(), format!("{host}:{port}"), config.cluster.lease);
                     let start = SessionStart { meta, node, address, lease };
-                    progress.wait(LEASE, patience, Session::begin(start)).await??
+                    progress.wait(LEASE, max_wait, Session::begin(start)).await??
                 }
             };
             let internal = SocketAddr::new(config.bind_address, config.internal_port);
@@ -105,11 +105,11 @@ impl Membership {
         let seeds = cluster.seed_nodes.iter().map(|seed| Seed::parse(seed, address.port()));
         let seeds = seeds.collect::<Result<Vec<Seed>, _>>().map_err(StartError::Seeds)?;
         let internal = reachable(config, address, progress).await?;
-        let store_id = progress.wait("it asks which store it has", patience, StoreId::of(&**meta)).await?;
+        let store_id = progress.wait("it asks which store it has", max_wait, StoreId::of(&**meta)).await?;
         let store_id = store_id.map_err(StartError::Metadata)?;
         let session =
             SessionStart { meta: meta.clone(), node, address: internal.to_string(), lease: cluster.lease };
-        let session = Arc::new(progress.wait(LEASE, patience, Session::begin(session)).await??);
+        let session = Arc::new(progress.wait(LEASE, max_wait, Session::begin(session)).await??);
         let gossip = Gossip::start(GossipStart {
             me: describe(session.generation(), internal),
             seeds: seeds.clone(),
@@ -180,7 +180,13 @@ impl Membership {
             Link::Cluster { gossip, .. } => PhaseObserver::Gossip(gossip.clone()),
         };
         let (health, stop) = (health.clone(), stop.clone());
-        background::spawn(tell(observer, health, bootstrap.phase(), self.session.clone(), stop.clone()));
+        background::spawn(publish_phase(
+            observer,
+            health,
+            bootstrap.phase(),
+            self.session.clone(),
+            stop.clone(),
+        ));
         match &self.link {
             Link::Alone(_) => Ok(()),
             Link::Cluster { gossip, .. } => {
@@ -213,7 +219,7 @@ enum PhaseObserver {
 }
 
 impl PhaseObserver {
-    async fn hear(&self, phase: Phase, generation: u64) {
+    async fn observe(&self, phase: Phase, generation: u64) {
         match self {
             PhaseObserver::Gossip(gossip) => {
                 gossip.set_generation(generation).await;
@@ -229,7 +235,7 @@ impl PhaseObserver {
 }
 
 /// Passes on what changes about this node.
-async fn tell(
+async fn publish_phase(
     observer: PhaseObserver,
     health: Health,
     mut phase: watch::Receiver<Phase>,
@@ -243,8 +249,8 @@ async fn tell(
         let (now, term) = (*phase.borrow_and_update(), terms.borrow_and_update().clone());
         let valid = term.is_valid();
         let now = now.under_lease(valid);
-        health.tell(now).await;
-        observer.hear(now, term.generation()).await;
+        health.set_phase(now).await;
+        observer.observe(now, term.generation()).await;
         tokio::select! {
             () = stop.cancelled() => return health.end().await,
             changed = phase.changed() => if changed.is_err() { return health.end().await },
@@ -301,11 +307,11 @@ async fn found<L: Future<Output = Result<Vec<SocketAddr>, String>>>(
     host: &str,
     progress: &Progress,
 ) -> Vec<SocketAddr> {
-    let mut said: Option<Instant> = None;
+    let mut last_logged: Option<Instant> = None;
     loop {
         let reason = match look_up().await {
             Ok(found) if !found.is_empty() => {
-                if said.is_some() {
+                if last_logged.is_some() {
                     tracing::info!("{flag} {host} can be looked up now");
                 }
                 return found;
@@ -313,8 +319,8 @@ async fn found<L: Future<Output = Result<Vec<SocketAddr>, String>>>(
             Ok(_) => "it has no address".to_owned(),
             Err(reason) => reason,
         };
-        if said.is_none_or(|said| said.elapsed() >= LOG_INTERVAL) {
-            said = Some(Instant::now());
+        if last_logged.is_none_or(|last_logged| last_logged.elapsed() >= LOG_INTERVAL) {
+            last_logged = Some(Instant::now());
             progress.note(format!("it waits until its own name can be looked up ({flag} {host}: {reason})"));
             tracing::warn!(
                 "{flag} {host}: {reason}; other nodes could not reach this one, which waits until the name can be looked \

@@ -39,7 +39,7 @@ use crate::io::{Connectors, ConnectorsStart};
 use crate::limits::Budget;
 use crate::listener::Advertised;
 use crate::net::Net;
-use crate::query::{Queries, QueriesStart, QueryReaders};
+use crate::query::{Queries, QueryContext, QueryReaders};
 use crate::reader::PolledReaders;
 use crate::stats::{CountedLog, Stats};
 use crate::store::disk::Disk;
@@ -250,7 +250,7 @@ impl Node {
         let connectors = progress.read("it reads the connectors", lease, connectors).await?;
         let connectors = connectors.map_err(unusable)?;
 
-        let queries = Queries::open(QueriesStart {
+        let queries = Queries::open(QueryContext {
             engine: config.sql.clone(),
             records: log.clone(),
             journals: stores.log.clone(),
@@ -258,10 +258,10 @@ impl Node {
             streams: streams.clone(),
             subscriptions: subscriptions.clone(),
             ownership: ownership.clone(),
-            catalogue: known,
+            catalog: known,
             max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
             tokens: config.tokens.clone(),
-            standstill: Standstill::default(),
+            quiesce: Standstill::default(),
         });
         let queries = progress.work("it looks where its queries are", queries).await.map_err(unusable)?;
 
@@ -360,9 +360,9 @@ impl Node {
         self.context.ownership.drain(timeout / 2).await;
         self.context.stop.cancel();
         // Their programs write what they have while consumers end, and must have ended before the store is closed.
-        let patience = deadline.saturating_duration_since(Instant::now()) * 3 / 4;
-        let connectors = self.context.as_server().connectors.close(patience);
-        let queries = self.context.as_server().queries.close(patience);
+        let max_wait = deadline.saturating_duration_since(Instant::now()) * 3 / 4;
+        let connectors = self.context.as_server().connectors.close(max_wait);
+        let queries = self.context.as_server().queries.close(max_wait);
         let consumers = timeout_at(deadline, self.context.as_server().subscriptions.close());
         let ((), (), consumers) = tokio::join!(connectors, queries, consumers);
         if consumers.is_err() {

@@ -58,7 +58,7 @@ pub(super) struct ClientServer {
     /// What clients take of this node.
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<Places>,
-    most: usize,
+    max_request_bytes: usize,
     opened: Arc<SetOnce<RawService>>,
     /// For the HTTP port.
     node: Arc<SetOnce<Arc<NodeContext>>>,
@@ -69,7 +69,7 @@ impl ClientServer {
     pub(super) async fn open(config: &NodeConfig, sockets: &mut NodeSockets) -> ClientServer {
         let (progress, health) = (Arc::new(Progress::new()), Health::new().await);
         let (opened, stop) = (Arc::new(SetOnce::new()), CancellationToken::new());
-        let most = MAX_REQUEST_BYTES.max(config.max_record_size as usize + REQUEST_SLACK);
+        let max_request_bytes = MAX_REQUEST_BYTES.max(config.max_record_size as usize + REQUEST_SLACK);
         let identity = Identity::default();
         let gate =
             StartupGate { opened: opened.clone(), progress: progress.clone(), identity: identity.clone() };
@@ -88,12 +88,12 @@ impl ClientServer {
                 tokens: config.tokens.clone(),
                 hosts,
                 memory: ResponseMemory::new(&config.limits),
-                max_body: most,
+                max_body: max_request_bytes,
             };
             HttpPort::open(socket, context, stop.clone())
         });
         let threshold = Threshold::new(&config.limits, sender);
-        let (places, calls) = (threshold.places(), CallLimits::new(&config.limits, most));
+        let (places, calls) = (threshold.places(), CallLimits::new(&config.limits, max_request_bytes));
         for door in sockets.clients() {
             background::spawn(door.serve(threshold.clone()));
         }
@@ -110,7 +110,7 @@ impl ClientServer {
             http,
             calls,
             connections,
-            most,
+            max_request_bytes,
             opened,
             node,
         }
@@ -120,7 +120,7 @@ impl ClientServer {
     pub(super) fn serve(&self, context: Arc<NodeContext>) {
         // There is one start, and with it one context.
         let _ = self.node.set(context.clone());
-        let _ = self.opened.set(RawService::new(Api::new(context), self.most));
+        let _ = self.opened.set(RawService::new(Api::new(context), self.max_request_bytes));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Which node is told to serve what, and what the others say when they are asked nevertheless.
 
-use crate::seen::{client, command};
+use crate::node_status::{client, command};
 use crate::wire::consumer::Consumer;
 use crate::wire::{Client, create, refusal};
 use hstream_server::local_cluster::TestCluster;

@@ -1,7 +1,7 @@
 //! Nodes of one cluster that are not set up alike.
 
 use crate::lookups::{owner, subscribe};
-use crate::seen::{client, describe, usable};
+use crate::node_status::{client, describe, usable};
 use crate::support::DEADLINE;
 use crate::wire::consumer::Consumer;
 use crate::wire::{append, connect, create, on_chosen_store, poll};

@@ -264,7 +264,7 @@ async fn a_consumer_that_does_not_read_holds_nobody_up() {
     }
     let _silent = Consumer::attach(&scene.at(scene.other), "sub", "silent").await.unwrap();
     // On a connection of its own to the same node: there the two would share a window.
-    let own = crate::seen::client(&scene.cluster, scene.other).await;
+    let own = crate::node_status::client(&scene.cluster, scene.other).await;
     let mut busy = Consumer::attach(&own, &twin, "busy").await.unwrap();
     for _ in 0..24 {
         assert_eq!(busy.take().await[0].len(), large.len());

@@ -1,7 +1,7 @@
 //! What becomes of clients whose node does not reach the store.
 
 use crate::lookups::clients;
-use crate::seen::{describe, states, usable};
+use crate::node_status::{describe, states, usable};
 use crate::support::{DEADLINE, builder, cluster};
 use crate::wire::{Client, append, create, payloads, poll, read_all, refusal, stamped};
 use hstreamdb_proto::api::*;

@@ -1,6 +1,6 @@
 //! The store is lost and comes back.
 
-use crate::copies::one_copy;
+use crate::replicas::one_copy;
 use crate::support::*;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually};

@@ -18,7 +18,6 @@ mod view;
 
 use output::CommandOutput;
 
-use super::cluster;
 use crate::cluster::NodeId;
 use crate::error::{Result, ServerError};
 use crate::listener::ListenerKey;

@@ -43,14 +43,14 @@ pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Re
     let mut client = owner.client().map_err(unavailable)?;
 
     let broken = CancellationToken::new();
-    let keys = owner.with_identity(&call.origin).map_err(unavailable)?;
+    let keys = owner.identity_metadata(&call.origin).map_err(unavailable)?;
     let direct = member.advertised.through(call.origin.listener.as_deref()).first().map(ToString::to_string);
     let mut request = Request::new(forward(call.first, call.rest, broken.clone()));
     *request.metadata_mut() = keys;
     let answer = tokio::select! {
         answer = tokio::time::timeout(OWNER_TIMEOUT, client.streaming_fetch(request)) => match answer {
             Ok(answer) => answer.map_err(|status| client_status(&owner, status))?,
-            Err(_) => return Err(unavailable(owner.unreachable_status(&format!("no answer within {OWNER_TIMEOUT:?}")))),
+            Err(_) => return Err(unavailable(owner.unreachable_reason(&format!("no answer within {OWNER_TIMEOUT:?}")))),
         },
         why = owner.lost() => return Err(unavailable(why)),
         () = broken.cancelled() => return Err(Status::cancelled("the consumer went away")),
@@ -141,5 +141,5 @@ fn responses(receiver: mpsc::Receiver<Relayed>) -> Responses {
 
 /// What the owner said, as it was said; what the way to it did is ours to tell.
 fn client_status(owner: &Peer, status: Status) -> Status {
-    owner.is_transport_failure(&status).map_or(status, unavailable)
+    owner.transport_failure(&status).map_or(status, unavailable)
 }

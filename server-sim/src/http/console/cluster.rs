@@ -80,8 +80,8 @@ impl StatsCache {
             (member.id, fetch_report(node, member, caller, FiguresRequest::default()).await)
         });
         let mut seen = ClusterStats::default();
-        for (id, told) in join_all(asked).await {
-            seen.add(id, told);
+        for (id, report) in join_all(asked).await {
+            seen.add(id, report);
         }
         let seen = Arc::new(seen);
         *last = Some((Instant::now(), seen.clone()));
@@ -119,9 +119,9 @@ pub(super) async fn fetch_report(
 }
 
 impl ClusterStats {
-    fn add(&mut self, id: NodeId, told: Result<Figures, String>) {
+    fn add(&mut self, id: NodeId, report: Result<Figures, String>) {
         let Figures { streams, subscriptions, connectors, up_ms, is_read_only, log_bytes, free_bytes } =
-            match told {
+            match report {
                 Ok(figures) => figures,
                 Err(why) => {
                     self.nodes.insert(id, NodeReport::Nothing(why));
@@ -178,9 +178,9 @@ mod tests {
     #[test]
     fn what_several_nodes_take_of_one_stream_is_one_sum() {
         let mut seen = ClusterStats::default();
-        let told = |streams| Ok(Figures { streams, ..Figures::default() });
-        seen.add(NodeId(1), told(vec![stream(7, 2.0), stream(8, 1.0)]));
-        seen.add(NodeId(2), told(vec![stream(7, 3.0)]));
+        let report = |streams| Ok(Figures { streams, ..Figures::default() });
+        seen.add(NodeId(1), report(vec![stream(7, 2.0), stream(8, 1.0)]));
+        seen.add(NodeId(2), report(vec![stream(7, 3.0)]));
         seen.add(NodeId(3), Err("it does not answer".into()));
         assert_eq!((seen.streams[&7].id, seen.streams[&7].records_in), (7, 5.0));
         assert_eq!((seen.traffic(|_| true).records_in, seen.traffic(|_| true).bytes_out), (6.0, 3.0));

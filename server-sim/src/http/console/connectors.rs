@@ -47,9 +47,9 @@ pub(super) struct Row {
 
 /// Its owner knows best; every node knows what that wrote down last.
 fn row(shown: &Shown, seen: &ClusterStats) -> Row {
-    let told = seen.connectors.get(&shown.definition.name).cloned();
+    let report = seen.connectors.get(&shown.definition.name).cloned();
     let ConnectorFigures { name, status, line, error, failures, restarts, next_ms, records, bytes } =
-        told.unwrap_or_else(|| node_stats::connector(shown));
+        report.unwrap_or_else(|| node_stats::connector(shown));
     Row {
         name,
         kind: shown.definition.kind.name(),

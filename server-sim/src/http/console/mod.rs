@@ -28,7 +28,6 @@ mod subscriptions;
 mod view;
 
 use super::context::HttpContext;
-use crate::store::now_ms;
 use axum::routing::get;
 use axum::{Extension, Router};
 use cluster::StatsCache;

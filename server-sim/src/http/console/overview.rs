@@ -96,9 +96,9 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
     let subscriptions: HashSet<&str> =
         subscriptions.iter().map(|definition| definition.id.as_str()).collect();
     let describe = |member: &Member| {
-        let told = seen.nodes.get(&member.id);
+        let report = seen.nodes.get(&member.id);
         let (mut shown, id) = (Node::of(member), member.id);
-        match told {
+        match report {
             Some(NodeReport::Figures(figures)) => shown.fill(figures),
             Some(NodeReport::Nothing(why)) => shown.missing = Some(why.clone()),
             None if members.is_gone(id) => {}

@@ -55,7 +55,7 @@ fn answer(file: &File, headers: &HeaderMap) -> Response {
     let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
     let mut response =
         if is_known { StatusCode::NOT_MODIFIED.into_response() } else { file.content.into_response() };
-    let said = response.headers_mut();
+    let response_headers = response.headers_mut();
     for (name, value) in [
         (header::CONTENT_TYPE, file.kind),
         (header::CONTENT_SECURITY_POLICY, POLICY),
@@ -63,10 +63,10 @@ fn answer(file: &File, headers: &HeaderMap) -> Response {
         (header::REFERRER_POLICY, "no-referrer"),
         (header::CACHE_CONTROL, "no-cache"),
     ] {
-        said.insert(name, HeaderValue::from_static(value));
+        response_headers.insert(name, HeaderValue::from_static(value));
     }
     if let Ok(tag) = HeaderValue::from_str(&tag) {
-        said.insert(header::ETAG, tag);
+        response_headers.insert(header::ETAG, tag);
     }
     response
 }

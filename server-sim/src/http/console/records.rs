@@ -1,7 +1,7 @@
 //! Records: the newest ones of a stream, and one as a whole.
 
 use super::error::{problem, with_store_timeout};
-use super::shard_tail::shard_tail as newest_batches;
+use super::shard_tail::newest as newest_batches;
 use super::state::Console;
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
@@ -213,13 +213,13 @@ async fn open<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> R
     done.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))
 }
 
-/// Adds the last `most` records of a batch, the last one first.
-fn take_newest(shard: ShardId, batch: &StoredBatch, most: usize, into: &mut Vec<Record>) {
+/// Adds the last `limit` records of a batch, the last one first.
+fn take_newest(shard: ShardId, batch: &StoredBatch, limit: usize, into: &mut Vec<Record>) {
     let id = |index| RecordId { shard_id: shard, batch_id: batch.lsn, batch_index: index };
     match Unpacked::open(batch) {
         Ok(unpacked) => {
             let numbered: Vec<_> = (0..).zip(unpacked.records()).collect();
-            let newest = numbered.into_iter().rev().take(most);
+            let newest = numbered.into_iter().rev().take(limit);
             into.extend(
                 newest.map(|(index, record)| describe(id(index), batch.time_ms, record, MAX_PREVIEW_BYTES)),
             );
@@ -241,17 +241,17 @@ fn damaged(id: RecordId, batch: &StoredBatch, why: String) -> Record {
     }
 }
 
-/// An encoded record with at most `most` bytes of its payload.
-fn describe(id: RecordId, time_ms: u64, encoded: &[u8], most: usize) -> Record {
+/// An encoded record with at most `limit` bytes of its payload.
+fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record {
     let HStreamRecord { header, payload } = HStreamRecord::decode(encoded).unwrap_or_default();
     let header = header.unwrap_or_default();
     let mut scratch = Vec::new();
     let (kind, (text, is_cut)) = match Content::read(encoded, &mut scratch) {
-        Content::Object(text) => (Kind::Json, shorten(text, most)),
-        Content::Text(text) => (Kind::Text, shorten(text, most)),
-        Content::Binary(bytes) => (Kind::Binary, digits(bytes, most.min(MAX_BINARY_BYTES))),
+        Content::Object(text) => (Kind::Json, shorten(text, limit)),
+        Content::Text(text) => (Kind::Text, shorten(text, limit)),
+        Content::Binary(bytes) => (Kind::Binary, digits(bytes, limit.min(MAX_BINARY_BYTES))),
     };
-    let attributes = header.attributes.into_iter().map(|(name, value)| (name, shorten(&value, most).0));
+    let attributes = header.attributes.into_iter().map(|(name, value)| (name, shorten(&value, limit).0));
     Record {
         id: id.to_string(),
         time_ms,
@@ -265,14 +265,14 @@ fn describe(id: RecordId, time_ms: u64, encoded: &[u8], most: usize) -> Record {
 }
 
 /// The beginning of a text, and whether it is not all.
-fn shorten(text: &str, most: usize) -> (String, bool) {
-    let end = text.floor_char_boundary(most);
+fn shorten(text: &str, limit: usize) -> (String, bool) {
+    let end = text.floor_char_boundary(limit);
     (text.get(..end).unwrap_or_default().to_owned(), end < text.len())
 }
 
-fn digits(bytes: &[u8], most: usize) -> (String, bool) {
-    let shown = bytes.iter().take(most).map(|byte| format!("{byte:02x}"));
-    (shown.collect::<Vec<_>>().join(" "), bytes.len() > most)
+fn digits(bytes: &[u8], limit: usize) -> (String, bool) {
+    let shown = bytes.iter().take(limit).map(|byte| format!("{byte:02x}"));
+    (shown.collect::<Vec<_>>().join(" "), bytes.len() > limit)
 }
 
 #[cfg(test)]
@@ -292,9 +292,9 @@ mod tests {
         StoredBatch { lsn: 5, time_ms: 9, records: said, bytes: batch.encode_to_vec().into() }
     }
 
-    fn texts(batch: &StoredBatch, most: usize) -> Vec<(String, Kind, String)> {
+    fn texts(batch: &StoredBatch, limit: usize) -> Vec<(String, Kind, String)> {
         let mut records = Vec::new();
-        take_newest(7, batch, most, &mut records);
+        take_newest(7, batch, limit, &mut records);
         records.into_iter().map(|record| (record.id, record.kind, record.text)).collect()
     }
 

@@ -46,12 +46,12 @@ pub(super) struct Row {
 }
 
 impl Row {
-    fn new(id: String, stream: Option<String>, told: Option<&(NodeId, SubscriptionFigures)>) -> Row {
-        let figures = told.map(|(_, figures)| figures);
+    fn new(id: String, stream: Option<String>, report: Option<&(NodeId, SubscriptionFigures)>) -> Row {
+        let figures = report.map(|(_, figures)| figures);
         Row {
             id,
             stream,
-            node: told.map(|(node, _)| node.0),
+            node: report.map(|(node, _)| node.0),
             records_behind: figures.map(|figures| figures.records_behind),
             oldest_ms: figures.map(|figures| figures.oldest_ms).filter(|oldest_ms| *oldest_ms > 0),
             records_out: figures.map_or(0.0, |figures| figures.records_out),
@@ -138,24 +138,24 @@ pub(super) async fn show(
     let found = node.subscription(Right::Describe, &id);
     let definition = found.and_then(|resources| resources.subscriptions.get(&id));
     let definition = definition.map_err(|error| problem(&error))?;
-    let told = async {
+    let report = async {
         let owner = async { Ok(node.ownership.owner_of(Kind::Subscription, &id).await?) };
         let owner = with_store_timeout(owner).await.map_err(|problem| problem.message)?;
         let members = node.members();
         let member = members.get(owner).ok_or_else(|| format!("node {owner} is gone"))?;
         let question = FiguresRequest { subscription: id.clone() };
-        let told = fetch_report(&node, member, &caller, question).await;
-        let figures = told.map_err(|why| format!("node {owner} serves it, and {why}"))?;
+        let report = fetch_report(&node, member, &caller, question).await;
+        let figures = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
         let figures = figures.subscriptions.into_iter().next();
         figures.map(|figures| (owner, figures)).ok_or_else(|| format!("node {owner} does not know it"))
     };
-    let (told, missing) = match told.await {
-        Ok(told) => (Some(told), None),
+    let (report, missing) = match report.await {
+        Ok(report) => (Some(report), None),
         Err(why) => (None, Some(why)),
     };
-    let row = Row::new(id, stream_name(&node, &definition), told.as_ref());
+    let row = Row::new(id, stream_name(&node, &definition), report.as_ref());
     let (consumers, shards) =
-        told.map(|(_, figures)| (figures.consumers, figures.shards)).unwrap_or_default();
+        report.map(|(_, figures)| (figures.consumers, figures.shards)).unwrap_or_default();
     let consumers = consumers.into_iter().map(|consumer| Consumer {
         name: consumer.name,
         uri: consumer.uri,

@@ -2,7 +2,7 @@
 
 use super::page::Page;
 use super::snapshot::Snapshot;
-use crate::query::Shown;
+use crate::query::QueryDetails;
 use hstreamdb_proto::api::TaskStatusPb;
 use std::fmt;
 
@@ -15,17 +15,17 @@ const STATES: [(TaskStatusPb, &str); 5] = [
 ];
 
 /// Queries that this node serves, or that no node can.
-pub(super) fn mine(snapshot: &Snapshot) -> impl Iterator<Item = &Shown> {
+pub(super) fn local_queries(snapshot: &Snapshot) -> impl Iterator<Item = &QueryDetails> {
     let me = snapshot.node.me();
     snapshot.queries.iter().filter(move |one| one.node.is_none_or(|owner| owner == me))
 }
 
 /// Those of them that know what they have counted: a run that begins reads that first, and a counter must not go back.
-pub(super) fn counted(snapshot: &Snapshot) -> impl Iterator<Item = &Shown> {
-    mine(snapshot).filter(|one| !one.report.positions.is_empty())
+pub(super) fn counted(snapshot: &Snapshot) -> impl Iterator<Item = &QueryDetails> {
+    local_queries(snapshot).filter(|one| !one.report.positions.is_empty())
 }
 
-fn name(query: &Shown) -> [(&str, &str); 1] {
+fn name(query: &QueryDetails) -> [(&str, &str); 1] {
     [("query", &query.definition.id)]
 }
 
@@ -39,7 +39,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauges(
         "hstream_query_state",
         "1 for what a query does. The node that runs it tells this.",
-        mine(snapshot).flat_map(|one| {
+        local_queries(snapshot).flat_map(|one| {
             let now = one.report.state(one.definition.intent, one.definition.terminated);
             let labels = |word| [("query", one.definition.id.as_str()), ("state", word)];
             STATES.map(|(state, word)| (labels(word), i64::from(state == now)))
@@ -48,17 +48,17 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauges(
         "hstream_query_lag_records",
         "Records that a query has not read.",
-        mine(snapshot).map(|one| (name(one), one.behind.records)),
+        local_queries(snapshot).map(|one| (name(one), one.behind.records)),
     )?;
     page.gauges(
         "hstream_query_lag_seconds",
         "Age of the oldest record that a query has not read; 0 if there is none.",
-        mine(snapshot).map(|one| (name(one), one.behind.age(snapshot.now_ms).as_secs_f64())),
+        local_queries(snapshot).map(|one| (name(one), one.behind.age(snapshot.now_ms).as_secs_f64())),
     )?;
     page.gauges(
         "hstream_query_held_bytes",
         "Memory that the state of a query takes.",
-        mine(snapshot).map(|one| (name(one), one.report.held_bytes)),
+        local_queries(snapshot).map(|one| (name(one), one.report.held_bytes)),
     )?;
     page.counters(
         "hstream_query_read_records_total",

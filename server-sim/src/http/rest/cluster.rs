@@ -71,22 +71,22 @@ struct ClusterInfo {
 /// Tells which nodes there are.
 #[utoipa::path(get, path = "/v1/cluster", tag = "Cluster", responses((status = OK, body = ClusterInfo)))]
 async fn describe_cluster(calls: Calls) -> Result<Json<ClusterInfo>, Problem> {
-    let told =
+    let reply =
         calls.here((), |mut client, request| async move { client.describe_cluster(request).await }).await?;
-    let nodes = told.server_nodes_status.into_iter().map(|status| {
+    let nodes = reply.server_nodes_status.into_iter().map(|status| {
         let state = status.state();
         NodeInfo::new(status.node.unwrap_or_default(), Some(state))
     });
-    Ok(Json(ClusterInfo { nodes: nodes.collect(), up_time_seconds: told.cluster_up_time }))
+    Ok(Json(ClusterInfo { nodes: nodes.collect(), up_time_seconds: reply.cluster_up_time }))
 }
 
 /// Tells the state of every node as a table.
 #[utoipa::path(get, path = "/v1/cluster/status", tag = "Cluster", responses((status = OK, body = Table)))]
 async fn cluster_status(calls: Calls) -> Result<Json<Table>, Problem> {
     let message = AdminCommandRequest { command: "server status".to_owned() };
-    let told =
+    let reply =
         calls.here(message, |mut client, request| async move { client.send_admin_command(request).await });
-    Ok(Json(Rows::read(&told.await?.result)?.into_table()))
+    Ok(Json(Rows::read(&reply.await?.result)?.into_table()))
 }
 
 /// Describes what `/v1/cluster/stats` takes; `interval` may come several times, so the query is read by hand.
@@ -142,15 +142,15 @@ async fn get_stats(
     QueryParams(pairs): QueryParams<Vec<(String, String)>>,
 ) -> Result<Json<Table>, Problem> {
     let (category, command) = command(&pairs)?;
-    let told =
+    let reply =
         calls.here((), |mut client, request| async move { client.describe_cluster(request).await }).await?;
-    let nodes = told.server_nodes_status.into_iter().filter(|status| status.state() != NodeState::Dead);
+    let nodes = reply.server_nodes_status.into_iter().filter(|status| status.state() != NodeState::Dead);
     let nodes: Vec<ServerNode> = nodes.filter_map(|status| status.node).collect();
     let (calls, command) = (&calls, &command);
     let ask = |node: ServerNode| async move {
         let message = AdminCommandRequest { command: command.clone() };
         let call = |mut client: Client, request| async move { client.send_admin_command(request).await };
-        let told =
+        let reply =
             calls.at_node(NodeId(node.id), message, call).await.map_err(|problem| match problem.status {
                 // Commands answer so what is wrong with them, with their usage behind it.
                 StatusCode::INTERNAL_SERVER_ERROR => bad_request(
@@ -158,7 +158,7 @@ async fn get_stats(
                 ),
                 _ => problem,
             })?;
-        Ok((format!("{}:{}", node.host, node.port), Rows::read(&told.result)?))
+        Ok((format!("{}:{}", node.host, node.port), Rows::read(&reply.result)?))
     };
     let asked = futures::stream::iter(nodes).map(ask).buffered(MAX_CONCURRENT_NODE_CALLS);
     let tables = asked.collect::<Vec<_>>().await.into_iter().collect::<Result<Vec<_>, Problem>>()?;

@@ -2,7 +2,7 @@
 
 use super::calls::{Calls, Client};
 use super::input::{JsonBody, PathParams, QueryParams, bad_request};
-use super::streams::{Done, done, written};
+use super::streams::{Done, done, format_time};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
@@ -103,7 +103,7 @@ impl From<Connector> for ConnectorInfo {
             name: connector.name,
             r#type: connector.r#type,
             target: connector.target,
-            creation_time: written(connector.creation_time),
+            creation_time: format_time(connector.creation_time),
             status: connector.status,
             state: connector.docker_status,
             node: connector.node,

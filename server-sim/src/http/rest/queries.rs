@@ -4,12 +4,12 @@ use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, bad_request};
 use super::sql::{execute, read};
-use super::streams::{Done, done, written};
+use super::streams::{Done, done, format_time};
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
-use crate::query::Shown;
+use crate::query::QueryDetails;
 use crate::records::decoder::timestamp;
 use crate::stream::check_name;
 use axum::Json;
@@ -87,8 +87,8 @@ fn state_name(state: TaskStatusPb) -> String {
     name.strip_prefix("TASK_").unwrap_or(name).to_owned()
 }
 
-impl From<Shown> for QueryInfo {
-    fn from(Shown { definition, report, node, behind }: Shown) -> Self {
+impl From<QueryDetails> for QueryInfo {
+    fn from(QueryDetails { definition, report, node, behind }: QueryDetails) -> Self {
         let dropped = report.dropped.iter().map(|(reason, dropped)| Dropped {
             reason: reason.clone(),
             rows: dropped.rows,
@@ -100,7 +100,7 @@ impl From<Shown> for QueryInfo {
             sql: definition.sql.clone(),
             sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
             result: definition.result.name.clone(),
-            creation_time: written(Some(timestamp(definition.created_ms))),
+            creation_time: format_time(Some(timestamp(definition.created_ms))),
             status: state_name(report.state(definition.intent, definition.terminated)),
             trouble: report.trouble(),
             rows_read: report.read,
@@ -115,7 +115,7 @@ impl From<Shown> for QueryInfo {
 /// The node, if it knows SQL and the caller has any rights.
 fn node(calls: &Calls) -> Result<Access, Problem> {
     let node = calls.access()?;
-    let has_sql = node.cluster().and_then(|node| node.as_server().queries.foundation().engine());
+    let has_sql = node.cluster().and_then(|node| node.as_server().queries.context().engine());
     has_sql.map_err(problem)?;
     Ok(node)
 }

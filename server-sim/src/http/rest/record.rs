@@ -1,7 +1,7 @@
 //! Records as JSON. What is read can be appended again as it is.
 
 use super::hrecord::structure;
-use super::streams::written;
+use super::streams::format_time;
 use super::text::Text;
 use crate::http::problem::Problem;
 use crate::limits::Charge;
@@ -187,7 +187,7 @@ fn write(id: RecordId, time: Option<Timestamp>, stored: &Bytes) -> Text {
     let HStreamRecordHeader { attributes, key, .. } = header.unwrap_or_default();
 
     let mut record = Text::default();
-    record.push(&format!(r#"{{"id":"{id}","time":"{}","key":"#, written(time)));
+    record.push(&format!(r#"{{"id":"{id}","time":"{}","key":"#, format_time(time)));
     record.push_string(key);
     let mut attributes: Vec<(String, String)> = attributes.into_iter().collect();
     attributes.sort_unstable();

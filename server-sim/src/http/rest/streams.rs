@@ -78,7 +78,7 @@ struct StreamInfo {
 impl From<Stream> for StreamInfo {
     fn from(stream: Stream) -> Self {
         StreamInfo {
-            creation_time: written(stream.creation_time),
+            creation_time: format_time(stream.creation_time),
             stream_name: stream.stream_name,
             replication_factor: stream.replication_factor,
             backlog_duration: stream.backlog_duration,
@@ -88,7 +88,7 @@ impl From<Stream> for StreamInfo {
 }
 
 /// A time as `2026-01-31T12:00:00.000Z`.
-pub(super) fn written(time: Option<Timestamp>) -> String {
+pub(super) fn format_time(time: Option<Timestamp>) -> String {
     let time = time.unwrap_or_default();
     let time = DateTime::<Utc>::from_timestamp(time.seconds, u32::try_from(time.nanos).unwrap_or_default());
     time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)

@@ -3,7 +3,7 @@
 use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, QueryParams, whole};
-use super::streams::{Done, done, written};
+use super::streams::{Done, done, format_time};
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
@@ -94,7 +94,7 @@ impl From<Subscription> for SubscriptionInfo {
             SpecialOffset::Latest => Begin::Latest,
         };
         SubscriptionInfo {
-            creation_time: written(subscription.creation_time),
+            creation_time: format_time(subscription.creation_time),
             subscription_id: subscription.subscription_id,
             stream_name: subscription.stream_name,
             ack_timeout_seconds: subscription.ack_timeout_seconds,

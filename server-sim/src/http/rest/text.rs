@@ -112,15 +112,15 @@ impl Text {
         self.charges.clear();
     }
 
-    /// Moves its beginning behind `into`, until that has `most` bytes or a few more; true if nothing is left.
-    pub(super) fn take(&mut self, into: &mut Vec<u8>, most: usize) -> bool {
+    /// Moves its beginning behind `into`, until that has `max_bytes` bytes or a few more; true if nothing is left.
+    pub(super) fn take(&mut self, into: &mut Vec<u8>, max_bytes: usize) -> bool {
         let before = into.len();
         self.finish();
         while let Some(part) = self.parts.front_mut() {
-            if into.len() >= most {
+            if into.len() >= max_bytes {
                 break;
             }
-            if part.take(into, most) {
+            if part.take(into, max_bytes) {
                 self.parts.pop_front();
             }
         }
@@ -160,8 +160,8 @@ impl Part {
     }
 
     /// As [`Text::take`].
-    fn take(&mut self, into: &mut Vec<u8>, most: usize) -> bool {
-        let room = most.saturating_sub(into.len()).max(1);
+    fn take(&mut self, into: &mut Vec<u8>, max_bytes: usize) -> bool {
+        let room = max_bytes.saturating_sub(into.len()).max(1);
         match self {
             Part::Written(bytes) => into.extend_from_slice(&bytes.split_to(room.min(bytes.len()))),
             Part::Json(bytes) => {
@@ -172,11 +172,11 @@ impl Part {
             }
             Part::String(text) => {
                 let mut rest = &text[..];
-                while let Some(first) = rest.first().filter(|_| into.len() < most) {
+                while let Some(first) = rest.first().filter(|_| into.len() < max_bytes) {
                     let taken = if written_len(*first) == 1 {
-                        let most = rest.get(..most - into.len()).unwrap_or(rest);
-                        let plain = most.iter().position(|byte| written_len(*byte) != 1);
-                        let plain = most.get(..plain.unwrap_or(most.len())).unwrap_or_default();
+                        let max_bytes = rest.get(..max_bytes - into.len()).unwrap_or(rest);
+                        let plain = max_bytes.iter().position(|byte| written_len(*byte) != 1);
+                        let plain = max_bytes.get(..plain.unwrap_or(max_bytes.len())).unwrap_or_default();
                         into.extend_from_slice(plain);
                         plain.len()
                     } else {
@@ -228,12 +228,12 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn in_pieces(mut text: Text, most: usize) -> String {
+    fn in_pieces(mut text: Text, max_bytes: usize) -> String {
         let (mut whole, said) = (Vec::new(), text.len());
         loop {
             let mut piece = Vec::new();
-            let is_last = text.take(&mut piece, most);
-            assert!(piece.len() <= most.saturating_add(5), "{} of {most}", piece.len());
+            let is_last = text.take(&mut piece, max_bytes);
+            assert!(piece.len() <= max_bytes.saturating_add(5), "{} of {max_bytes}", piece.len());
             whole.extend(piece);
             assert_eq!(text.len(), said - whole.len());
             if is_last {
@@ -260,7 +260,7 @@ mod tests {
         fn strings_are_written_as_serde_does_however_they_are_cut(
             pieces in proptest::collection::vec(prop_oneof![Just("\u{0}".to_owned()), "\\PC{0,5}", "[\\x00-\\x7f]{0,5}"], 0..20),
             times in prop_oneof![Just(1), Just(20_000)],
-            most in 1_usize..5000,
+            max_bytes in 1_usize..5000,
         ) {
             let string = pieces.concat().repeat(times).chars().take(100_000).collect::<String>();
             let written = serde_json::to_string(&string).unwrap();
@@ -271,7 +271,7 @@ mod tests {
                 text.push_base64(string.clone().into());
                 text
             };
-            prop_assert_eq!(in_pieces(text(), most), format!("{written}{base64}"));
+            prop_assert_eq!(in_pieces(text(), max_bytes), format!("{written}{base64}"));
             prop_assert_eq!(text().whole(), format!("{written}{base64}").into_bytes());
         }
     }

@@ -60,18 +60,18 @@ impl Unpacked {
             Err(CompressionError::TooLarge { .. }) => {
                 let stated = stated_len(kind, &payload)
                     .filter(|len| (MAX_UNCHARGED_BYTES..=MAX_CONTENT).contains(len));
-                let mut most = stated.unwrap_or(MAX_CONTENT);
+                let mut max_bytes = stated.unwrap_or(MAX_CONTENT);
                 loop {
-                    let charge = memory.content(GROWTH * most).await.map_err(UnpackError::NoRoom)?;
+                    let charge = memory.content(GROWTH * max_bytes).await.map_err(UnpackError::NoRoom)?;
                     let packed = payload.clone();
-                    let unpack = move || match decompress(kind, &packed, most) {
+                    let unpack = move || match decompress(kind, &packed, max_bytes) {
                         // It holds more than it says.
-                        Err(CompressionError::TooLarge { .. }) if most < MAX_CONTENT => Ok(None),
+                        Err(CompressionError::TooLarge { .. }) if max_bytes < MAX_CONTENT => Ok(None),
                         content => split(&content.map_err(damaged)?).map(Some),
                     };
                     match tokio::task::spawn_blocking(unpack).await.map_err(damaged)?? {
                         Some(records) => break (records, Some(charge)),
-                        None => most = MAX_CONTENT,
+                        None => max_bytes = MAX_CONTENT,
                     }
                 }
             }

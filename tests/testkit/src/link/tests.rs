@@ -1,6 +1,7 @@
 use super::*;
 use crate::{Port, eventually};
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,

@@ -8,7 +8,7 @@ use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
-use crate::http::rest::grpc_status::refused;
+use crate::http::rest::grpc_status::status_to_problem;
 use crate::node::access::Access;
 use crate::node::append::append;
 use crate::records::lanes::{LaneId, Lanes, Parcel};
@@ -77,8 +77,8 @@ impl Batches {
     pub(super) async fn open(calls: &Calls, name: &str) -> Result<Batches, Problem> {
         let node = calls.access()?;
         let stream = find(&node, name).await.map_err(problem)?;
-        let most = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
-        let (lanes, ids) = (Lanes::new(most, None), Some(Ids::default()));
+        let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
+        let (lanes, ids) = (Lanes::new(max_record_bytes, None), Some(Ids::default()));
         let (appends, spans) = (FuturesUnordered::new(), BTreeMap::new());
         Ok(Batches { node, stream, lanes, read: 0, appends, stored: 0, spans, ids })
     }
@@ -233,5 +233,5 @@ fn late() -> ServerError {
 }
 
 fn problem(error: ServerError) -> Problem {
-    refused(status(error))
+    status_to_problem(status(error))
 }

@@ -17,12 +17,12 @@ const FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// The next line may take so long. A program that sends what happens may have nothing to tell for a while.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Appends the record of every line of at most `most` bytes, with this key if it has none. Empty lines are passed over.
+/// Appends the record of every line of at most `max_bytes` bytes, with this key if it has none. Empty lines are passed over.
 pub(super) async fn append(
     batches: Batches,
     body: Body,
     key: &str,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Stored, AppendFailure> {
     let mut batches = batches.without_ids();
     let mut body = body.into_data_stream();
@@ -53,9 +53,9 @@ pub(super) async fn append(
                 Err(reason) => return Err(batches.stop(line, bad_request(&reason)).await),
             }
         }
-        if lines.text.len() > most {
+        if lines.text.len() > max_bytes {
             let line = lines.given + 1;
-            let text = format!("line {line} is longer than {most} bytes, more than a record may have");
+            let text = format!("line {line} is longer than {max_bytes} bytes, more than a record may have");
             return Err(batches.stop(line, bad_request(&text)).await);
         }
     }

@@ -101,10 +101,15 @@ async fn append(
     let kind = content_type(request.headers());
     let bytes = match kind.as_str() {
         "application/x-ndjson" | "application/ndjson" | "application/jsonl" | "application/x-jsonlines" => {
-            let most = context.max_body;
-            return lines::append(Batches::open(&calls, &stream).await?, request.into_body(), &key, most)
-                .await
-                .map(Json);
+            let max_bytes = context.max_body;
+            return lines::append(
+                Batches::open(&calls, &stream).await?,
+                request.into_body(),
+                &key,
+                max_bytes,
+            )
+            .await
+            .map(Json);
         }
         _ => bytes(request, &context).await?,
     };

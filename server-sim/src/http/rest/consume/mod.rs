@@ -38,11 +38,11 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 #[serde(deny_unknown_fields)]
 struct Wanted {
     /// Most records. Only what comes again together may be more.
-    #[serde(default = "usual", deserialize_with = "whole")]
+    #[serde(default = "default_limit", deserialize_with = "whole")]
     #[schema(minimum = 1, maximum = 10000, default = 100)]
     limit: u32,
     /// How long to wait for the first record, in milliseconds.
-    #[serde(default = "second", deserialize_with = "whole")]
+    #[serde(default = "default_wait_ms", deserialize_with = "whole")]
     #[schema(maximum = 60000, default = 1000)]
     wait_ms: u64,
 }

@@ -98,7 +98,7 @@ async fn read_records(
             None => break,
         }
     }
-    let rest = Page { records: Vec::new(), gaps, next: source.place() };
+    let rest = Page { records: Vec::new(), gaps, next: source.next_position() };
     let rest = serde_json::to_string(&rest)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))?;
     page.push(rest.strip_prefix(PAGE_PREFIX).unwrap_or_default());

@@ -125,7 +125,7 @@ impl Source {
             choice.shard = Some(only.shard_id);
         }
         // The batch of the first record may have nothing behind it.
-        let most = limit.filter(|_| wanted.key.is_none()).map_or(0, |limit| limit.saturating_add(1));
+        let max_batches = limit.filter(|_| wanted.key.is_none()).map_or(0, |limit| limit.saturating_add(1));
         let first = if let Position::Record(id) = from { Some(id) } else { None };
         let last = if let Some(Position::Record(id)) = until { Some(id) } else { None };
         let mut next = first;
@@ -143,7 +143,7 @@ impl Source {
                     reader_id: READER.to_owned(),
                     shard_id,
                     from: Some(from.of_shard()),
-                    max_read_batches: most,
+                    max_read_batches: max_batches,
                     until: until.map(Position::of_shard),
                     stream_name: stream.to_owned(),
                 };
@@ -157,7 +157,7 @@ impl Source {
                     stream_name: stream.to_owned(),
                     from: from.of_stream(),
                     until: until.and_then(Position::of_stream),
-                    max_read_batches: most,
+                    max_read_batches: max_batches,
                 };
                 let answer =
                     calls.context.loopback.stream().read_stream(reporting_gaps(calls, message)).await;
@@ -259,7 +259,7 @@ impl Source {
     }
 
     /// Where a read goes on behind what was read, if one shard was.
-    pub(super) fn place(&self) -> Option<String> {
+    pub(super) fn next_position(&self) -> Option<String> {
         self.next.map(|id| id.to_string())
     }
 

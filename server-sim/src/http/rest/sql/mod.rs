@@ -3,7 +3,6 @@
 mod changes;
 
 use super::calls::{CONNECTOR_CALL_TIMEOUT, Calls, Client};
-use super::grpc_status::status_to_problem;
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
 use super::row::Object;
@@ -16,7 +15,6 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use hstream_query::engine::Statement;
-use hstream_streams::status::status;
 use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::written::encoding;
 use prost_types::{Struct, value::Kind};
