@@ -103,21 +103,21 @@ mod tests {
     async fn queries_go_on_when_a_request_is_taken_back_and_by_themselves_if_nobody_does() {
         let (feeds, quiesce) = (MetaFeeds::default(), QuiesceGate::default());
         tokio::spawn(follow(feeds.watch(REQUEST), quiesce.clone(), CancellationToken::new()));
-        let publish_capabilities = |value: Option<&'static str>, version| {
+        let publish = |value: Option<&'static str>, version| {
             let value = value.map(|value| Bytes::from_static(value.as_bytes()));
             feeds.tell(&[MetaChange { key: REQUEST.to_owned(), value, version }]);
         };
         let moment = Duration::from_millis(1);
-        publish_capabilities(Some("1"), 1);
+        publish(Some("1"), 1);
         sleep(moment).await;
         let asked = Instant::now();
         // Like a step, this waits until no other one holds the queries.
         drop(quiesce.begin(Duration::ZERO).await);
         assert_eq!(asked.elapsed() + moment, MAX_QUIESCE_TIME);
 
-        publish_capabilities(Some("2"), 2);
+        publish(Some("2"), 2);
         sleep(moment).await;
-        publish_capabilities(None, 3);
+        publish(None, 3);
         let asked = Instant::now();
         drop(quiesce.begin(Duration::ZERO).await);
         assert!(asked.elapsed() <= moment, "{:?}", asked.elapsed());
