@@ -41,7 +41,7 @@ pub struct Dropped {
 
 impl Report {
     /// What a run tells at this moment.
-    pub fn now(task: Status, stats: &engine::Figures) -> Report {
+    pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
         let now = stats.now();
         let dropped = now.dropped.into_iter().map(|(reason, loss)| {
             let last = loss.last.map(|(shard, batch, index)| format!("{shard}-{batch}-{index}"));
