@@ -121,7 +121,7 @@ fn raw_record(
     HStreamRecord { header: Some(header), payload: payload.into() }
 }
 
-/// A record that is stored. [`render`] writes it.
+/// A record that is stored. [`shown`] writes it.
 #[derive(Debug, Serialize, ToSchema)]
 #[allow(dead_code, reason = "it is there for the document")]
 pub(super) struct StoredRecord {
@@ -144,7 +144,7 @@ pub(super) struct StoredRecord {
 ///
 /// # Errors
 /// 500 if the node stops meanwhile.
-pub(super) async fn render(
+pub(super) async fn shown(
     id: RecordId,
     time: Option<Timestamp>,
     stored: Bytes,

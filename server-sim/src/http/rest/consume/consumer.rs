@@ -5,7 +5,7 @@ use crate::http::memory::{RESPONSE_BYTES, ResponseMemory};
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
-use crate::http::rest::record::{StoredRecord, render};
+use crate::http::rest::record::{StoredRecord, shown};
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::http::rest::unpacked::{UnpackError, Unpacked};
@@ -233,7 +233,7 @@ async fn add(records: &mut Text, mut open: Unpacked) -> Result<(), Problem> {
         if records.len() > 0 {
             records.push(",");
         }
-        records.append(render(id, open.time, stored, open.charge.as_ref()).await?);
+        records.append(shown(id, open.time, stored, open.charge.as_ref()).await?);
     }
     Ok(())
 }
@@ -255,7 +255,7 @@ async fn write(
             if !std::mem::take(&mut is_first) {
                 text.push(",");
             }
-            text.append(render(id, open.time, stored, open.charge.as_ref()).await.map_err(|_| Disconnected)?);
+            text.append(shown(id, open.time, stored, open.charge.as_ref()).await.map_err(|_| Disconnected)?);
             outlet.write(text).await?;
         }
     }

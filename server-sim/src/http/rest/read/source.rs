@@ -8,7 +8,7 @@ use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::input::bad_request;
 use crate::http::rest::offset::Position;
-use crate::http::rest::record::render;
+use crate::http::rest::record::shown;
 use crate::http::rest::streams::{Ranges, shard_among};
 use crate::http::rest::text::Text;
 use crate::http::rest::unpacked::{UnpackError, Unpacked};
@@ -203,7 +203,7 @@ impl Source {
                 if self.first.is_some_and(|first| id < first) || !self.has_key(&stored) {
                     continue;
                 }
-                let record = render(id, time, stored, charge.as_ref()).await?;
+                let record = shown(id, time, stored, charge.as_ref()).await?;
                 self.written += record.len();
                 if self.written > YIELD_AFTER_BYTES {
                     self.written = 0;
