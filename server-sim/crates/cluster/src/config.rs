@@ -1,31 +1,30 @@
-//! How a node takes part in a cluster.
+//! Cluster configuration of a node.
 
 use super::gossip::GossipKey;
 use super::swim::GossipSettings;
 use std::time::Duration;
 
-/// How a node takes part in a cluster. [`Default`] is a node that stays alone.
+/// Cluster configuration of a node. [`Default`] configures a standalone node.
 #[derive(Debug, Clone)]
 pub struct ClusterConfig {
-    /// Where to look for other nodes: `host` or `host:internal-port`. Nodes that list the same seeds, themselves among
-    /// them, found a cluster together. Default none: the node is alone and opens no internal port.
+    /// Seed addresses, as `host` or `host:internal-port`. Nodes that list the same seeds, including themselves, form a
+    /// cluster. Default: empty; the node runs standalone and opens no internal port.
     pub seed_nodes: Vec<String>,
-    /// Host name or address that other nodes are told; default what the internal port is bound to, or the advertised
-    /// address if it is bound to every address.
+    /// Host name or address advertised to other nodes. Default: the bind address of the internal port, or the
+    /// advertised address if the port is bound to all interfaces.
     pub gossip_address: Option<String>,
-    /// Nodes with another name are strangers; default `hstream`.
+    /// Cluster name. Nodes with a different name are rejected. Default: `hstream`.
     pub cluster_name: String,
-    /// Whether the seeds found the cluster as soon as all of them are up, without waiting for `hstream init`. Default
-    /// false.
+    /// Whether the seeds initialise the cluster as soon as all of them are up, without `hstream init`. Default: false.
     pub auto_init: bool,
-    /// How long a node may serve what it owns without having renewed its lease; default 3 s.
+    /// How long a node may serve its resources without renewing its lease. Default: 3 s.
     pub lease: Duration,
-    /// How fast nodes notice what happens to others; defaults for three to eight nodes on one network.
+    /// Failure detection and gossip timing. The defaults suit three to eight nodes on one network.
     pub gossip: GossipSettings,
-    /// What nodes prove with that they belong to the cluster; the same for all of them. Default none: whoever reaches the
-    /// internal port may say who is a member.
+    /// Shared key that authenticates gossip. Default: `None`; any process that reaches the internal port can then
+    /// change the membership.
     pub gossip_key: Option<GossipKey>,
-    /// Where chance in gossip comes from, so that a test can repeat it. Default `None`: from the system.
+    /// Seed for gossip's random numbers, for reproducible tests. Default: `None`, which uses system entropy.
     pub random_seed: Option<u64>,
 }
 

@@ -1,7 +1,7 @@
-//! Several nodes over one store: who is there, and who serves what.
+//! Membership and resource ownership for nodes that share one store.
 //!
-//! Membership is a hint: it says where to look and when to look for somebody else. What must hold whatever the network
-//! does (one owner at a time, checkpoints that never go back) rests on leases and epochs in the metadata store.
+//! Membership is only a hint for routing and failover. The guarantees (one owner at a time, checkpoints that never move
+//! backwards) rest on leases and epochs in the metadata store and hold under any network fault.
 #![warn(missing_docs)]
 
 pub mod bootstrap;

@@ -1,24 +1,24 @@
-//! By which addresses a node is known: one through its main listener, further ones per listener key.
+//! The advertised addresses of a node: one for the main listener and more per listener key.
 //!
-//! A client that comes in through an extra listener is told the addresses under that listener's key, so that
-//! one node can be known by different names inside and outside of a network.
+//! A client that connects through an extra listener receives the addresses under that listener's key. A node can thus
+//! have different names inside and outside a network.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Name of an extra listener; what came in through the main one has none.
+/// The name of an extra listener. The main listener has none.
 pub type ListenerKey = Arc<str>;
 
-/// One more socket to listen on, and the address clients are told when they come in through its key.
+/// An additional listening socket and the address advertised for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtraListener {
-    /// Name of the group of addresses it belongs to; several listeners may share one.
+    /// The name of its address group. Several listeners may share a key.
     pub key: ListenerKey,
-    /// Host name or address that clients are told, an IPv6 address without brackets.
+    /// The advertised host name or address. IPv6 addresses have no brackets.
     pub host: String,
-    /// Port to listen on and to tell; 0 takes a free one and tells that.
+    /// The port to bind and advertise. 0 selects a free port.
     pub port: u16,
     /// Whether connections start with a TLS handshake.
     pub tls: bool,
@@ -52,10 +52,10 @@ impl FromStr for ExtraListener {
 }
 
 impl ExtraListener {
-    /// A plaintext listener.
+    /// Creates a plaintext listener.
     ///
     /// # Errors
-    /// What is wrong with the key or the host, as the end of a sentence about it.
+    /// A description of the invalid key or host, worded to follow the listener's name in a sentence.
     pub fn new(key: &str, host: &str, port: u16) -> Result<Self, String> {
         check_key(key)?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -76,18 +76,18 @@ fn check_key(key: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads `key:hstream://host:port,key2:hstream://…`; nothing is an empty list.
+/// Parses `key:hstream://host:port,key2:hstream://…`. Empty text gives an empty list.
 ///
 /// # Errors
-/// The entry that is wrong, and why.
+/// A message that names the invalid entry and the reason.
 pub fn parse_listeners(text: &str) -> Result<Vec<ExtraListener>, String> {
     entries(text).map(str::parse).collect()
 }
 
-/// Applies `key:plaintext,key2:tls` to the listeners; keys that are not named stay plaintext.
+/// Applies `key:plaintext,key2:tls` to the listeners. Unlisted keys stay plaintext.
 ///
 /// # Errors
-/// The entry that is wrong: a key without a listener or named twice, or an unknown protocol.
+/// A message that names the invalid entry: an unknown or repeated key, or an unknown protocol.
 pub fn apply_protocols(listeners: &mut [ExtraListener], text: &str) -> Result<(), String> {
     let mut seen: Vec<&str> = Vec::new();
     for entry in entries(text) {
@@ -118,10 +118,10 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// Finds two listeners of one node that want the same port.
+/// Checks that no two listeners of a node use the same port.
 ///
 /// # Errors
-/// The entry whose port is taken, and by whom.
+/// A message that names both listeners.
 pub fn check_ports(main: u16, listeners: &[ExtraListener]) -> Result<(), String> {
     for (position, listener) in listeners.iter().enumerate() {
         if listener.port == 0 {
@@ -138,7 +138,7 @@ pub fn check_ports(main: u16, listeners: &[ExtraListener]) -> Result<(), String>
     Ok(())
 }
 
-/// The listeners that ask clients for no certificate, because they do not speak TLS; nothing if all do.
+/// Lists the listeners without TLS, which cannot require client certificates. Returns `None` if all use TLS.
 pub fn without_certificates(is_main_tls: bool, extra: &[ExtraListener]) -> Option<String> {
     let main = (!is_main_tls).then(|| "the main listener and the HTTP port".to_owned());
     let extra = extra.iter().filter(|extra| !extra.tls).map(ToString::to_string);
@@ -146,7 +146,7 @@ pub fn without_certificates(is_main_tls: bool, extra: &[ExtraListener]) -> Optio
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// An address as clients are told.
+/// An address advertised to clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Address {
     /// Host name or address.
@@ -164,7 +164,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// Every address of one node, with the ports that were really opened.
+/// All advertised addresses of a node, with the ports actually bound.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advertised {
     /// For calls through the main listener.
@@ -174,8 +174,7 @@ pub struct Advertised {
 }
 
 impl Advertised {
-    /// What a client is told that came in through the listener of this key; nothing when the node does not
-    /// have the key.
+    /// Returns the addresses for a client that connected through the listener `key`. Empty if the node has no such key.
     pub fn through(&self, key: Option<&str>) -> Vec<&Address> {
         match key {
             None => vec![&self.main],

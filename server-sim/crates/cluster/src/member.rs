@@ -1,4 +1,4 @@
-//! The nodes of a cluster as one of them sees them.
+//! The member list: the cluster's nodes as seen by one node.
 
 use crate::listener::Advertised;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Number of a node, `--server-id`; unique in its cluster.
+/// A node's id (`--server-id`), unique within its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct NodeId(pub u32);
 
@@ -16,34 +16,34 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// What the failure detector says about a node.
+/// A node's state according to the failure detector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MemberState {
-    /// It answers.
+    /// The node responds.
     Alive,
-    /// It did not answer, and may still refute that.
+    /// The node missed a probe and can still refute the suspicion.
     Suspect,
-    /// It is dead until it comes back.
+    /// The node was declared dead.
     Down,
-    /// It said that it goes.
+    /// The node announced that it was leaving.
     Left,
 }
 
-/// What a node says about itself.
+/// The lifecycle phase that a node reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Phase {
-    /// It is up and may not serve resources yet.
+    /// The node is up but may not serve resources yet.
     Starting,
-    /// It serves.
+    /// The node serves resources.
     Running,
-    /// It is about to stop and takes nothing new.
+    /// The node is about to stop and accepts no new resources.
     Draining,
-    /// It has no lease, mostly because it does not reach the store: it serves nothing that it owns.
+    /// The node has no lease, usually because the store is unreachable, and serves none of its resources.
     NoLease,
 }
 
 impl Phase {
-    /// What a node says that is this far and has a lease, or has none.
+    /// Returns the phase to report: `Running` becomes `NoLease` if the lease is not valid.
     pub fn under_lease(self, valid: bool) -> Phase {
         if self == Phase::Running && !valid { Phase::NoLease } else { self }
     }
@@ -52,31 +52,31 @@ impl Phase {
 /// One node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// The node's id.
     pub id: NodeId,
-    /// Which run of the node this is; a later one has a higher generation.
+    /// Identifies the run of the node. Later runs have higher generations.
     pub generation: u64,
-    /// Where it gossips.
+    /// The gossip address.
     pub internal: SocketAddr,
-    /// What the failure detector says about it.
+    /// The state according to the failure detector.
     pub state: MemberState,
-    /// What it says about itself.
+    /// The phase that the node reports.
     pub phase: Phase,
-    /// What its clients are told to connect to.
+    /// The addresses advertised to clients.
     pub advertised: Advertised,
-    /// Its release.
+    /// The server version.
     pub version: String,
-    /// Commit its release was built from; empty if unknown.
+    /// The commit that the server was built from; empty if unknown.
     pub commit: String,
 }
 
 impl Member {
-    /// Whether resources may be placed on it: it answers and serves.
+    /// Whether resources may be placed on the node: it is alive and running.
     pub fn takes_resources(&self) -> bool {
         self.state == MemberState::Alive && self.phase == Phase::Running
     }
 
-    /// One that answers, for tests.
+    /// Creates a live member, for tests.
     pub fn alive(id: NodeId, internal: SocketAddr, phase: Phase) -> Self {
         let main = crate::listener::Address { host: "127.0.0.1".into(), port: 1 };
         Member {
@@ -92,33 +92,32 @@ impl Member {
     }
 }
 
-/// All nodes one of them knows, itself included, at one moment. Cheap to clone.
+/// A snapshot of all nodes known to one node, including itself. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Members {
-    /// The node that sees it so.
+    /// The node whose view this is.
     pub me: NodeId,
-    /// By number; of a node that was started again only the newest run.
+    /// The nodes by id. Only the newest run of a restarted node is listed.
     pub nodes: Arc<BTreeMap<NodeId, Member>>,
 }
 
 impl Members {
-    /// A node that is alone.
+    /// Creates a list that holds only `me`.
     pub fn alone(me: Member) -> Self {
         Members { me: me.id, nodes: Arc::new(BTreeMap::from([(me.id, me)])) }
     }
 
-    /// The node of this number, in whatever state.
+    /// Returns the node with this id, in any state.
     pub fn get(&self, id: NodeId) -> Option<&Member> {
         self.nodes.get(&id)
     }
 
-    /// Whether what this node owns may be given to others: it is dead, has left, or was never heard of. A suspect is
-    /// still there.
+    /// Whether the node's resources may be reassigned: it is dead, has left or is unknown. A suspect is not gone.
     pub fn is_gone(&self, id: NodeId) -> bool {
         self.get(id).is_none_or(|member| matches!(member.state, MemberState::Down | MemberState::Left))
     }
 
-    /// Nodes that resources may be placed on, in the order of their numbers.
+    /// Returns the nodes that accept resources, ordered by id.
     pub fn takers(&self) -> impl Iterator<Item = &Member> {
         self.nodes.values().filter(|member| member.takes_resources())
     }

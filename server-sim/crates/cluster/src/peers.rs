@@ -1,4 +1,4 @@
-//! Calls to other nodes.
+//! The pool of gRPC connections to other nodes.
 
 use crate::net::Net;
 use parking_lot::Mutex;
@@ -9,23 +9,22 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::{Channel, Endpoint};
 
-/// Long calls to other nodes at a time.
+/// Maximum number of concurrent long-running calls to other nodes.
 const MAX_CALLS: usize = 1024;
-/// Bytes under way on one of them. A message may be larger: it comes in pieces.
+/// Flow-control window of one call. Larger messages are sent in pieces.
 const STREAM_WINDOW: u32 = 128 * 1024;
-/// Bytes under way on all of them: none may wait because others are not read.
+/// Flow-control window of a connection, large enough that unread calls never block other calls.
 const CONNECTION_WINDOW: u32 = MAX_CALLS as u32 * STREAM_WINDOW;
-/// Connections that are kept. More nodes than any cluster has.
+/// Maximum number of cached connections, well above any cluster size.
 const MAX_CHANNELS: usize = 256;
-/// How long a connection may take to open.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A silent node is asked for a sign of life this often while calls are open, and given up after the timeout, by both ends.
-/// Gossip is slower, and does not see a path that breaks for one of two protocols.
+/// Interval of keep-alive pings, which both ends send while calls are open. Gossip is slower and misses failures that
+/// affect only TCP.
 pub const KEEPALIVE: Duration = Duration::from_secs(2);
-/// After which a peer that does not answer one is gone.
+/// Time after which an unanswered keep-alive ping closes the connection.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One connection per node, opened by its first call and again when it breaks.
+/// One connection per node, opened on first use and reopened after a failure.
 #[derive(Debug)]
 pub struct Peers {
     net: Net,
@@ -34,20 +33,20 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Calls through this network.
+    /// Creates a pool that connects through `net`.
     pub fn new(net: Net) -> Self {
         Peers { net, channels: Mutex::default(), permits: Arc::new(Semaphore::new(MAX_CALLS)) }
     }
 
-    /// The right to one more long call, if there is room.
+    /// Returns a permit for one long-running call, or `None` at the limit.
     pub fn place(&self) -> Option<OwnedSemaphorePermit> {
         self.permits.clone().try_acquire_owned().ok()
     }
 
-    /// The connection to the node with this internal address. Does not wait; a call waits until it is open.
+    /// Returns the channel to the node with this internal address. It connects lazily, on the first call.
     ///
     /// # Errors
-    /// For an address that makes no URI.
+    /// Fails if the address does not form a valid URI.
     pub fn channel(&self, address: SocketAddr) -> Result<Channel, tonic::transport::Error> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&address) {
@@ -61,7 +60,7 @@ impl Peers {
             .keep_alive_timeout(KEEPALIVE_TIMEOUT);
         let channel = endpoint.connect_with_connector_lazy(self.net.connector());
         if channels.len() >= MAX_CHANNELS {
-            // Addresses of nodes that are long gone; calls under way keep their connection.
+            // Most entries are stale addresses. Calls in progress keep their connections.
             channels.clear();
         }
         channels.insert(address, channel.clone());

@@ -1,4 +1,4 @@
-//! Where to look for other nodes.
+//! Seed addresses, through which a node finds its cluster.
 
 use std::fmt;
 use std::io;
@@ -12,10 +12,10 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Reads `host` or `host:internal-port`; an IPv6 address with a port stands in brackets.
+    /// Parses `host` or `host:internal-port`. An IPv6 address with a port needs brackets.
     ///
     /// # Errors
-    /// What is wrong with the entry, as a sentence.
+    /// A message that describes the invalid entry.
     pub fn parse(text: &str, default_port: u16) -> Result<Seed, String> {
         let wrong = |reason: &str| format!("{text:?} {reason}; write host or host:internal-port");
         let whole = text.trim();
@@ -56,10 +56,10 @@ impl Seed {
         self.port
     }
 
-    /// The addresses it has at this moment; names are looked up anew every time, because nodes move.
+    /// Resolves the seed. The result is never cached, because node addresses change.
     ///
     /// # Errors
-    /// What the resolver says.
+    /// Returns any error from the resolver.
     pub async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
         if let Ok(ip) = self.host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip, self.port)]);

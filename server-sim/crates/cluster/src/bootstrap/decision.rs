@@ -1,55 +1,55 @@
-//! What a node that starts does next. No clock, no store, no network: everything it rests on is in [`View`].
+//! Chooses the next bootstrap step of a starting node, as a pure function of [`View`].
 
-/// What this node is among the seeds.
+/// This node's role in relation to the seed list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It is the only seed, or there are none: it needs nobody.
+    /// The node is the only seed, or there are no seeds.
     Alone,
-    /// One of several seeds, which found the cluster together.
+    /// One of several seeds, which initialise the cluster together.
     Seed,
-    /// No seed: it comes to a cluster that is there.
+    /// The node is not a seed and joins an existing cluster.
     Joiner,
 }
 
-/// All that counts at one moment.
+/// The inputs of the decision.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct View {
     pub(super) role: Role,
-    /// Whether to found without being told, once all seeds are up.
+    /// Whether to initialise the cluster automatically once all seeds are up.
     pub(super) auto_init: bool,
-    /// Whether the metadata say that the cluster was founded.
+    /// Whether the metadata store records the cluster as initialised.
     pub(super) founded: bool,
     /// Whether every seed is up.
     pub(super) seeds_up: bool,
     /// Whether another node is up.
     pub(super) company: bool,
-    /// Whether a node that holds a lease is unknown to this one.
+    /// Whether a lease holder is missing from this node's member list.
     pub(super) strangers: bool,
-    /// Whether it has waited long enough for every lease to lapse that nobody renews.
+    /// Whether the node has waited long enough for every unrenewed lease to expire.
     pub(super) patient: bool,
 }
 
-/// What to do.
+/// The next bootstrap step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Write that the cluster is founded.
+    /// Write the cluster record.
     Found,
     /// Wait until something changes.
     Await(WaitReason),
-    /// Serve.
+    /// Start serving.
     Serve,
 }
 
-/// What is missing.
+/// The reason why the node cannot serve yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitReason {
-    /// Somebody who says `hstream init`.
+    /// An operator must run `hstream init`.
     Init,
-    /// The other seeds, so that the cluster can be founded.
+    /// The other seeds must be up before the cluster can be initialised.
     Seeds,
-    /// A live node to join.
+    /// There is no live node to join.
     Company,
-    /// Nodes that hold leases: whoever does not know them would take what they own for ownerless.
+    /// Some lease holders are still unknown, so this node would treat their resources as unowned.
     Peers,
 }
 

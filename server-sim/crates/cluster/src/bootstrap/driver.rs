@@ -1,4 +1,4 @@
-//! Takes a node from its start to the moment it serves.
+//! The background task that runs the bootstrap until the node may serve.
 
 use super::decision::{Next, Role, View, WaitReason, decide};
 use super::error::BootstrapError;
@@ -15,18 +15,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// What nobody tells about is looked at this often: addresses of seeds, leases, a store that did not answer.
+/// Poll interval for inputs without change notifications: seed addresses, leases and an unavailable store.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The log says this often what a node still waits for.
+/// Interval between repeated log messages about the same wait.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 struct Driver {
     start: BootstrapStart,
     changes: MetaWatch,
     progress: Arc<Progress>,
-    /// What this node is among the seeds, once that is certain.
+    /// This node's role, once it is certain.
     role: Option<Role>,
-    /// What was said last, and when.
+    /// The last logged state and its time.
     logged: Option<(LogState, Instant)>,
 }
 
@@ -99,7 +99,7 @@ impl Driver {
             role,
             auto_init: self.start.auto_init,
             founded,
-            // These two cost calls, so they are made only where they decide something.
+            // These two need I/O, so compute them only when they affect the decision.
             seeds_up: !founded && self.start.auto_init && all_up(&self.start, &members).await,
             strangers: founded && !patient && strangers(&*self.start.meta, &members).await,
             company,
@@ -107,7 +107,7 @@ impl Driver {
         }
     }
 
-    /// Until something may have changed.
+    /// Waits until an input may have changed.
     async fn wait(&mut self) {
         let name = &self.start.cluster_name;
         let looked = tokio::select! {
@@ -115,7 +115,7 @@ impl Driver {
             () = tokio::time::sleep(POLL_INTERVAL) => Ok(None),
             changed = self.start.members.changed() => match changed {
                 Ok(()) => Ok(None),
-                // Nobody tells any more: the node is stopping.
+                // The sender is gone: the node is stopping.
                 Err(_) => std::future::pending().await,
             },
             seen = self.changes.next() => match seen {
@@ -131,7 +131,7 @@ impl Driver {
         self.learn(looked);
     }
 
-    /// Takes a record, or says why there is none; false in that case.
+    /// Stores the record, or logs the error and returns false.
     fn learn(&mut self, outcome: Result<Option<Record>, BootstrapError>) -> bool {
         match outcome {
             Ok(record) => record.into_iter().for_each(|record| self.progress.learn(record)),
@@ -171,11 +171,11 @@ impl Driver {
     }
 }
 
-/// Whether this node, or a live one that gossips there, is at an address of every seed.
+/// Whether every seed resolves to this node or to a live member.
 async fn all_up(start: &BootstrapStart, members: &Members) -> bool {
     let alive = |address: SocketAddr| {
         let mut nodes = members.nodes.values();
-        // The name of a machine often leads to its loopback there.
+        // A machine often resolves its own host name to loopback.
         start.place.is_at(address)
             || nodes.any(|node| node.state == MemberState::Alive && node.internal == address)
     };
@@ -188,7 +188,7 @@ async fn all_up(start: &BootstrapStart, members: &Members) -> bool {
     true
 }
 
-/// Whether somebody holds a lease whom this node does not know. Without an answer it is better to wait.
+/// Whether a lease holder is missing from `members`. Also true if the store fails, because waiting is safer.
 async fn strangers(meta: &dyn MetaStore, members: &Members) -> bool {
     let Ok(holders) = lease_holders(meta).await else { return true };
     holders.into_iter().any(|holder| members.get(holder).is_none())

@@ -2,11 +2,11 @@
 
 use hstream_store::StoreError;
 
-/// Why a node can be no member of this cluster.
+/// An error that keeps a node from joining the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BootstrapError {
-    /// The store is another cluster's.
+    /// The store belongs to another cluster.
     #[error(
         "the store belongs to the cluster {theirs:?}, this node to {ours:?}: give --cluster-name {theirs}, or another \
          store"
@@ -14,13 +14,13 @@ pub enum BootstrapError {
     OtherCluster {
         /// Name of this node's cluster.
         ours: String,
-        /// Name the store carries.
+        /// Cluster name recorded in the store.
         theirs: String,
     },
-    /// What is stored cannot be read.
+    /// The stored cluster record cannot be decoded.
     #[error("the record of the cluster in the metadata is damaged: {0}")]
     Corrupt(String),
-    /// The store does not answer.
+    /// The store failed.
     #[error("the metadata cannot be used: {0}")]
     Store(StoreError),
 }

@@ -1,19 +1,19 @@
-//! The sentences that operators and test harnesses wait for, word for word those of published servers.
+//! Start-up log lines that operators and test harnesses wait for. The upstream server's lines must match exactly.
 
 use crate::NodeId;
 use std::time::Duration;
 
-/// The main listener is open.
+/// Logs that the main listener is open.
 pub fn started(node: NodeId, port: u16) {
     tracing::info!(%node, "Server is started on port {port}, waiting for cluster to get ready");
 }
 
-/// A further listener is open.
+/// Logs that an extra listener is open.
 pub fn extra_listener(node: NodeId, key: &str, port: u16) {
     tracing::info!(%node, key, "Extra listener is started on port {port}");
 }
 
-/// The HTTP port is open.
+/// Logs that the HTTP port is open.
 pub fn http(node: NodeId, url: &str) {
     tracing::info!(%node, "Console, metrics and REST calls are at {url}");
 }
@@ -33,6 +33,6 @@ pub(super) fn delaying(node: NodeId, delay: Duration) {
 
 pub(super) fn ready(node: NodeId) {
     tracing::info!(%node, "Cluster is ready!");
-    // Queries and connectors, of which this server has none.
+    // The upstream server reports its recovered queries and connectors here.
     tracing::info!(%node, "recovered tasks: none");
 }

@@ -1,8 +1,8 @@
-//! Founding a cluster and coming to one: when a node may serve resources.
+//! Cluster initialisation and joining: decides when a node may serve resources.
 //!
-//! The cluster is founded by one record in the metadata, written once. Every node follows that record, so a node that
-//! was not there when somebody said `hstream init` knows it as soon as it comes, and a cluster that was down as a whole
-//! comes back without a word. Membership only says who is up.
+//! One record in the metadata store, written once, marks the cluster as initialised. Every node watches that record, so
+//! a node that missed `hstream init` sees it on start, and the cluster restarts by itself after a full shutdown.
+//! Membership only reports which nodes are up.
 
 mod decision;
 mod driver;
@@ -27,21 +27,21 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Milliseconds between "it may serve" and serving.
+/// Environment variable with an extra delay before serving, in milliseconds.
 const EXTRA_DELAY: &str = "HSTREAM_INTERNAL_STARTUP_EXTRA_DELAY_MS";
 
-/// How far this node is on its way into the cluster.
+/// Handle to a node's bootstrap.
 #[derive(Debug)]
 pub struct Bootstrap {
     name: String,
-    /// `None`: a node without seeds, which writes nothing.
+    /// `None` for a node without seeds, which writes no cluster record.
     meta: Option<Arc<dyn MetaStore>>,
     progress: Arc<Progress>,
     _stop: DropGuard,
 }
 
 impl Bootstrap {
-    /// A node without seeds: it serves once it answers clients and `delay` is over.
+    /// Bootstraps a node without seeds. It is ready once it accepts clients and `delay` has passed.
     pub fn single(me: NodeId, delay: Duration) -> Self {
         let stop = CancellationToken::new();
         let progress = Progress::new(me);
@@ -61,12 +61,12 @@ impl Bootstrap {
         Bootstrap { name: String::new(), meta: None, progress, _stop: stop.drop_guard() }
     }
 
-    /// Sets a node with seeds on its way. It goes on in the background until this is dropped.
+    /// Starts the bootstrap of a node with seeds. It runs in the background until the handle is dropped.
     ///
     /// # Errors
-    /// [`BootstrapError`].
+    /// [`BootstrapError`] if the cluster record cannot be read or belongs to another cluster.
     pub async fn begin(start: BootstrapStart) -> Result<Self, BootstrapError> {
-        // Before the first look, so that nothing is missed.
+        // Watch before the first read, so that no change is missed.
         let changes = start.meta.watch(record::KEY);
         let progress = Progress::new(start.me);
         if let Some(known) = record::read(&*start.meta, &start.cluster_name).await? {
@@ -83,10 +83,10 @@ impl Bootstrap {
         Ok(bootstrap)
     }
 
-    /// Founds the cluster; fine if that was done before. Every node may be told.
+    /// Initialises the cluster. The call is idempotent and works on any node.
     ///
     /// # Errors
-    /// [`BootstrapError`]; after [`BootstrapError::Store`] it may have been founded nevertheless, and asking again is safe.
+    /// [`BootstrapError`]. After [`BootstrapError::Store`] the cluster may have been initialised; retrying is safe.
     pub async fn init(&self) -> Result<(), BootstrapError> {
         let Some(meta) = &self.meta else { return Ok(()) };
         self.progress.learn(record::found(&**meta, &self.name).await?);
@@ -94,13 +94,14 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// The node answers clients from now on. It is not ready before, since whoever reads that calls it at once.
+    /// Records that the node accepts clients. Readiness waits for this, because clients connect as soon as it is
+    /// logged.
     pub fn answers_clients(&self) {
         self.progress.answers.store(true, Ordering::SeqCst);
         self.progress.serve();
     }
 
-    /// What this node says about itself, as it changes.
+    /// Returns a receiver for this node's phase.
     pub fn phase(&self) -> watch::Receiver<Phase> {
         self.progress.phase.subscribe()
     }
@@ -110,23 +111,24 @@ impl Bootstrap {
         *self.progress.phase.borrow() == Phase::Running
     }
 
-    /// Waits until it may, or may no more. Cancellation loses nothing.
+    /// Waits until the node has left [`Phase::Starting`]. Cancel safe.
     pub async fn ready(&self) {
         // The sender is in `self`.
         let _ = self.phase().wait_for(|phase| *phase != Phase::Starting).await;
     }
 
-    /// This node is about to stop and takes nothing new.
+    /// Marks the node as draining: it is about to stop and accepts no new resources.
     pub fn drain(&self) {
         self.progress.phase.send_replace(Phase::Draining);
     }
 
-    /// Whether the cluster was founded, as far as this node knows.
+    /// Whether the cluster is initialised, as far as this node knows.
     pub fn is_founded(&self) -> bool {
         self.meta.is_none() || self.progress.is_founded()
     }
 
-    /// How long the cluster has existed: since it was founded; zero before. A node without seeds counts its own time.
+    /// Returns the time since the cluster was initialised, or zero before that. A node without seeds returns its own
+    /// uptime.
     pub fn up_time(&self) -> Duration {
         match (&self.meta, self.progress.record.get()) {
             (None, _) => self.progress.began.elapsed(),
@@ -136,10 +138,10 @@ impl Bootstrap {
     }
 }
 
-/// The pause before serving that the environment asks for; none by default.
+/// Returns the delay before serving that is set in the environment. The default is zero.
 ///
-/// The original waits five seconds, because it places resources by whatever list of nodes it has and moves them when that
-/// list changes. Here a placement is stored, guarded by a lease and stays, so an early one costs nothing.
+/// The upstream server waits five seconds, because it places resources by its current node list and moves them when the
+/// list changes. This server stores each placement and guards it with a lease, so early placement is harmless.
 pub fn extra_delay() -> Duration {
     let given = std::env::var(EXTRA_DELAY).ok().and_then(|text| text.trim().parse().ok());
     Duration::from_millis(given.unwrap_or_default())

@@ -8,18 +8,17 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// What the handle and the task behind it share.
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) me: NodeId,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) record: OnceLock<Record>,
     pub(super) began: Instant,
-    /// This node itself has written the record.
+    /// Notified when this node has written the cluster record.
     pub(super) look: Notify,
-    /// The node answers clients.
+    /// Whether the node accepts clients.
     pub(super) answers: AtomicBool,
-    /// The cluster lets the node serve.
+    /// Whether the bootstrap allows the node to serve.
     pub(super) admitted: AtomicBool,
 }
 
@@ -41,7 +40,7 @@ impl Progress {
     }
 
     pub(super) fn learn(&self, record: Record) {
-        // It never changes.
+        // The record never changes.
         let _ = self.record.set(record);
     }
 

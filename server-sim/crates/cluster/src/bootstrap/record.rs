@@ -1,4 +1,4 @@
-//! What the metadata say about the cluster as a whole.
+//! The cluster record in the metadata store.
 
 use super::error::BootstrapError;
 use bytes::Bytes;
@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 /// Key of the record.
 pub(super) const KEY: &str = "cluster";
 
-/// Written once, when the cluster is founded.
+/// The cluster record, written once at initialisation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// Name of the cluster, so that no node of another one takes this store for its own.
+    /// Cluster name. It keeps nodes of other clusters from using this store.
     pub(super) name: String,
-    /// When it was founded, in milliseconds since 1970.
+    /// Initialisation time, in milliseconds since the Unix epoch.
     pub(super) founded_ms: u64,
 }
 
 impl Record {
-    /// Reads what is stored.
+    /// Decodes the stored record.
     ///
     /// # Errors
-    /// [`BootstrapError::Corrupt`], [`BootstrapError::OtherCluster`] if it is the record of another cluster.
+    /// [`BootstrapError::Corrupt`], or [`BootstrapError::OtherCluster`] if the cluster name differs.
     pub(super) fn decode(bytes: &[u8], name: &str) -> Result<Record, BootstrapError> {
         let record: Record =
             serde_json::from_slice(bytes).map_err(|error| BootstrapError::Corrupt(error.to_string()))?;
@@ -32,19 +32,19 @@ impl Record {
     }
 }
 
-/// The record, if the cluster was founded.
+/// Reads the record, or returns `None` if the cluster is not initialised.
 ///
 /// # Errors
-/// Those of [`Record::decode`], [`BootstrapError::Store`].
+/// The errors of [`Record::decode`], and [`BootstrapError::Store`].
 pub(super) async fn read(meta: &dyn MetaStore, name: &str) -> Result<Option<Record>, BootstrapError> {
     let stored = meta.get(KEY).await.map_err(BootstrapError::Store)?;
     stored.map(|stored| Record::decode(&stored.value, name)).transpose()
 }
 
-/// Founds the cluster, unless that was done before.
+/// Initialises the cluster, unless it is already initialised.
 ///
 /// # Errors
-/// Those of [`read`]. After [`BootstrapError::Store`] it may have been founded nevertheless.
+/// The errors of [`read`]. After [`BootstrapError::Store`] the record may have been written.
 pub(super) async fn found(meta: &dyn MetaStore, name: &str) -> Result<Record, BootstrapError> {
     loop {
         if let Some(record) = read(meta, name).await? {
@@ -55,7 +55,7 @@ pub(super) async fn found(meta: &dyn MetaStore, name: &str) -> Result<Record, Bo
             serde_json::to_vec(&record).map_err(|error| BootstrapError::Corrupt(error.to_string()))?;
         match meta.put(KEY, Bytes::from(bytes), Expect::Absent).await {
             Ok(_) => return Ok(record),
-            // Another node was faster; what it wrote counts.
+            // Another node wrote the record first.
             Err(StoreError::Conflict { .. }) => {}
             Err(error) => return Err(BootstrapError::Store(error)),
         }

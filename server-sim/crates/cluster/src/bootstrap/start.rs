@@ -8,41 +8,41 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What a node that begins needs to know.
+/// Parameters of a node's bootstrap.
 #[derive(Debug)]
 pub struct BootstrapStart {
-    /// Number of this node.
+    /// This node's id.
     pub me: NodeId,
-    /// Name of its cluster.
+    /// The cluster name.
     pub cluster_name: String,
-    /// Where it is, which says what it is among the seeds.
+    /// This node's address, which determines whether it is a seed.
     pub place: NodeAddress,
     /// The seeds.
     pub seeds: Vec<Seed>,
-    /// Whether the seeds found the cluster as soon as all of them are up.
+    /// Whether the seeds initialise the cluster as soon as all of them are up.
     pub auto_init: bool,
-    /// Pause before it serves; see [`extra_delay`](super::extra_delay).
+    /// Delay before serving; see [`extra_delay`](super::extra_delay).
     pub delay: Duration,
-    /// How long a lease that nobody renews lasts, drift included.
+    /// Time until an unrenewed lease expires, including the allowance for clock drift.
     pub lapse: Duration,
-    /// The metadata of the cluster.
+    /// The cluster's metadata store.
     pub meta: Arc<dyn MetaStore>,
-    /// Who is there.
+    /// The member list.
     pub members: watch::Receiver<Members>,
 }
 
-/// Where a node is.
+/// The addresses of a node's internal port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// Where others reach it.
+    /// The address at which other nodes reach it.
     pub internal: SocketAddr,
-    /// Where it listens.
+    /// The address that it binds to.
     pub bind: IpAddr,
 }
 
 impl NodeAddress {
-    /// What the node is among the seeds, and whether that is certain: a name that leads nowhere yet, or to where the node was
-    /// before it was started again, may be its own.
+    /// Returns the node's role and whether the role is certain. A seed name that does not resolve yet, or that still
+    /// resolves to the node's address before a restart, may be the node's own.
     pub(super) async fn role(self, seeds: &[Seed]) -> (Role, bool) {
         let (mut here, mut is_certain) = (0, true);
         for seed in seeds {
@@ -60,7 +60,7 @@ impl NodeAddress {
         (role, is_certain && role != Role::Joiner)
     }
 
-    /// Whether this address, as this machine sees it, is the node's.
+    /// Whether `address`, as resolved on this machine, refers to this node.
     pub(super) fn is_at(self, address: SocketAddr) -> bool {
         let ip = address.ip();
         address.port() == self.internal.port()

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 const SOON: Duration = Duration::from_secs(10);
 
-/// One store, as every node of the cluster sees it.
+/// The store that all nodes of the cluster share.
 struct World {
     store: EmbeddedStore,
     _dir: tempfile::TempDir,
@@ -44,7 +44,7 @@ impl World {
         self.store.meta().put(&format!("lease/{id}"), Bytes::from_static(b"{}"), Expect::Any).await.unwrap();
     }
 
-    /// A node of the seeds 1 to `seeds` that begins knowing only itself.
+    /// Starts a node with seeds 1 to `seeds`. Its member list holds only itself.
     async fn node(&self, me: u32, seeds: u32) -> (Bootstrap, watch::Sender<Members>) {
         self.try_node(me, seeds, |_| {}).await.unwrap()
     }
@@ -80,7 +80,7 @@ async fn ready(node: &Bootstrap) {
     assert!(node.is_ready());
 }
 
-/// It has had every chance to become ready, and has not.
+/// Asserts that the node does not become ready.
 async fn not_ready(node: &Bootstrap) {
     assert!(tokio::time::timeout(Duration::from_millis(100), node.ready()).await.is_err());
 }
@@ -188,7 +188,7 @@ async fn a_cluster_that_was_down_as_a_whole_needs_no_second_init() {
         one.init().await.unwrap();
         ready(&one).await;
     }
-    // The first one that comes back: nobody is there, and nobody holds a lease.
+    // The first node to restart finds no live node and no lease.
     let (two, _members) = world.node(2, 3).await;
     ready(&two).await;
 }

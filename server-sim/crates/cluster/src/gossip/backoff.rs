@@ -1,19 +1,19 @@
-//! How long to wait before a seed is tried again.
+//! Back-off between attempts to reach a seed.
 
 use hstream_store::Backoff;
 use rand::Rng;
 use std::time::Duration;
 
-/// At first, while nodes that are started together wait for each other.
+/// The first delay is short, because nodes that start together wait for each other.
 const FIRST_DELAY: Duration = Duration::from_millis(200);
 const MAX_STARTUP_DELAY: Duration = Duration::from_secs(1);
-/// How often it is tried that eagerly.
+/// Number of attempts that use the short start-up delays.
 const STARTUP_ATTEMPTS: u32 = 30;
-/// Afterwards, and between looks at a seed that is reached.
+/// Maximum delay after start-up, and the interval between checks of a reachable seed.
 const MAX_DELAY: Duration = Duration::from_secs(10);
 
-/// The pause after so many failures in a row; after none the one between looks. A quarter more or less of what is due, so
-/// that nodes that were started together do not go on together.
+/// Returns the delay after `failures` consecutive failures, or the check interval if there were none. A jitter of 25 %
+/// keeps nodes that started together from retrying in step.
 pub(super) fn seed_delay(failures: u32, rng: &mut impl Rng) -> Duration {
     let due = match failures {
         0 => MAX_DELAY,

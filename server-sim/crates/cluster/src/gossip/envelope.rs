@@ -1,8 +1,8 @@
-//! The envelope of everything that nodes tell each other about membership.
+//! The envelope around every membership message.
 //!
-//! It says which cluster and which store the sender belongs to, which run of which node it is, and for which run of
-//! which node it is meant; with a key, all of it is authenticated. So a packet counts once, at one process, and never
-//! again: not at a node that was started anew, not at another one.
+//! The header names the sender's cluster and store, the sending run and the receiving run. With a gossip key, the whole
+//! packet is authenticated. A packet is therefore accepted once, by one process, and cannot be replayed to another node
+//! or to a restarted one.
 
 use super::key::GossipKey;
 use super::refusal::Refusal;
@@ -13,11 +13,11 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use tokio::time::Instant;
 
-/// Largest datagram: fits into an Ethernet frame with room for tunnels.
+/// Maximum datagram size in bytes. It fits into an Ethernet frame with room for tunnel headers.
 pub const MAX_DATAGRAM: usize = 1400;
-/// What the envelope adds to its content.
+/// Bytes that the envelope adds to its payload.
 pub const OVERHEAD: usize = HEADER_BYTES + TAG_BYTES;
-/// Largest content of a datagram.
+/// Maximum payload of a datagram.
 const MAX_DATAGRAM_CONTENT: usize = MAX_DATAGRAM - OVERHEAD;
 const _: () = assert!(crate::swim::MAX_PACKET <= MAX_DATAGRAM_CONTENT);
 
@@ -26,19 +26,19 @@ const VERSION: u8 = 1;
 /// Magic, version, kind, cluster, store, sender, receiver, counter.
 const HEADER_BYTES: usize = 4 + 1 + 1 + 8 + 16 + RUN_BYTES + RUN_BYTES + 8;
 const RUN_BYTES: usize = 4 + 8;
-/// Bytes of the authenticator; half of HMAC-SHA256 (RFC 2104, section 5).
+/// Length of the authentication tag: half of an HMAC-SHA256 (RFC 2104, section 5).
 pub(super) const TAG_BYTES: usize = 16;
-/// Bit of the kind that says that there is an authenticator at the end.
+/// Flag in the kind byte: the packet ends with an authentication tag.
 const AUTHENTICATED: u8 = 0x80;
 
-/// What an envelope holds.
+/// The type of an envelope's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A datagram of the failure detector.
     Datagram = 1,
-    /// All a node knows, sent to have the same in return.
+    /// The request of a push/pull, with the sender's full state.
     Push = 2,
-    /// The answer to that.
+    /// The response of a push/pull.
     Pull = 3,
 }
 
@@ -47,39 +47,39 @@ pub enum Kind {
 pub struct Run {
     /// The node.
     pub id: NodeId,
-    /// Which run of it.
+    /// The generation that identifies the run.
     pub generation: u64,
 }
 
-/// What was in an envelope.
+/// A verified envelope.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenedEnvelope {
-    /// Who sent it.
+    /// The sender.
     pub from: Run,
-    /// The content.
+    /// The payload.
     pub content: Bytes,
 }
 
-/// An envelope that stays closed.
+/// A rejected envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Refused {
-    /// Why.
+    /// The reason.
     pub why: Refusal,
-    /// Who it claims to be from, as far as it could be read.
+    /// The claimed sender, if that part of the header was readable.
     pub sender: Option<NodeId>,
 }
 
-/// What distinguishes a cluster from all others, and its key.
+/// The identity of a cluster and its gossip keys.
 #[derive(Debug, Clone)]
 pub struct ClusterIdentity {
     cluster: u64,
     store: u128,
-    /// The first is the one to prove with.
+    /// The first key signs; all keys verify.
     keys: Vec<Hmac<Sha256>>,
 }
 
 impl ClusterIdentity {
-    /// Nodes of this cluster over this store, holders of this key.
+    /// Creates the identity from the cluster name, store id and optional key.
     pub fn new(cluster_name: &str, store_id: u128, key: Option<&GossipKey>) -> Self {
         let cluster = xxhash_rust::xxh3::xxh3_64(cluster_name.as_bytes());
         // HMAC takes keys of any length.
@@ -88,18 +88,18 @@ impl ClusterIdentity {
         ClusterIdentity { cluster, store: store_id, keys }
     }
 
-    /// Whether its members authenticate what they say.
+    /// Whether gossip is authenticated.
     pub fn has_key(&self) -> bool {
         !self.keys.is_empty()
     }
 
-    /// Authenticates this, or nothing without a key.
+    /// Returns the authentication tag of `what`, or `None` without a key.
     pub fn prove(&self, what: &[u8]) -> Option<[u8; TAG_BYTES]> {
         let mac = self.keys.first()?.clone().chain_update(what).finalize().into_bytes();
         mac.first_chunk().copied()
     }
 
-    /// Whether `proof` was made from this with one of our keys; compares in constant time.
+    /// Verifies `proof` against each key, comparing in constant time.
     pub fn is_proven(&self, what: &[u8], proof: &[u8]) -> bool {
         if self.keys.is_empty() {
             return proof.is_empty();
@@ -109,29 +109,30 @@ impl ClusterIdentity {
     }
 }
 
-/// Closes and opens the envelopes of one node.
+/// Encodes and verifies the envelopes of one node.
 #[derive(Debug)]
 pub struct EnvelopeCodec {
     cluster_identity: ClusterIdentity,
     me: Run,
-    /// The first generation of this process; packets to all since then are for it.
+    /// The first generation of this process. Packets for that or any later generation up to the current one are
+    /// accepted.
     first: u64,
     sent: u64,
     heard: ReplayFilter,
 }
 
 impl EnvelopeCodec {
-    /// For a run of a node that has sent nothing yet.
+    /// Creates the codec for a run that has sent nothing yet.
     pub fn new(cluster_identity: ClusterIdentity, me: Run) -> Self {
         EnvelopeCodec { cluster_identity, me, first: me.generation, sent: 0, heard: ReplayFilter::default() }
     }
 
-    /// Goes on as a later run. What is on its way to an earlier run of this process still counts.
+    /// Moves to a later generation. Packets in flight to earlier generations of this process stay valid.
     pub fn renew(&mut self, generation: u64) {
         self.me.generation = self.me.generation.max(generation);
     }
 
-    /// Puts `content` into an envelope that only this run of that node opens, once.
+    /// Wraps `content` in an envelope that only the run `to` accepts, and only once.
     pub fn close(&mut self, kind: Kind, to: Run, content: &[u8]) -> Bytes {
         self.sent += 1;
         let mut packet = BytesMut::with_capacity(OVERHEAD + content.len());
@@ -150,10 +151,10 @@ impl EnvelopeCodec {
         packet.freeze()
     }
 
-    /// Opens an envelope of this kind that is meant for this run and was not opened before.
+    /// Verifies and unwraps an envelope of this kind. It must be addressed to this run and must not be a replay.
     ///
     /// # Errors
-    /// [`Refused`]; nothing has changed.
+    /// [`Refused`]. The codec's state is unchanged.
     pub fn open(&mut self, kind: Kind, packet: &Bytes, now: Instant) -> Result<OpenedEnvelope, Refused> {
         let mut sender = None;
         self.check(kind, packet, now, &mut sender).map_err(|why| Refused { why, sender })
@@ -181,7 +182,7 @@ impl EnvelopeCodec {
         let (from, to) = (header.run()?, header.run()?);
         let counter = u64::from_be_bytes(header.take()?);
         *sender = Some(from.id);
-        // Before the key, which strangers do not have: the reason must be the one that helps.
+        // Check these before the key: a node of another cluster also has the wrong key, but that error would mislead.
         if cluster != self.cluster_identity.cluster {
             return Err(Refusal::OtherCluster);
         }
@@ -219,7 +220,7 @@ fn put_run(packet: &mut BytesMut, run: Run) {
     packet.put_u64(run.generation);
 }
 
-/// What is left of a header.
+/// The unread part of a header.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
@@ -287,7 +288,7 @@ mod tests {
                 assert!(outcome.is_err(), "bit {bit} of byte {position} does not count: {outcome:?}");
             }
         }
-        // None of them has used up the counter of the true one.
+        // The rejected packets did not consume the genuine packet's counter.
         assert_eq!(open(&mut bob, &packet).unwrap(), "node 3 is down");
     }
 
@@ -297,7 +298,7 @@ mod tests {
             let key = with_key.then(|| key(1));
             let (mut alice, mut bob) = (codec(ALICE, "c", STORE, key.clone()), codec(BOB, "c", STORE, key));
             let packet = alice.close(Kind::Datagram, BOB, b"node 3 is down");
-            // Without a key, what is left of the content cannot be told from a whole one.
+            // Without a key, a truncated payload is undetectable.
             let told_apart = if with_key { packet.len() } else { HEADER_BYTES };
             for length in 0..told_apart {
                 assert!(open(&mut bob, &packet.slice(..length)).is_err(), "{length} bytes, key: {with_key}");
@@ -366,7 +367,7 @@ mod tests {
         }
         let packet = keyed(ALICE).close(Kind::Datagram, BOB, b"x");
         assert_eq!(open(&mut codec(BOB, "c", STORE, None), &packet), Err(Refusal::UnexpectedKey));
-        // Taking the authenticator off does not help.
+        // Stripping the tag does not bypass the check.
         let mut stripped = packet[..packet.len() - TAG_BYTES].to_vec();
         stripped[5] &= !AUTHENTICATED;
         assert_eq!(open(&mut bob, &stripped.into()), Err(Refusal::NoKey));
@@ -382,7 +383,7 @@ mod tests {
             let keys: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}").repeat(32)).collect();
             keys.join(",").parse::<GossipKey>().unwrap()
         };
-        // Old; the new one behind it; the new one first; new. Neighbours understand each other both ways.
+        // The steps of a key rotation. Nodes at adjacent steps accept each other's packets.
         let steps = [&[1][..], &[1, 2], &[2, 1], &[2]].map(ring);
         let hears = |from: usize, to: usize| {
             let packet = codec(ALICE, "c", STORE, Some(steps[from].clone())).close(Kind::Datagram, BOB, b"x");

@@ -1,13 +1,13 @@
-//! Why a node does not take part.
+//! Errors that keep a node from starting gossip or joining.
 
 use crate::NodeId;
 use std::net::SocketAddr;
 
-/// Why a node does not take part in its cluster. Each is one sentence an operator can act on.
+/// An error that keeps a node from joining its cluster. The message tells the operator what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GossipError {
-    /// Settings contradict each other.
+    /// The gossip settings are invalid.
     #[error("gossip: {0}")]
     Settings(String),
     /// There are too many seeds.
@@ -15,42 +15,42 @@ pub enum GossipError {
         "--seed-nodes: {0} nodes are named, and at most 64 may be; three to seven are enough for any cluster"
     )]
     Seeds(usize),
-    /// What the node says about itself is too long for a packet.
+    /// The node's metadata does not fit into a packet.
     #[error("{0}")]
     Description(String),
-    /// A living node of the cluster has the same number.
+    /// A live node of the cluster has the same id.
     #[error(
         "--server-id {id} is taken: the node at {address} is alive and has it; give this node another number, or \
          stop that one first"
     )]
     DuplicateId {
-        /// The number.
+        /// The duplicate id.
         id: NodeId,
-        /// Where the other one gossips.
+        /// Gossip address of the other node.
         address: SocketAddr,
     },
-    /// The cluster believes that a node of the same number lives, which does not answer.
+    /// The cluster lists a live node with the same id, but that node does not respond.
     #[error(
         "--server-id {id} is taken: the cluster sees a node with it at {address}, which does not answer here; start \
          again when that one is down, or give this node another number"
     )]
     IdLives {
-        /// The number.
+        /// The duplicate id.
         id: NodeId,
-        /// Where the other one gossips.
+        /// Gossip address of the other node.
         address: SocketAddr,
     },
-    /// A seed is a node that does not belong to this one.
+    /// A seed failed the handshake, for example because its cluster name, store or key differs.
     #[error("node {id} at {address} {difference}")]
     Stranger {
-        /// Where it gossips.
+        /// Gossip address of the seed.
         address: SocketAddr,
-        /// Its number, as it says.
+        /// The id that the seed reported.
         id: NodeId,
-        /// What is different, and what to do.
+        /// The mismatch and how to fix it.
         difference: String,
     },
-    /// The node has stopped meanwhile.
+    /// The node stopped before it joined.
     #[error("the node stopped before it had joined its cluster")]
     Stopped,
 }

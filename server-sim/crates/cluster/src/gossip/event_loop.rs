@@ -1,4 +1,4 @@
-//! The task that owns the membership: it alone reads the socket, the inbox and the clock.
+//! The gossip event loop: the only task that owns the membership and reads the socket, the inbox and the timers.
 
 use super::envelope::{EnvelopeCodec, Kind, MAX_DATAGRAM, Run};
 use super::inbox::Message;
@@ -20,20 +20,20 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Datagrams and messages that are taken before timers get their turn.
+/// Maximum number of datagrams and messages handled before timers run.
 const MAX_DATAGRAMS_PER_POLL: usize = 256;
 const MAX_MESSAGES_PER_POLL: usize = 16;
-/// How long sending what one input asks for may hold up everything; the rest is lost then, as datagrams may be.
+/// Maximum time spent sending the packets of one input. Packets that are still unsent are dropped.
 const SEND_TIMEOUT: Duration = Duration::from_millis(20);
-/// Pause after the socket failed.
+/// Delay after a socket error.
 const SOCKET_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// Visits that are under way at a time; when there are more, the next round has to do.
+/// Maximum number of concurrent push/pulls. Further ones are skipped until the next round.
 const MAX_CONCURRENT_SYNCS: usize = 8;
-/// Who goes says so that often, since datagrams get lost.
+/// Number of times a leave is announced, because datagrams can be lost.
 const LEAVE_ANNOUNCEMENTS: usize = 3;
 const LEAVE_INTERVAL: Duration = Duration::from_millis(30);
 
-/// What the task has and what it shares.
+/// State of the event loop.
 #[derive(Debug)]
 pub(super) struct EventLoop {
     pub(super) membership: Membership,
@@ -43,7 +43,7 @@ pub(super) struct EventLoop {
     pub(super) inbox: mpsc::Receiver<Message>,
     pub(super) timers: Timers<TimerToken>,
     pub(super) members: watch::Sender<Members>,
-    /// As of the last input.
+    /// The counters after the last input.
     pub(super) counted: SwimStats,
     pub(super) stats: Arc<Mutex<SwimStats>>,
     pub(super) refusals: Arc<Refusals>,
@@ -73,8 +73,8 @@ impl EventLoop {
         // One byte more than the largest: a datagram that fills it is too large.
         let mut buffer = [0; MAX_DATAGRAM + 1];
         loop {
-            // What has come goes first: the timer that says that an answer is missing must not overtake the answer. After
-            // a pause of the whole process both are due.
+            // Handle received data first, so that a probe timeout cannot overtake its response. Both are ready after
+            // the whole process was suspended.
             for _ in 0..MAX_DATAGRAMS_PER_POLL {
                 let Some(Ok((length, from))) = self.socket.recv_from(&mut buffer).now_or_never() else {
                     break;
@@ -136,9 +136,9 @@ impl EventLoop {
         }
     }
 
-    /// Whether that was the last one.
+    /// Handles a message. Returns true if the loop must end.
     async fn message(&mut self, message: Message) -> bool {
-        // Whoever does not wait for the answer any more is gone; there is nobody to tell.
+        // A reply fails only if the caller has stopped waiting.
         match message {
             Message::Push { to, reply } => {
                 let _ = reply.send(self.encode_state(Kind::Push, to));
@@ -191,7 +191,7 @@ impl EventLoop {
         self.codec.close(kind, to, &records)
     }
 
-    /// Whether the input could be read.
+    /// Handles an input. Returns false if it was malformed.
     async fn handle(&mut self, input: Input<'_>) -> bool {
         let before = self.counted.malformed;
         let output = self.membership.handle(input, Instant::now().into_std());

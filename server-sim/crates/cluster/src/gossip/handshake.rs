@@ -1,7 +1,8 @@
-//! Two nodes tell each other who they are before one tells the other anything else.
+//! The handshake in which two nodes identify themselves before they exchange state.
 //!
-//! Strangers part here, with a sentence about what is different. With a key nobody can pretend to be a node: the proof
-//! covers everything that was said, and the answer's covers the nonce of the question.
+//! A node with a different cluster name, store or key is rejected with a description of the mismatch. With a gossip
+//! key, a node cannot be impersonated: the proof covers every field, and the response's proof also covers the request's
+//! nonce.
 
 use super::envelope::{ClusterIdentity, Run};
 use super::refusal::Refusal;
@@ -11,15 +12,14 @@ use hstreamdb_proto::internal::{HelloRequest, HelloResponse, Introduction};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of a nonce.
 const NONCE_BYTES: usize = 16;
-/// Longest name of a cluster that is looked at.
+/// Maximum length of a peer's cluster name in error messages.
 const MAX_CLUSTER_NAME_LEN: usize = 256;
 
 const REQUEST_LABEL: &[u8] = b"HStG question";
 const RESPONSE_LABEL: &[u8] = b"HStG answer";
 
-/// A node as it introduces itself.
+/// The identity that this node presents in a handshake.
 #[derive(Debug)]
 pub struct LocalIdentity {
     id: NodeId,
@@ -31,28 +31,28 @@ pub struct LocalIdentity {
     cluster_identity: ClusterIdentity,
 }
 
-/// A node of the same cluster that introduced itself.
+/// A node of the same cluster that passed the handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Peer {
-    /// Which run of which node.
+    /// Its id and generation.
     pub run: Run,
-    /// Where it gossips.
+    /// Its gossip address.
     pub internal: SocketAddr,
 }
 
-/// Why somebody who introduced itself is none of us.
+/// A rejected handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandshakeError {
-    /// Why, in short.
+    /// The reason.
     pub why: Refusal,
-    /// Its number, as it says.
+    /// The id that the peer reported.
     pub id: NodeId,
-    /// What is different, as the end of a sentence about it.
+    /// The mismatch, worded to follow the peer's name in a sentence.
     pub difference: String,
 }
 
 impl LocalIdentity {
-    /// This run of this node, gossiping at `internal`, of that cluster over that store.
+    /// Creates the identity of the run `me` with the gossip address `internal`.
     pub fn new(
         me: Run,
         internal: SocketAddr,
@@ -65,12 +65,12 @@ impl LocalIdentity {
         LocalIdentity { id, first_generation, generation, internal, cluster_name, store_id, cluster_identity }
     }
 
-    /// Which run of which node it is now.
+    /// Returns the current run.
     pub fn run(&self) -> Run {
         Run { id: self.id, generation: self.generation.load(Ordering::Acquire) }
     }
 
-    /// Goes on as a later run; whether it is a later one.
+    /// Moves to `generation`. Returns true if it is later than the current one.
     pub fn renew(&self, generation: u64) -> bool {
         self.generation.fetch_max(generation, Ordering::AcqRel) < generation
     }
@@ -80,14 +80,14 @@ impl LocalIdentity {
         run.id == self.id && (self.first_generation..=self.run().generation).contains(&run.generation)
     }
 
-    /// The question, with a nonce that was never used before.
+    /// Builds the request. `nonce` must never be reused.
     pub fn ask(&self, nonce: [u8; NONCE_BYTES]) -> HelloRequest {
         let from = self.introduction();
         let proof = self.prove(&statement(REQUEST_LABEL, &from, "", &nonce));
         HelloRequest { from: Some(from), nonce: Bytes::copy_from_slice(&nonce), proof }
     }
 
-    /// Who asks.
+    /// Verifies a request and returns its sender.
     ///
     /// # Errors
     /// [`HandshakeError`].
@@ -96,7 +96,7 @@ impl LocalIdentity {
         self.recognize(from, &question.proof, |from| statement(REQUEST_LABEL, from, "", &question.nonce))
     }
 
-    /// The answer to a question; `taken_by` is where another living node has the asking one's number.
+    /// Builds the response. `taken_by` is the address of another live node with the requester's id.
     pub fn answer(&self, question: &HelloRequest, taken_by: Option<SocketAddr>) -> HelloResponse {
         let from = self.introduction();
         let taken_by = taken_by.map(|address| address.to_string()).unwrap_or_default();
@@ -104,7 +104,7 @@ impl LocalIdentity {
         HelloResponse { from: Some(from), taken_by, proof }
     }
 
-    /// Who answers the question with this nonce.
+    /// Verifies the response to the request with this nonce and returns its sender.
     ///
     /// # Errors
     /// [`HandshakeError`].
@@ -180,7 +180,7 @@ impl LocalIdentity {
     }
 }
 
-/// What a proof covers; each field that varies in length has its length in front.
+/// Returns the bytes that a proof covers. Variable-length fields are length-prefixed.
 fn statement(kind: &[u8], from: &Introduction, taken_by: &str, nonce: &[u8]) -> Bytes {
     let mut text = BytesMut::new();
     text.put_u32(from.id);
@@ -274,9 +274,9 @@ mod tests {
         assert_eq!(refused(&|answer, _| answer.taken_by = "10.0.0.2:6571".to_owned()), Refusal::WrongKey);
         assert_eq!(refused(&|answer, _| answer.proof = Bytes::new()), Refusal::WrongKey);
         assert_eq!(refused(&|answer, _| answer.proof.truncate(1)), Refusal::WrongKey);
-        // An answer to somebody else's question.
+        // A response to a different request.
         assert_eq!(alice.hear_answer(&answer, [6; 16]).unwrap_err().why, Refusal::WrongKey);
-        // A question is no answer.
+        // A request cannot be reflected as a response.
         let echo = HelloResponse {
             from: question.from.clone(),
             taken_by: String::new(),

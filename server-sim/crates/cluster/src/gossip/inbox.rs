@@ -1,4 +1,4 @@
-//! What the task that owns the membership is told and asked.
+//! Messages to the gossip event loop.
 
 use super::envelope::Run;
 use super::refusal::Refusal;
@@ -7,58 +7,58 @@ use bytes::Bytes;
 use std::net::SocketAddr;
 use tokio::sync::{mpsc, oneshot};
 
-/// Messages that wait; who sends more waits, too.
+/// Capacity of the queue. Senders wait while it is full.
 const CAPACITY: usize = 64;
 
-/// One of them.
+/// A message to the event loop.
 #[derive(Debug)]
 pub(super) enum Message {
-    /// All we know, for that run of a node.
+    /// Encode the full state for a push to this run.
     Push { to: Run, reply: oneshot::Sender<Bytes> },
-    /// All that a node knows to which we pushed.
+    /// Merge the response to a push.
     Pull { packet: Bytes, from: SocketAddr, reply: oneshot::Sender<Result<(), Refusal>> },
-    /// All that another node knows; it gets all we know.
+    /// Merge another node's push and reply with the full state.
     Exchange { packet: Bytes, from: SocketAddr, reply: oneshot::Sender<Result<Bytes, Refusal>> },
     /// This node's phase has changed.
     Phase(Phase),
     /// This node has a later session in the metadata store.
     Generation(u64),
-    /// The session of that run of a node is over.
+    /// The session of this run has ended.
     SessionOver(NodeId, u64),
-    /// That dead node does not come back.
+    /// Mark this dead node as permanently gone.
     WriteOff(NodeId),
-    /// This node goes. Answered when others were told.
+    /// Leave the cluster. The reply follows the announcements.
     Leave { reply: oneshot::Sender<()> },
 }
 
-/// Its way in. Clones lead to the same task.
+/// The sending end of the event loop's queue.
 #[derive(Debug, Clone)]
 pub(super) struct Inbox(mpsc::Sender<Message>);
 
 impl Inbox {
-    /// An inbox and its other end.
+    /// Creates the inbox and its receiver.
     pub(super) fn new() -> (Inbox, mpsc::Receiver<Message>) {
         let (sender, receiver) = mpsc::channel(CAPACITY);
         (Inbox(sender), receiver)
     }
 
-    /// Waits for room only.
+    /// Queues a message, waiting for capacity if necessary.
     pub(super) async fn send(&self, message: Message) {
-        // A task that has ended has nobody to tell it to.
+        // The message is irrelevant once the event loop has ended.
         let _ = self.0.send(message).await;
     }
 
-    /// Waits for the answer; `None` when the task has ended.
+    /// Sends a request and waits for the reply. Returns `None` if the event loop has ended.
     pub(super) async fn ask<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         self.0.send(message(reply)).await.ok()?;
         answer.await.ok()
     }
 
-    /// Like [`Inbox::ask`], but does not wait for room: for those who can come again.
+    /// Like [`Inbox::ask`], but does not wait for capacity. For callers that can retry.
     ///
     /// # Errors
-    /// Whether the task has ended; if not, it has no time.
+    /// [`RejectReason`] if the queue is full or the event loop has ended.
     pub(super) async fn ask_now<T>(
         &self,
         message: impl FnOnce(oneshot::Sender<T>) -> Message,
@@ -72,11 +72,11 @@ impl Inbox {
     }
 }
 
-/// Why a message was not taken.
+/// The reason why a message was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RejectReason {
-    /// Too many wait.
+    /// The queue is full.
     Full,
-    /// The task has ended.
+    /// The event loop has ended.
     Closed,
 }

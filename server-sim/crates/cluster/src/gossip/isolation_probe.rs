@@ -1,6 +1,7 @@
-//! Stays in touch with other nodes while the store does not answer.
+//! Probes other nodes while the store is unavailable.
 //!
-//! A node that hears of no other one then ends its session. Busy machines probe each other rarely, so the node asks by itself.
+//! A node that reaches neither the store nor a peer ends its session. Regular probes are rare on busy machines, so the
+//! node sends its own.
 
 use super::push_pull::SyncClient;
 use crate::ownership::Session;
@@ -10,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Between two looks at the session, and between two questions.
+/// Interval between checks of the session, and between probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// An answer that takes longer is not waited for.
+/// Timeout of one round of probes.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Nodes that are asked at a time. One answer is enough.
+/// Maximum number of nodes probed at once. One response is enough.
 const MAX_PROBED_NODES: usize = 8;
 
 /// Runs for as long as the node gossips.

@@ -1,4 +1,4 @@
-//! Looking for the seeds, for ever: at first eagerly, then now and then.
+//! Contacts the seeds for the lifetime of the node: frequently at first, then periodically.
 
 use super::backoff::seed_delay;
 use super::error::GossipError;
@@ -17,30 +17,30 @@ use tokio_util::sync::CancellationToken;
 
 /// How long [`join`] waits for seeds that do not answer.
 const FIRST_ROUND_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits for a run of this node at another address to be found dead.
+/// How long [`join`] waits for a previous run of this node at another address to be declared dead.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a name may take to be resolved.
+/// Timeout of a DNS lookup.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Addresses of a name that are tried.
+/// Maximum number of addresses tried per name.
 const MAX_ADDRESSES: usize = 16;
 
-/// What is known of a seed.
+/// The status of a seed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeedStatus {
-    /// As it was given, with its port.
+    /// The seed as configured, with its port.
     pub seed: String,
-    /// Nodes that live behind it, perhaps this one; empty while none was reached.
+    /// The live nodes at the seed's addresses, possibly including this one. Empty while none is reachable.
     pub nodes: Vec<NodeId>,
-    /// What went wrong at the last try.
+    /// The error of the last attempt.
     pub trouble: Option<String>,
     tries: u32,
     verdict: Option<GossipError>,
-    /// Where a run of this node is believed to live.
+    /// The address at which the cluster still lists another run of this node as alive.
     predecessor: Option<SocketAddr>,
 }
 
-/// Starts looking for all of them.
+/// Spawns one search task per seed.
 pub(super) fn search_seeds(
     seeds: &[Seed],
     sync_client: &Arc<SyncClient>,
@@ -79,10 +79,10 @@ pub(super) fn search_seeds(
     view
 }
 
-/// Waits until some seed is reached, or until it is clear that none of them is there now.
+/// Waits until a seed is reached, or until all seeds turn out to be unreachable.
 ///
 /// # Errors
-/// Why this node must not take part.
+/// [`GossipError`] if this node must not join.
 pub(super) async fn join(
     mut statuses: watch::Receiver<Vec<SeedStatus>>,
     me: NodeId,
@@ -103,7 +103,7 @@ pub(super) async fn join(
     }
 }
 
-/// What to make of the seeds after that time; nothing while something may still change.
+/// Returns the result of joining after `waited`, or `None` while it is undecided.
 fn join_outcome(seeds: &[SeedStatus], me: NodeId, waited: Duration) -> Option<Result<(), GossipError>> {
     let verdicts = || seeds.iter().filter_map(|seed| seed.verdict.as_ref());
     if let Some(duplicate) = verdicts().find(|verdict| matches!(verdict, GossipError::DuplicateId { .. })) {
@@ -146,7 +146,7 @@ impl SeedSearch {
         }
     }
 
-    /// Whether there is a node.
+    /// Contacts the seed. Returns true if a node is there.
     async fn poll_seed(&mut self) -> bool {
         let mut nodes = Vec::new();
         let (mut trouble, mut verdict, mut predecessor) = (None, None, None);

@@ -9,37 +9,37 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Fewer bytes can be guessed.
+/// Shorter keys can be guessed.
 const MIN_BYTES: usize = 16;
-/// More do not make it stronger, and a file that is larger is none with a key.
+/// Longer keys add no strength and suggest the wrong file.
 const MAX_BYTES: usize = 1024;
-/// Text of that many bytes in either notation, also with two bytes a character, and room for line ends.
+/// Maximum size of a key file: the longest key in hex or base64, in UTF-16, plus line endings.
 const MAX_TEXT: u64 = 8192;
 
-/// Base64 as people paste it: with or without padding.
+/// Base64 with optional padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Keys at a time: an old one, a new one, and room for a mistake.
+/// Maximum number of keys: the old one, the new one and some slack.
 const MAX_KEYS: usize = 4;
 
-/// What authenticates gossip: 16 to 1,024 bytes that all nodes of a cluster share. It never shows in logs.
+/// The shared secret that authenticates gossip: 16 to 1,024 bytes. It never appears in logs.
 ///
-/// While it is being changed there may be several: all of them are believed, and the first is the one to prove with.
+/// During a rotation it holds several keys. The first key signs, and all keys verify.
 #[derive(Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(try_from = "String")]
 pub struct GossipKey(Arc<[Box<[u8]>]>);
 
-/// Why something is no key. It never shows what was read.
+/// An error from reading a gossip key. The message never includes the input.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// It is in neither notation.
+    /// The text is neither hexadecimal nor base64.
     #[error("the gossip key is neither hexadecimal nor base64; make one with `openssl rand -hex 32`")]
     Notation,
-    /// It has too few or too many bytes.
+    /// The key is too short or too long.
     #[error(
         "the gossip key has {0} bytes; it needs {MIN_BYTES} to {MAX_BYTES}, make one with `openssl rand -hex 32`"
     )]
@@ -52,7 +52,7 @@ pub enum KeyError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The file does not hold a key.
@@ -60,24 +60,24 @@ pub enum KeyError {
     Content {
         /// The file.
         path: PathBuf,
-        /// What is wrong with what is in it.
+        /// The problem with its content.
         reason: Box<KeyError>,
     },
 }
 
 impl GossipKey {
-    /// One key of these bytes.
+    /// Creates a single key from raw bytes.
     ///
     /// # Errors
-    /// [`KeyError::Length`].
+    /// [`KeyError::Length`] unless there are 16 to 1,024 bytes.
     pub fn new(bytes: &[u8]) -> Result<Self, KeyError> {
         Ok(GossipKey([checked(bytes.to_vec())?].into()))
     }
 
-    /// Reads a file with a key in hexadecimal or base64, or with several on a line each.
+    /// Reads a file of hexadecimal or base64 keys, one per line.
     ///
     /// # Errors
-    /// [`KeyError`], with the path.
+    /// [`KeyError::File`] or [`KeyError::Content`].
     pub fn from_file(path: &Path) -> Result<Self, KeyError> {
         use std::io::Read as _;
         let mut bytes = Vec::new();
@@ -89,13 +89,13 @@ impl GossipKey {
         text.parse().map_err(refused)
     }
 
-    /// The one to prove with, then the others.
+    /// Iterates over the keys, starting with the signing key.
     pub fn each(&self) -> impl Iterator<Item = &[u8]> {
         self.0.iter().map(|key| &**key)
     }
 }
 
-/// Reads hexadecimal, or else base64; several keys stand with commas or white space between them.
+/// Parses keys separated by commas or white space. Each key is tried as hexadecimal, then as base64.
 impl FromStr for GossipKey {
     type Err = KeyError;
 

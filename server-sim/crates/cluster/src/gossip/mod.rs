@@ -1,8 +1,8 @@
-//! Membership on a real network: sealed packets, UDP, comparing everything over the internal port, joining, leaving.
+//! The network runtime of membership: envelopes, UDP, push/pull over the internal port, joining and leaving.
 //!
-//! What is decided is decided in [`swim`](super::swim); here is what it needs of the world. One task owns the membership
-//! (`event_loop`); packets are closed and opened by `envelope`; visits to other nodes (`push_pull`) begin with a hello
-//! (`handshake`) in which strangers part.
+//! [`swim`](super::swim) implements the protocol, and this module performs its I/O. One task owns the membership
+//! (`event_loop`). `envelope` wraps and verifies packets. Each state exchange (`push_pull`) starts with a `handshake`,
+//! which rejects nodes of other clusters.
 
 mod backoff;
 mod envelope;

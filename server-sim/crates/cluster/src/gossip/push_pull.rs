@@ -1,4 +1,4 @@
-//! Visiting another node: who are you, and here is all I know, what do you know?
+//! The client side of push/pull: a handshake followed by an exchange of the full membership state.
 
 use super::envelope::Run;
 use super::error::GossipError;
@@ -19,39 +19,39 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tonic::transport::{Channel, Endpoint};
 
-/// Largest push or pull: the longest records, sealed and wrapped.
+/// Maximum size of a push or pull: the largest state plus its envelope and framing.
 pub(super) const MAX_PUSH_PULL_BYTES: usize = MAX_RECORDS + 1024;
-/// An answer to a hello is small.
+/// Maximum size of a handshake response.
 const MAX_HELLO_BYTES: usize = 16 * 1024;
-/// How long a visit may take, whatever the other side does.
+/// Timeout of a whole push/pull.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a connection and a hello may take: a node that is there answers at once.
+/// Timeout for connecting and for the handshake. A live node responds immediately.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a visit ended that led to a node.
+/// The result of a successful push/pull.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncOutcome {
-    /// That node knows what we know, and we know what it knows.
+    /// Both nodes have merged each other's state.
     Done(Peer),
-    /// It was ourselves.
+    /// The address is this node's own.
     Myself,
 }
 
-/// Why a visit led to nothing.
+/// The reason why a push/pull failed.
 #[derive(Debug, Clone)]
 pub(super) enum SyncError {
-    /// Nobody is there, or it does not answer; this may change.
+    /// The peer is unreachable or did not respond. This may be transient.
     Absent(String),
-    /// Somebody is there who is none of us.
+    /// The peer failed the handshake.
     Stranger(HandshakeError),
-    /// A living node has our number.
+    /// A live node has this node's id.
     SameId(SocketAddr),
-    /// A node that has our number is believed to live, and does not answer us.
+    /// The cluster lists a live node with this node's id, but that node does not respond.
     IdLives(SocketAddr),
 }
 
 impl SyncError {
-    /// What it means for a start, if it will not pass by itself.
+    /// Returns the start-up error for this failure, or `None` if it is transient.
     pub(super) fn verdict(&self, at: SocketAddr, me: &LocalIdentity) -> Option<GossipError> {
         match self {
             SyncError::Absent(_) | SyncError::IdLives(_) => None,
@@ -83,7 +83,7 @@ impl std::fmt::Display for SyncError {
     }
 }
 
-/// Visits other nodes on behalf of this one.
+/// Runs push/pulls with other nodes.
 #[derive(Debug)]
 pub(super) struct SyncClient {
     net: Net,
@@ -100,12 +100,12 @@ impl SyncClient {
         SyncClient { net, me, inbox, nonces: Mutex::new(nonces), visits, failed }
     }
 
-    /// How many visits there were, and how many of them led to nothing.
+    /// Returns the total and failed numbers of push/pulls.
     pub(super) fn counts(&self) -> (u64, u64) {
         (self.visits.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed))
     }
 
-    /// Introduces this node and exchanges what both know. Takes at most five seconds.
+    /// Performs the handshake and exchanges state. Times out after five seconds.
     pub(super) async fn sync(&self, address: SocketAddr) -> Result<SyncOutcome, SyncError> {
         self.visits.fetch_add(1, Ordering::Relaxed);
         let outcome = self.try_sync(address).await;
@@ -134,7 +134,7 @@ impl SyncClient {
         .await
     }
 
-    /// Whether a node has our number really lives there.
+    /// Checks whether a node with this node's id really runs at `address`.
     async fn identify(&self, address: SocketAddr) -> SyncError {
         let asked = async {
             let mut client = self.connect(address).await?;
@@ -201,7 +201,7 @@ fn refused(status: &tonic::Status) -> SyncError {
     SyncError::Absent(format!("it answered {:?}: {}", status.code(), status.message()))
 }
 
-/// The last cause says what happened; what is around it says that something happened.
+/// Returns the innermost cause, because the outer errors are generic.
 fn reason(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {

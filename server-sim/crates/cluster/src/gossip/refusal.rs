@@ -1,4 +1,4 @@
-//! Why a packet is not listened to.
+//! Reasons for rejecting a gossip packet, and their counters.
 
 use crate::NodeId;
 use hstream_store::Notice;
@@ -6,44 +6,44 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Why a packet is not listened to.
+/// The reason why a gossip packet was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It does not look like one of ours.
+    /// It is not a gossip packet.
     Alien,
-    /// It is larger than any of ours.
+    /// It exceeds the maximum packet size.
     TooLarge,
-    /// It is in a format this release does not know.
+    /// Its format version is unknown.
     Version,
-    /// Its sender belongs to a cluster of another name.
+    /// The sender has a different cluster name.
     OtherCluster,
-    /// Its sender stands over another store.
+    /// The sender uses a different store.
     OtherStore,
     /// This node has a key and the sender has none.
     NoKey,
     /// The sender has a key and this node has none.
     UnexpectedKey,
-    /// It was altered, or made with another key.
+    /// It was altered, or signed with a different key.
     WrongKey,
     /// It is meant for another node, or for an earlier run of this one.
     NotForUs,
-    /// Its sender has the number of this node.
+    /// The sender has this node's id.
     SameId,
-    /// Its sender has the number of another living node.
+    /// The sender has the id of another live node.
     TakenId,
-    /// It was heard before, or is too old to tell.
+    /// It is a replay, or is older than the replay window.
     Replayed,
-    /// A later run of its sender was heard.
+    /// A later run of the sender is already known.
     OldRun,
-    /// Too many nodes have sent something.
+    /// The table of senders is full.
     Crowded,
-    /// Its envelope is right, and what is in it makes no sense.
+    /// The envelope is valid, but the payload is malformed.
     Malformed,
 }
 
 impl Refusal {
-    /// All of them, in the order of their declaration.
+    /// All reasons, in declaration order.
     pub const ALL: [Refusal; 15] = [
         Refusal::Alien,
         Refusal::TooLarge,
@@ -62,7 +62,7 @@ impl Refusal {
         Refusal::Malformed,
     ];
 
-    /// Name in statistics.
+    /// Returns the name used in statistics.
     pub fn name(self) -> &'static str {
         match self {
             Refusal::Alien => "alien",
@@ -83,13 +83,13 @@ impl Refusal {
         }
     }
 
-    /// Whether it happens in healthy clusters, around a restart or on a network that repeats packets.
+    /// Whether this also happens in healthy clusters, after a restart or when the network duplicates packets.
     fn is_ordinary(self) -> bool {
         matches!(self, Refusal::NotForUs | Refusal::Replayed | Refusal::OldRun)
     }
 }
 
-/// What happened and what to do, as the end of a sentence that begins with the packet.
+/// Describes the problem and its fix. "It" refers to the packet.
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -126,7 +126,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Counts refusals by their reason and writes a line about each reason now and then.
+/// Counts rejected packets by reason and logs them at a limited rate.
 #[derive(Debug, Default)]
 pub struct Refusals {
     reasons: [Reason; Refusal::ALL.len()],
@@ -139,7 +139,7 @@ struct Reason {
 }
 
 impl Refusals {
-    /// One more packet that is not listened to; `sender` is who it claims to be from.
+    /// Records a rejected packet. `sender` is the id that the packet claims.
     pub fn note(&self, refusal: Refusal, sender: Option<NodeId>, from: SocketAddr) {
         let Some(reason) = self.reasons.get(refusal as usize) else { return };
         reason.count.fetch_add(1, Ordering::Relaxed);
@@ -153,7 +153,7 @@ impl Refusals {
         }
     }
 
-    /// How often each of them happened, those that did.
+    /// Returns the non-zero counts.
     pub fn counts(&self) -> Vec<(Refusal, u64)> {
         let counts = self.reasons.iter().map(|reason| reason.count.load(Ordering::Relaxed));
         Refusal::ALL.into_iter().zip(counts).filter(|(_, count)| *count > 0).collect()

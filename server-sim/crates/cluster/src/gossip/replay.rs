@@ -1,4 +1,4 @@
-//! What was heard before is not heard again.
+//! Replay protection for gossip packets.
 
 use super::refusal::Refusal;
 use crate::NodeId;
@@ -6,17 +6,17 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Blocks of 64 counters that are remembered of a sender; one of them is being filled.
+/// Number of 64-counter blocks kept per sender. One of them is partly filled.
 const BLOCKS: usize = 32;
-/// Counters that far below the highest one are told apart; older ones count as heard. A node sends some tens of
-/// packets a second, so a packet may be a minute late.
+/// Width of the replay window. Older counters are treated as replays. A node sends tens of packets per second, so a
+/// packet may arrive about a minute late.
 const WINDOW_WIDTH: u64 = 64 * (BLOCKS as u64 - 1);
-/// Senders that are remembered. Only holders of the key get in here, if there is a key.
+/// Maximum number of tracked senders. With a gossip key, only authenticated senders are tracked.
 const MAX_SENDERS: usize = 1024;
-/// A sender that was silent for so long makes room for another one when the table is full.
+/// When the table is full, a sender that has been idle for this long is evicted.
 const SENDER_IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Which packets were heard, per node and for its latest run only.
+/// Tracks the packets received from the latest run of each node.
 #[derive(Debug, Default)]
 pub struct ReplayFilter {
     senders: HashMap<NodeId, Sender>,
@@ -30,10 +30,10 @@ struct Sender {
 }
 
 impl ReplayFilter {
-    /// Notes a packet whose origin is proven.
+    /// Records a verified packet.
     ///
     /// # Errors
-    /// [`Refusal::Replayed`], [`Refusal::OldRun`] when a later run of that node was heard, [`Refusal::Crowded`].
+    /// [`Refusal::Replayed`], [`Refusal::Crowded`], or [`Refusal::OldRun`] if a later run of the node is known.
     pub fn note(&mut self, id: NodeId, generation: u64, counter: u64, now: Instant) -> Result<(), Refusal> {
         if !self.senders.contains_key(&id) && self.senders.len() >= MAX_SENDERS {
             self.make_room(now)?;
@@ -65,7 +65,7 @@ impl ReplayFilter {
     }
 }
 
-/// The counters of one run that were heard: a ring of bits below the highest one.
+/// A sliding bitmap of the counters received from one run.
 #[derive(Debug, Default)]
 struct ReplayWindow {
     highest: u64,
@@ -73,7 +73,7 @@ struct ReplayWindow {
 }
 
 impl ReplayWindow {
-    /// Whether this counter is heard for the first time.
+    /// Records a counter. Returns true if it is new.
     fn note(&mut self, counter: u64) -> bool {
         // Counters begin at 1.
         if counter == 0 || self.highest.saturating_sub(counter) >= WINDOW_WIDTH {
@@ -81,7 +81,7 @@ impl ReplayWindow {
         }
         let (block, top) = (counter / 64, self.highest / 64);
         if counter > self.highest {
-            // Blocks on the way to the new one hold bits of counters that are now out of the window.
+            // Clear the reused blocks: their counters have left the window.
             for passed in 1..=(block - top).min(BLOCKS as u64) {
                 *self.of(top + passed) = 0;
             }

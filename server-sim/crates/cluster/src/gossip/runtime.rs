@@ -1,4 +1,4 @@
-//! Gossip of one node, from its start to its leave.
+//! The handle that starts, controls and stops a node's gossip.
 
 use super::envelope::{ClusterIdentity, EnvelopeCodec, Run};
 use super::error::GossipError;
@@ -27,38 +27,39 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Most seeds there may be; every one of them is looked for as long as the node runs.
+/// Maximum number of seeds. Each is polled for the lifetime of the node.
 const MAX_SEEDS: usize = 64;
-/// How long leaving may take.
+/// Timeout for leaving the cluster.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What gossip of a node begins with.
+/// Parameters of [`Gossip::start`].
 #[derive(Debug)]
 pub struct GossipStart {
-    /// The node as others are to see it. Its generation is its session in the metadata store; its internal address is
-    /// where others reach `socket`, and the internal service under the same number.
+    /// This node as other nodes see it. The generation is that of its session in the metadata store. The internal
+    /// address must reach both `socket` and the internal service, which share a port number.
     pub me: Member,
-    /// Where to look for others; this node itself may be among them.
+    /// The seeds, which may include this node.
     pub seeds: Vec<Seed>,
-    /// How fast it notices.
+    /// Failure detection and gossip timing.
     pub settings: GossipSettings,
-    /// Nodes of other clusters are strangers.
+    /// Nodes with a different cluster name are rejected.
     pub cluster_name: String,
-    /// Nodes over other stores are strangers.
+    /// Nodes with a different store id are rejected.
     pub store_id: u128,
-    /// What nodes prove with that they belong to the cluster; without one whoever reaches the port does.
+    /// Authenticates gossip. Without a key, any process that reaches the port can join.
     pub key: Option<GossipKey>,
     /// The node's network.
     pub net: Net,
-    /// Bound to the internal port.
+    /// The UDP socket on the internal port.
     pub socket: Datagrams,
-    /// The session of the node, which goes on for longer without the store while others are heard of.
+    /// The node's session. Contact with peers keeps it valid for longer while the store is unavailable.
     pub session: Arc<Session>,
-    /// All randomness comes from it.
+    /// Seed for all random numbers.
     pub seed: u64,
 }
 
-/// Gossip of one node. Clones are the same; when the last one is dropped it ends without a word, as a crash would.
+/// A cloneable handle to a node's gossip. Dropping the last clone stops gossip without a leave announcement, like a
+/// crash.
 #[derive(Debug, Clone)]
 pub struct Gossip {
     inner: Arc<Inner>,
@@ -81,17 +82,18 @@ struct Inner {
     _end: DropGuard,
 }
 
-/// See [`Gossip::meter`]. That of a node without gossip shows that nothing ever happened, and has no dead nodes.
+/// A weak handle to a node's gossip; see [`Gossip::meter`]. Without gossip, it reports zero counters and no dead nodes.
 #[derive(Debug, Clone, Default)]
 pub struct GossipMeter(Weak<Inner>);
 
 impl GossipMeter {
-    /// The counters.
+    /// Returns the current counters.
     pub fn stats(&self) -> GossipStats {
         self.0.upgrade().map(|inner| inner.stats()).unwrap_or_default()
     }
 
-    /// Tells all nodes that a dead one does not come back: it is listed no more, as if it had left. One that is alive stays.
+    /// Tells all nodes that a dead node is permanently gone, so that they treat it as having left. A live node is
+    /// unaffected.
     pub async fn write_off(&self, node: NodeId) {
         if let Some(inner) = self.0.upgrade() {
             inner.inbox.send(Message::WriteOff(node)).await;
@@ -107,11 +109,13 @@ impl Inner {
 }
 
 impl Gossip {
-    /// Begins to listen and to answer; looks for nobody until [`Gossip::join`]. The internal service should be served in
-    /// between, so that nodes that start together find each other at once. Needs a tokio runtime.
+    /// Starts receiving and answering gossip. Must be called within a tokio runtime.
+    ///
+    /// The node contacts no seed until [`Gossip::join`]. Serve the internal service before joining, so that nodes that
+    /// start together find each other immediately.
     ///
     /// # Errors
-    /// [`GossipError`] about the settings, the seeds or the description of the node.
+    /// [`GossipError`] if the settings are invalid, there are too many seeds or the node's metadata is too long.
     pub fn start(start: GossipStart) -> Result<Gossip, GossipError> {
         let GossipStart { me, seeds, settings, cluster_name, store_id, key, net, socket, session, seed } =
             start;
@@ -180,19 +184,20 @@ impl Gossip {
         Ok(Gossip { inner: Arc::new(inner) })
     }
 
-    /// Looks for the seeds, from now on and for ever. Resolves when another node has let this one in or when it is clear
-    /// that none of the seeds is there now, after two seconds at most; while a node at another address seems to be an
-    /// earlier run of this one, after thirty.
+    /// Joins the cluster through the seeds, which are then polled for the lifetime of the node.
+    ///
+    /// Returns when another node has admitted this one or no seed is reachable, within two seconds. If the cluster
+    /// lists an earlier run of this node at another address, the call waits up to thirty seconds.
     ///
     /// # Errors
-    /// [`GossipError::DuplicateId`] and [`GossipError::IdLives`] when another node has the same number, and
-    /// [`GossipError::Stranger`] when the seeds that answered are none of us. This node must stop then.
+    /// [`GossipError::DuplicateId`] or [`GossipError::IdLives`] if another node has the same id.
+    /// [`GossipError::Stranger`] if the seeds that responded failed the handshake. The node must then stop.
     pub async fn join(&self) -> Result<(), GossipError> {
         let inner = &self.inner;
         joining::join(self.seeds(), inner.me.run().id, &inner.stop).await
     }
 
-    /// What is known of each seed, in the order in which they were given; the search begins with the first call.
+    /// Returns the status of each seed, in configuration order. The first call starts the search.
     pub fn seeds(&self) -> watch::Receiver<Vec<SeedStatus>> {
         let inner = &self.inner;
         let searches = inner.searches.get_or_init(|| {
@@ -202,30 +207,30 @@ impl Gossip {
         searches.clone()
     }
 
-    /// The nodes, as they change.
+    /// Returns a receiver for the member list.
     pub fn members(&self) -> watch::Receiver<Members> {
         self.inner.members.clone()
     }
 
-    /// Tells everybody how far this node is.
+    /// Announces this node's phase to the cluster.
     pub async fn set_phase(&self, phase: Phase) {
         self.inner.inbox.send(Message::Phase(phase)).await;
     }
 
-    /// Goes on under a new session of the metadata store; lower generations than the present one are ignored.
+    /// Switches to the generation of a new session. Generations below the current one are ignored.
     pub async fn set_generation(&self, generation: u64) {
         if self.inner.me.renew(generation) {
             self.inner.inbox.send(Message::Generation(generation)).await;
         }
     }
 
-    /// Says that the session of a run of a node is over, by the metadata store. If it is a suspect, it is found dead by that;
-    /// otherwise this changes nothing.
+    /// Reports that, according to the metadata store, the session of a run has ended. If that run is a suspect, it is
+    /// declared dead; otherwise nothing changes.
     pub async fn session_over(&self, node: NodeId, generation: u64) {
         self.inner.inbox.send(Message::SessionOver(node, generation)).await;
     }
 
-    /// Says goodbye and closes the socket. Takes two seconds at most; a second call waits for the first.
+    /// Announces the leave and closes the socket, within two seconds. A second call waits for the first.
     pub async fn leave(&self) {
         let told = async {
             let _ = self.inner.inbox.ask(|reply| Message::Leave { reply }).await;
@@ -238,17 +243,17 @@ impl Gossip {
         self.inner.ended.cancelled().await;
     }
 
-    /// Counters.
+    /// Returns the current counters.
     pub fn stats(&self) -> GossipStats {
         self.inner.stats()
     }
 
-    /// Shows the counters for as long as there is gossip, and does not keep it going.
+    /// Returns a weak handle, which does not keep gossip running.
     pub fn meter(&self) -> GossipMeter {
         GossipMeter(Arc::downgrade(&self.inner))
     }
 
-    /// The service `hstream.internal.Node`, to be served on the internal port.
+    /// Returns the `hstream.internal.Node` service, to be served on the internal port.
     pub fn service(&self) -> InternalService {
         InternalService {
             me: self.inner.me.clone(),

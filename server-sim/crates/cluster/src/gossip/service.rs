@@ -1,4 +1,4 @@
-//! What a node answers on its internal port.
+//! The gRPC service on a node's internal port.
 
 use super::handshake::LocalIdentity;
 use super::inbox::{Inbox, Message, RejectReason};
@@ -20,56 +20,58 @@ use tokio::sync::watch;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Largest request: what consumers may send to any node they may send through another one, too.
+/// Maximum request size. Any request that a consumer may send directly must also fit when forwarded.
 const MAX_REQUEST: usize = 4 * 1024 * 1024;
 
-/// Batches on their way to a consumer.
+/// A stream of record batches for a consumer.
 pub type FetchStream = Pin<Box<dyn Stream<Item = Result<StreamingFetchResponse, Status>> + Send>>;
 
-/// Serves clients that came to another node. The node fills it in: gossip knows nothing of clients, and the gossip key says
-/// nothing about them, so each call has to show the client's token, as on every other listener.
+/// Handles client calls that another node has forwarded.
+///
+/// The server implements this trait. The gossip key does not authenticate clients, so each call must carry the client's
+/// token, as on any other listener.
 #[tonic::async_trait]
 pub trait ForwardedCalls: Send + Sync + fmt::Debug + 'static {
-    /// A consumer's stream that another node passes on.
+    /// Serves a forwarded consumer stream.
     ///
     /// # Errors
-    /// What the consumer is to be told.
+    /// The status to return to the consumer.
     async fn streaming_fetch(
         &self,
         request: Request<Streaming<StreamingFetchRequest>>,
     ) -> Result<Response<FetchStream>, Status>;
 
-    /// Creates a connector whose program this node has.
+    /// Creates a connector whose program is installed on this node.
     ///
     /// # Errors
-    /// What the client is to be told.
+    /// The status to return to the client.
     async fn create_connector(
         &self,
         request: Request<CreateConnectorRequest>,
     ) -> Result<Response<Connector>, Status>;
 
-    /// What a program of this node wants to know.
+    /// Returns the configuration specification of a connector program on this node.
     ///
     /// # Errors
-    /// What the client is to be told.
+    /// The status to return to the client.
     async fn get_connector_spec(
         &self,
         request: Request<GetConnectorSpecRequest>,
     ) -> Result<Response<GetConnectorSpecResponse>, Status>;
 
-    /// Lines of a log that this node has.
+    /// Returns lines of a connector log that is stored on this node.
     ///
     /// # Errors
-    /// What the client is to be told.
+    /// The status to return to the client.
     async fn get_connector_logs(
         &self,
         request: Request<GetConnectorLogsRequest>,
     ) -> Result<Response<GetConnectorLogsResponse>, Status>;
 
-    /// What this node counts about what it serves.
+    /// Returns statistics about the resources that this node serves.
     ///
     /// # Errors
-    /// What the reader of the page is to be told.
+    /// The status to return to the client.
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status>;
 }
 
@@ -84,7 +86,7 @@ pub struct InternalService {
 }
 
 impl InternalService {
-    /// The same for a node that serves clients, too.
+    /// Adds the handler for forwarded client calls.
     #[must_use]
     pub fn with_calls(self, calls: Arc<dyn ForwardedCalls>) -> Self {
         InternalService { calls: Some(calls), ..self }
@@ -94,12 +96,12 @@ impl InternalService {
         self.calls.as_ref().ok_or_else(|| Status::unimplemented("this node serves no clients"))
     }
 
-    /// As a tonic server takes it, with the largest message it reads.
+    /// Wraps the service in a tonic server and sets its message size limits.
     pub fn into_server(self) -> NodeServer<InternalService> {
         NodeServer::new(self).max_decoding_message_size(MAX_REQUEST).max_encoding_message_size(usize::MAX)
     }
 
-    /// Where another living node has this number than the one that gossips at `address`.
+    /// Returns the address of a live node that has this id and is not at `address`.
     fn taken_by(&self, id: NodeId, address: SocketAddr) -> Option<SocketAddr> {
         let members = self.members.borrow();
         let member = members.get(id)?;
@@ -130,7 +132,7 @@ impl Node for InternalService {
                 None
             }
         };
-        // A stranger gets an answer, too: it must be able to tell its operator what is different.
+        // Respond to a rejected peer too, so that it can report the mismatch to its operator.
         Ok(Response::new(self.me.answer(&question, taken_by)))
     }
 

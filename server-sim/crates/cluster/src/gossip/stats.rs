@@ -1,23 +1,23 @@
-//! What gossip has done since it began.
+//! Gossip counters.
 
 use super::refusal::Refusal;
 use crate::swim::SwimStats;
 
-/// What gossip of one node has done since it began.
+/// A node's gossip counters since its start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GossipStats {
-    /// Probes, suspicions, packets.
+    /// Counters of probes, suspicions and packets.
     pub swim: SwimStats,
-    /// Packets and introductions that were not listened to, by reason; those that happened.
+    /// Rejected packets and handshakes by reason. Zero counts are omitted.
     pub refused: Vec<(Refusal, u64)>,
-    /// Visits to other nodes, to join and to compare everything.
+    /// Push/pulls started, for joining and for periodic synchronisation.
     pub visits: u64,
-    /// Visits that led to nothing.
+    /// Push/pulls that failed.
     pub failed_visits: u64,
 }
 
 impl GossipStats {
-    /// How often this reason occurred.
+    /// Returns the number of rejections for this reason.
     pub fn refused(&self, reason: Refusal) -> u64 {
         self.refused.iter().find(|(its, _)| *its == reason).map_or(0, |(_, count)| *count)
     }

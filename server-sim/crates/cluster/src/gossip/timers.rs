@@ -1,10 +1,10 @@
-//! What is due when.
+//! The timer queue of the event loop.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use tokio::time::Instant;
 
-/// Things that come due, the earliest first; of two for the same moment the one that was added first.
+/// Timers ordered by deadline, then by insertion.
 #[derive(Debug)]
 pub(super) struct Timers<T> {
     queue: BinaryHeap<Reverse<Entry<T>>>,
@@ -28,12 +28,12 @@ impl<T> Timers<T> {
         self.queue.push(Reverse(Entry { due, number: self.added, what }));
     }
 
-    /// When the next one is due.
+    /// Returns the earliest deadline.
     pub(super) fn next(&self) -> Option<Instant> {
         self.queue.peek().map(|Reverse(entry)| entry.due)
     }
 
-    /// The next one, if it is due by now.
+    /// Removes and returns the earliest timer if it is due.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<T> {
         self.next().filter(|due| *due <= now)?;
         self.queue.pop().map(|Reverse(entry)| entry.what)

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// An address as it is written elsewhere: a socket for both families writes IPv4 ones in IPv6.
+/// Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, to IPv4.
 pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     match address {
         SocketAddr::V6(six) => match six.ip().to_ipv4_mapped() {

@@ -1,4 +1,4 @@
-//! How gRPC clients inside a node get their connections.
+//! The connector for gRPC clients inside a node.
 
 use super::socket::Socket;
 use super::switch::Switch;

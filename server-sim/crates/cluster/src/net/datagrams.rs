@@ -1,4 +1,4 @@
-//! A socket for datagrams.
+//! A UDP socket with fault injection.
 
 use super::address::canonical;
 use super::switch::Switch;
@@ -13,7 +13,7 @@ use tokio::net::UdpSocket;
 pub struct Datagrams {
     /// Taken only by `drop`.
     socket: Option<UdpSocket>,
-    /// Whether it takes both families; IPv4 addresses are written in IPv6 there.
+    /// Whether the socket is IPv6, which needs IPv4 addresses in mapped form.
     both: bool,
     switch: Arc<Switch>,
 }
@@ -30,18 +30,18 @@ impl Datagrams {
         self.socket.as_ref().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// Where it receives.
+    /// Returns the local address.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket()?.local_addr()
     }
 
-    /// Sends a datagram. That it was sent says nothing about whether it arrives.
+    /// Sends a datagram. Delivery is not guaranteed.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
         if !self.switch.loses(to) {
             let to = match to {
@@ -55,10 +55,10 @@ impl Datagrams {
         Ok(())
     }
 
-    /// Receives a datagram; what does not fit into `buffer` is cut off. Cancellation loses nothing.
+    /// Receives a datagram, truncated to the size of `buffer`. Cancel safe.
     ///
     /// # Errors
-    /// What the operating system reports; the socket can be used on.
+    /// Returns any I/O error from the operating system. The socket stays usable.
     pub async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         loop {
             let (length, from) = self.socket()?.recv_from(buffer).await?;

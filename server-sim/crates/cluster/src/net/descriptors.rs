@@ -1,4 +1,4 @@
-//! How many files and connections this process may have open.
+//! The process's limit on open file descriptors.
 
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -7,8 +7,8 @@ use std::io;
 /// macOS reports no maximum, and may refuse a limit above its `OPEN_MAX`.
 const MACOS_OPEN_MAX: u64 = 10_240;
 
-/// Raises the limit to the highest that the system allows this process. What it starts with is often 1,024, for the sake of
-/// programs that cannot handle more; a server has a descriptor for each connection and each file.
+/// Raises the soft limit to the hard limit. The default is often 1,024, and a server needs a descriptor for each
+/// connection and file.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
@@ -23,7 +23,7 @@ pub fn raise_limit() {
     }
 }
 
-/// What an operator can do about this error, as the end of a sentence; nothing if it is not about too many open files.
+/// Returns advice to append to a "too many open files" error, or an empty string for other errors.
 pub(super) fn advice(error: &io::Error) -> String {
     match Errno::from_io_error(error) {
         Some(Errno::MFILE) => {

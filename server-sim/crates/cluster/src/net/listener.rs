@@ -1,4 +1,4 @@
-//! A listening socket.
+//! A TCP listener with fault injection.
 
 use super::address::canonical;
 use super::descriptors;
@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 1024;
 
-/// Pause after a failed accept, which usually means that file descriptors ran out.
+/// Delay after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A listening TCP socket of a node.
@@ -44,10 +44,10 @@ impl Listener {
         })
     }
 
-    /// Where it listens.
+    /// Returns the local address.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket()?.local_addr()
     }
@@ -56,13 +56,13 @@ impl Listener {
         self.socket.as_ref().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// What a program that this process starts has of it until it runs.
+    /// Duplicates the socket, as a child process does between fork and exec.
     #[cfg(test)]
     pub(super) fn inherited(&self) -> socket2::Socket {
         socket2::SockRef::from(self.socket().unwrap()).try_clone().unwrap()
     }
 
-    /// The next connection. A failed accept is tried again; the log says so at most once in ten seconds.
+    /// Accepts the next connection. Failures are retried and logged at most once every ten seconds.
     pub async fn accept(&self) -> (Socket, SocketAddr) {
         loop {
             match self.accept_once().await {
@@ -87,12 +87,12 @@ impl Listener {
             }
             let (stream, peer) = self.socket()?.accept().await?;
             let peer = canonical(peer);
-            // Dropped at the end of this turn it is buried if the switch was thrown meanwhile.
+            // If the network was killed meanwhile, dropping this socket keeps it open and silent.
             let socket = Socket::new(stream, peer, WaitSlot::new(self.switch.clone()));
             if self.switch.is_dead() {
                 continue;
             }
-            // Small answers must not wait for the next ones.
+            // Nagle's algorithm would delay small responses.
             match socket.set_nodelay() {
                 Ok(()) => return Ok((socket, peer)),
                 Err(error) => tracing::debug!(%error, "a connection ended before it was used"),

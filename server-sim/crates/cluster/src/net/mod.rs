@@ -1,7 +1,7 @@
-//! Every socket of a node is opened here.
+//! Opens all sockets of a node and injects network faults in tests.
 //!
-//! A node has one [`Net`], and with it a switch by which tests take its network away: towards single peers, or all of it
-//! as if the machine had lost its power. A node whose switch nobody touched pays one atomic load per read and per write.
+//! Each node has one [`Net`]. Tests use it to block single peers or to simulate a power loss. Without injected faults
+//! it costs one atomic load per read and write.
 
 mod address;
 mod connector;
@@ -25,41 +25,41 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use switch::Switch;
 
-/// How often a port is looked for that is free for TCP and for UDP.
+/// Maximum number of attempts to find a port that is free for both TCP and UDP.
 const MAX_BIND_ATTEMPTS: usize = 64;
 
-/// The network as one node has it. Clones are the same network.
+/// A node's access to the network. Clones share the injected faults.
 #[derive(Debug, Clone, Default)]
 pub struct Net {
     switch: Arc<Switch>,
 }
 
 impl Net {
-    /// A network that works, until somebody throws its switch.
+    /// Creates a network without faults.
     pub fn new() -> Net {
         Net::default()
     }
 
-    /// Opens a listening socket; port 0 takes a free one.
+    /// Opens a TCP listener. Port 0 selects a free port.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub fn listen(&self, address: SocketAddr) -> io::Result<Listener> {
         Listener::open(address, &self.switch)
     }
 
-    /// Opens a socket for datagrams; port 0 takes a free one.
+    /// Opens a UDP socket. Port 0 selects a free port.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub fn datagrams(&self, address: SocketAddr) -> io::Result<Datagrams> {
         Datagrams::open(address, &self.switch)
     }
 
-    /// A listening socket and one for datagrams on one port; port 0 takes one that is free for both.
+    /// Opens a TCP listener and a UDP socket on the same port. Port 0 selects one that is free for both.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub fn listen_both(&self, address: SocketAddr) -> io::Result<(Listener, Datagrams)> {
         let mut tries = if address.port() == 0 { MAX_BIND_ATTEMPTS } else { 1 };
         loop {
@@ -73,32 +73,32 @@ impl Net {
         }
     }
 
-    /// Connects. Towards a peer that is blocked this waits, as it does where packets get lost; the caller has a deadline.
+    /// Opens a TCP connection. The call hangs while the peer is blocked, so the caller needs a timeout.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub async fn connect(&self, to: SocketAddr) -> io::Result<Socket> {
         Socket::connect(to, &self.switch).await
     }
 
-    /// Opens connections for gRPC clients.
+    /// Returns a connector for gRPC clients.
     pub fn connector(&self) -> Connector {
         Connector::new(self.switch.clone())
     }
 
-    /// Loses every packet to and from these addresses: datagrams vanish, connections that this node has opened there
-    /// stand still and open. A connection that a peer has opened stands still by the peer's switch: block both ends.
+    /// Drops all traffic to and from these addresses. Datagrams are lost, and outgoing connections stall but stay open.
+    /// Incoming connections stall only through the peer's `Net`, so block both ends.
     pub fn block(&self, peers: impl IntoIterator<Item = SocketAddr>) {
         self.switch.block(peers);
     }
 
-    /// Ends [`Net::block`] for these addresses; connections go on where they stood.
+    /// Reverts [`Net::block`] for these addresses. Stalled connections resume.
     pub fn unblock(&self, peers: impl IntoIterator<Item = SocketAddr>) {
         self.switch.unblock(&peers.into_iter().collect());
     }
 
-    /// Takes the whole network away for good, as from a machine that lost its power: nothing arrives, nothing leaves. A
-    /// socket that the node drops from now on is buried: it stays open and silent, so that nobody is told.
+    /// Drops all traffic permanently, as after a power loss. Sockets that the node drops afterwards stay open and
+    /// silent, so peers are not notified.
     pub fn kill(&self) {
         self.switch.kill();
     }
@@ -108,8 +108,8 @@ impl Net {
         self.switch.is_dead()
     }
 
-    /// Closes what was buried, as the machine does when it has its power back: ports are free again, and whoever still
-    /// sends on an old connection is told that it is no more.
+    /// Closes the sockets kept open since [`Net::kill`], as a reboot does. Their ports become free, and peers get a
+    /// reset.
     pub fn close_buried(&self) {
         self.switch.close_buried();
     }

@@ -1,4 +1,4 @@
-//! Who is at the other end.
+//! Connection information attached to each call.
 
 use super::socket::Socket;
 use crate::listener::ListenerKey;
@@ -6,18 +6,18 @@ use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
-/// Where a call came from.
+/// The origin of a call.
 #[derive(Debug, Clone)]
 pub struct Peer {
-    /// The other end of the connection.
+    /// The remote address.
     pub address: SocketAddr,
-    /// Key of the listener it came in through; `None` is the main one.
+    /// The key of the listener that accepted the connection; `None` for the main listener.
     pub listener: Option<ListenerKey>,
     /// Closes the connection when cancelled.
     pub close: CancellationToken,
 }
 
-/// As it was accepted, without the checks of a node's doors.
+/// For sockets that are served directly, without the checks of the node's listeners.
 impl Connected for Socket {
     type ConnectInfo = Peer;
 

@@ -1,4 +1,4 @@
-//! A connection, whoever opened it.
+//! A TCP connection with fault injection.
 
 use super::switch::{Direction, Switch, WaitSlot};
 use std::io;
@@ -24,7 +24,7 @@ impl Socket {
         let slot = WaitSlot::new(switch.clone());
         slot.passable(to).await;
         let connected = TcpStream::connect(to).await;
-        // What came of it is not heard of if the switch was thrown meanwhile.
+        // Withhold the result if the peer was blocked meanwhile.
         slot.passable(to).await;
         let stream = connected?;
         stream.set_nodelay(true)?;
@@ -35,15 +35,15 @@ impl Socket {
         Socket { stream: Some(stream), peer, slot }
     }
 
-    /// The other end.
+    /// Returns the remote address.
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }
 
-    /// Waits for bytes and leaves them where they are; how many there are.
+    /// Waits for data and copies it without consuming it. Returns the number of bytes.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any I/O error from the operating system.
     pub async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match &self.stream {
             Some(stream) => stream.peek(buffer).await,

@@ -1,4 +1,4 @@
-//! By which a test takes the network from a node.
+//! The fault injection state that all sockets of a node share.
 
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
-/// Everything passes.
+/// No faults.
 const OPEN: u8 = 0;
 /// Some peers are blocked.
 const PARTITIONED: u8 = 1;
-/// Nothing passes, ever again.
+/// All traffic is dropped permanently.
 const DEAD: u8 = 2;
 
 #[derive(Debug, Default)]
@@ -26,12 +26,12 @@ pub(super) struct Switch {
 #[derive(Debug, Default)]
 struct SwitchState {
     blocked: HashSet<SocketAddr>,
-    /// Who wants to know when something is unblocked; by place, for reading and for writing.
+    /// The read and write wakers of blocked sockets, by slot number.
     waiting: HashMap<u64, [Option<Waker>; 2]>,
     buried: Vec<RetainedSocket>,
 }
 
-/// What a socket waits for.
+/// The direction in which a socket is waiting.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Direction {
     In,
@@ -41,7 +41,7 @@ pub(super) enum Direction {
 /// A socket that is kept open although its owner dropped it.
 #[derive(Debug)]
 enum RetainedSocket {
-    /// Towards this peer.
+    /// A connection and its peer.
     Connection(std::net::TcpStream, SocketAddr),
     Listener(std::net::TcpListener),
     Datagrams(#[allow(dead_code, reason = "held open")] std::net::UdpSocket),
@@ -50,7 +50,7 @@ enum RetainedSocket {
 impl Drop for RetainedSocket {
     fn drop(&mut self) {
         match self {
-            // The peer gets a reset, as from a machine that knows nothing of the connection any more.
+            // The peer gets a reset, as from a rebooted machine.
             RetainedSocket::Connection(stream, _) => {
                 let _ = SockRef::from(&*stream).set_linger(Some(std::time::Duration::ZERO));
             }
@@ -60,15 +60,15 @@ impl Drop for RetainedSocket {
     }
 }
 
-/// Gives the port of a listener back that is about to be closed. Closing alone does not if this process is starting a program
-/// right now: until that runs it holds a copy of every socket.
+/// Releases a listener's port before it is closed. Closing is not enough while this process spawns a child, which holds
+/// a copy of every socket until it calls exec.
 fn stop_listening(listener: SockRef<'_>) {
-    // Where this is no way to do it the port is free a moment later.
+    // Where this is unsupported, the port becomes free slightly later.
     let _ = listener.shutdown(Shutdown::Read);
 }
 
 impl Switch {
-    /// The way of almost every read and write.
+    /// Whether no fault is injected. This is the fast path of reads and writes.
     pub(super) fn is_open(&self) -> bool {
         self.state.load(Ordering::Relaxed) == OPEN
     }
@@ -103,7 +103,7 @@ impl Switch {
         if inside.blocked.is_empty() {
             self.state.store(OPEN, Ordering::Relaxed);
         }
-        // Their owners dropped them while the peer could not be told; now it is.
+        // These connections were dropped while the peer was blocked. Close them now.
         let told: Vec<RetainedSocket> =
             inside.buried.extract_if(.., |buried| buried.leads_to(peers)).collect();
         let waiting = std::mem::take(&mut inside.waiting);
@@ -128,7 +128,7 @@ impl Switch {
         drop(buried);
     }
 
-    /// Closes a connection, or keeps it open where closing would tell the peer something.
+    /// Closes a connection, or keeps it open if the peer is blocked and must not see the close.
     pub(super) fn end_connection(&self, stream: tokio::net::TcpStream, peer: SocketAddr) {
         if self.loses(peer)
             && let Ok(stream) = stream.into_std()
@@ -160,7 +160,7 @@ impl RetainedSocket {
     }
 }
 
-/// Where a socket waits while it is blocked.
+/// A socket's slot for its wakers while it is blocked.
 #[derive(Debug)]
 pub(super) struct WaitSlot {
     pub(super) switch: Arc<Switch>,
@@ -173,7 +173,7 @@ impl WaitSlot {
         WaitSlot { switch, number }
     }
 
-    /// Ready if something may pass between this node and `peer`; else the caller is woken when that may have changed.
+    /// Ready if traffic to `peer` can pass. Otherwise registers the waker for the next unblock.
     pub(super) fn poll_passable(
         &self,
         peer: SocketAddr,
@@ -198,7 +198,7 @@ impl WaitSlot {
         Poll::Pending
     }
 
-    /// Waits until something may pass between this node and `peer`.
+    /// Waits until traffic to `peer` can pass.
     pub(super) async fn passable(&self, peer: SocketAddr) {
         poll_fn(|context| self.poll_passable(peer, Direction::Out, context)).await;
     }

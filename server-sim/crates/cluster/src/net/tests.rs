@@ -34,7 +34,7 @@ async fn in_time<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(DEADLINE, what).await.expect("in time")
 }
 
-/// Whether it is not ready although everything that was to happen has happened.
+/// Whether the future stays pending.
 async fn waits<T>(what: impl Future<Output = T>) -> bool {
     let mut what = pin!(what);
     for _ in 0..100 {
@@ -46,9 +46,9 @@ async fn waits<T>(what: impl Future<Output = T>) -> bool {
     true
 }
 
-/// On loopback what was sent or closed is there at once.
+/// On loopback, data and closes arrive immediately.
 async fn sees_nothing(stream: &TcpStream) -> bool {
-    // Lets the driver take in what is there.
+    // Let the I/O driver poll first.
     waits(stream.readable()).await
         || matches!(stream.try_read(&mut [0; 8]), Err(error) if error.kind() == ErrorKind::WouldBlock)
 }

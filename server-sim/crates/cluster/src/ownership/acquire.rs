@@ -1,4 +1,4 @@
-//! Taking a resource, and what keeps a claim up to date.
+//! Acquires resources and keeps claims in line with their owner records.
 
 use super::claim::{Claim, ClaimError};
 use super::decision::{Decision, decide};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// How long a store may take over one answer of a claim.
+/// Timeout of one store operation during a claim.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl OwnershipState {
@@ -22,7 +22,7 @@ impl OwnershipState {
         resource: Resource,
         insist: bool,
     ) -> Result<Claim, ClaimError> {
-        // In a task: a caller that goes away must not leave a claim behind that nobody knows of.
+        // Spawn a task, so that a cancelled caller cannot leave an untracked claim behind.
         let work = async move {
             self.with_write_lock(&resource, async |news: &Notify| self.take(&resource, insist, news).await)
                 .await
@@ -32,7 +32,7 @@ impl OwnershipState {
             .unwrap_or_else(|error| Err(ClaimError::NotYet(format!("the claim ended early: {error}"))))
     }
 
-    /// Takes a resource if it may be taken; the caller has its turn.
+    /// Acquires a resource if permitted. The caller holds the resource's write lock.
     async fn take(&self, resource: &Resource, insist: bool, news: &Notify) -> Result<Claim, ClaimError> {
         let key = resource.key();
         let wait = with_drift(self.session.term().lease());
@@ -80,8 +80,8 @@ impl OwnershipState {
                 Decision::Take(holder) => holder.filter(|holder| !self.is_ours(holder, &term)),
             };
             if let Some(holder) = holder {
-                // An owner that gossip holds for dead and that renews its lease all the same gets that long to come back. One that is
-                // there gives away itself what others can do more for.
+                // An owner that gossip reports dead but that still renews its lease gets this long to come back. A live
+                // owner hands over by itself any resource that another node is fitter for.
                 let owner = found.map(|(record, _)| record.node).filter(|node| *node != self.me());
                 let away =
                     owner.is_some_and(|node| self.is_away(&self.members.borrow(), node, Instant::now()));
@@ -96,7 +96,7 @@ impl OwnershipState {
                                 "{resource} is still held by node {}; try again", holder.node
                             )));
                         }
-                        // It is told to let go by that, and says when it has.
+                        // This record asks the holder to release the resource. The holder confirms by updating it.
                         let wanted = OwnerRecord::assigned(epoch + 1, self.me(), Some(holder));
                         match self.write(&key, &wanted, expect).await {
                             Ok(_) | Err(StoreError::Conflict { .. }) => continue,
@@ -109,7 +109,7 @@ impl OwnershipState {
             match self.write(&key, &claimed, expect).await {
                 Ok(version) => return self.register(Claim::new(resource.clone(), term, Some(version))),
                 Err(StoreError::Conflict { .. }) => {}
-                // Should it have been written all the same, the next claim finds it to be ours.
+                // If the write was applied anyway, the next claim finds that this node is the holder.
                 Err(error) => return Err(error.into()),
             }
         }
@@ -135,7 +135,7 @@ impl OwnershipState {
 
     fn register(&self, claim: Claim) -> Result<Claim, ClaimError> {
         self.claims().insert(claim.resource().clone(), claim.clone());
-        // What was written between our write and this line found no claim to end.
+        // A change that arrived between the write and the insert found no claim to end, so check again.
         let known = self.table().get(claim.resource()).cloned();
         if let Some((record, version)) = known {
             self.compare(&claim, Some(&record), version);
@@ -146,7 +146,7 @@ impl OwnershipState {
         Err(ClaimError::NotYet(format!("{} went elsewhere at once; try again", claim.resource())))
     }
 
-    /// Ends a claim if its owner record, in a later version, says something else. True if it goes on.
+    /// Ends a claim if a later version of its owner record names another holder. Returns true if the claim stands.
     pub(super) fn compare(&self, claim: &Claim, record: Option<&OwnerRecord>, version: u64) -> bool {
         let later = claim.version().is_some_and(|held| held < version);
         let ours = record.is_some_and(|record| {
@@ -169,7 +169,7 @@ impl OwnershipState {
         }
     }
 
-    /// The owner record under a key as it is in the store now, with its version.
+    /// Reads an owner record and its version from the store.
     pub(super) async fn stored(&self, key: &str) -> Result<Option<(OwnerRecord, u64)>, StoreError> {
         let found = bounded(self.meta.get(key)).await?;
         found.map(|found| OwnerRecord::found(key, &found)).transpose()

@@ -1,7 +1,7 @@
-//! The key by which a node knows calls of other nodes.
+//! The key that authenticates calls between nodes.
 //!
-//! Each process makes one when it starts and writes it beside its lease. So exactly those know it that read the cluster's metadata
-//! store, and what was signed for one process means nothing to the next one.
+//! Each process generates a key at start and stores it in its lease. Only readers of the metadata store know the key,
+//! and a signature for one process is invalid for its successor.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -9,31 +9,31 @@ use sha2::Sha256;
 use std::fmt;
 use std::sync::LazyLock;
 
-/// Bytes of a signature.
+/// Length of a signature in bytes.
 pub const SIGNATURE: usize = 32;
 
-/// Signs calls to one process.
+/// The key that signs calls to one process.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct CallKey(u128);
 
 impl CallKey {
-    /// That of calls to the nodes of this process.
+    /// Returns the key for calls to the nodes of this process.
     pub fn own() -> CallKey {
         static OWN: LazyLock<CallKey> = LazyLock::new(|| CallKey(rand::random()));
         *OWN
     }
 
-    /// Proves that who has written this knows the key.
+    /// Returns the HMAC-SHA256 signature of `content`.
     pub fn sign(&self, content: &[u8]) -> Vec<u8> {
         self.mac(content).map(|mac| mac.finalize().into_bytes().to_vec()).unwrap_or_default()
     }
 
-    /// Whether who has written this knew the key.
+    /// Whether `signature` is this key's signature of `content`.
     pub fn has_signed(&self, content: &[u8], signature: &[u8]) -> bool {
         self.mac(content).is_some_and(|mac| mac.verify_slice(signature).is_ok())
     }
 
-    /// Always there: a key may have any length.
+    /// Never `None`: HMAC accepts keys of any length.
     fn mac(&self, content: &[u8]) -> Option<Hmac<Sha256>> {
         Some(Hmac::new_from_slice(&self.0.to_be_bytes()).ok()?.chain_update(content))
     }

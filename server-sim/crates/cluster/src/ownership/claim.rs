@@ -1,4 +1,4 @@
-//! The right to serve one resource, and how it ends.
+//! Claims: the right to serve one resource.
 
 use super::resource::Resource;
 use super::term::Term;
@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio_util::sync::CancellationToken;
 
-/// The right to serve one resource. Cheap to clone; all clones end together, and an ended one never comes back.
+/// The right to serve one resource. Cheap to clone. All clones end together, and an ended claim never becomes valid
+/// again.
 #[derive(Debug, Clone)]
 pub struct Claim(Arc<Inner>);
 
@@ -16,19 +17,19 @@ pub struct Claim(Arc<Inner>);
 struct Inner {
     resource: Resource,
     term: Term,
-    /// Version of the owner record; `None` where nobody else can use the store.
+    /// Version of the owner record; `None` if the store is exclusive to this node.
     version: Option<AtomicU64>,
     revoked: AtomicBool,
     lost: CancellationToken,
     writing: tokio::sync::Mutex<Outcome>,
 }
 
-/// What became of the last write under a claim.
+/// The outcome of the last write under a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// It has taken effect once, or never will.
     Known,
-    /// It may yet take effect, for the first time or again.
+    /// It may still take effect, for the first time or again.
     Open,
 }
 
@@ -40,30 +41,30 @@ impl Claim {
         Claim(Arc::new(Inner { resource, term, version, revoked: AtomicBool::new(false), lost, writing }))
     }
 
-    /// What may be served.
+    /// Returns the claimed resource.
     pub fn resource(&self) -> &Resource {
         &self.0.resource
     }
 
-    /// Whether it may be served this very moment. To be asked right before anything leaves that only the owner may
-    /// send; costs two atomic loads and a look at the clock.
+    /// Whether the resource may be served right now. Check this immediately before sending anything that only the owner
+    /// may send. It costs a few atomic loads and a clock read.
     pub fn is_valid(&self) -> bool {
         !self.0.revoked.load(Ordering::Acquire) && self.0.term.is_valid()
     }
 
-    /// Cancelled when it has ended; a moment after [`Claim::is_valid`] says so.
+    /// Returns a token that is cancelled when the claim ends, shortly after [`Claim::is_valid`] turns false.
     pub fn lost(&self) -> &CancellationToken {
         &self.0.lost
     }
 
-    /// What everything must be written with that only the owner may write: it is refused with
-    /// [`StoreError::Conflict`] once somebody else owns the resource. `None` where nobody else can use the store.
+    /// Returns the guard that every owner-only write must carry. The store rejects the write with
+    /// [`StoreError::Conflict`] once another node owns the resource. `None` if the store is exclusive to this node.
     pub fn guard(&self) -> Option<Guard> {
         let version = self.version()?;
         Some(Guard { key: self.0.resource.key(), version })
     }
 
-    /// Held by one write at a time.
+    /// The lock that serialises writes under this claim.
     pub(super) fn writing(&self) -> &tokio::sync::Mutex<Outcome> {
         &self.0.writing
     }
@@ -86,23 +87,23 @@ impl Claim {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Ends it now.
+    /// Ends the claim immediately.
     pub(super) fn revoke(&self) {
         self.0.revoked.store(true, Ordering::Release);
         self.0.lost.cancel();
     }
 }
 
-/// Why a resource is not served here.
+/// The reason why this node cannot serve a resource.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimError {
-    /// Another node serves it, or is to.
+    /// The resource is served by, or assigned to, another node.
     #[error("it is bound to node {0}")]
     Elsewhere(NodeId),
-    /// No node can take it now.
+    /// No node can accept the resource now.
     #[error("no node of the cluster accepts work right now; try again")]
     NoTaker,
-    /// It cannot be taken yet.
+    /// The resource cannot be claimed yet. The caller may retry.
     #[error("{0}")]
     NotYet(String),
     /// The store failed.

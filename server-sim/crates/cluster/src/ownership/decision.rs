@@ -1,41 +1,41 @@
-//! What a node may do about a resource, given what it knows. No waiting, no I/O.
+//! Pure functions that decide which node serves a resource.
 
 use super::record::{Holder, OwnerRecord};
 use crate::NodeId;
 
-/// What this node knows about the others.
+/// This node's view of the cluster, for one resource.
 pub(super) trait View {
     /// This node.
     fn me(&self) -> NodeId;
-    /// Whether a resource of that node may be given to others: it is away, or others can do more for the resource.
+    /// Whether the resource may be taken from `node`, because that node is gone or another one is fitter.
     fn is_gone(&self, node: NodeId) -> bool;
-    /// Where the resource goes if nobody has it.
+    /// The node that gets the resource if it is unowned.
     fn preferred_node(&self) -> Option<NodeId>;
-    /// This node does not take the resource: it is about to stop, or others can do more for it.
+    /// Whether this node declines the resource, because it is draining or another node is fitter.
     fn declines(&self) -> bool;
 }
 
 /// What to do when asked to serve a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Another node serves it, or is to.
+    /// The resource is served by, or assigned to, another node.
     Elsewhere(NodeId),
-    /// Nobody can take it.
+    /// No node can accept the resource.
     NoTaker,
-    /// Serve it, once this session is over.
+    /// Serve the resource once the holder's session has ended.
     Take(Option<Holder>),
-    /// It is ours and we may not take it: give it to that node.
+    /// This node owns the resource but declines it: assign it to the given node.
     PassOn(NodeId),
 }
 
-/// Where a resource is as the record has it, if that node is there and keeps it.
+/// Returns the recorded owner, if that node is present and keeps the resource.
 pub(super) fn stays(record: Option<&OwnerRecord>, view: &impl View) -> Option<NodeId> {
     let node = record?.node;
     let there = if node == view.me() { !view.declines() } else { !view.is_gone(node) };
     there.then_some(node)
 }
 
-/// Where a resource is, without changing anything.
+/// Returns the node that serves the resource or would get it.
 pub(super) fn locate(record: Option<&OwnerRecord>, view: &impl View) -> Option<NodeId> {
     if let Some(node) = stays(record, view) {
         return Some(node);
@@ -46,8 +46,8 @@ pub(super) fn locate(record: Option<&OwnerRecord>, view: &impl View) -> Option<N
     }
 }
 
-/// What this node does when it is asked to serve a resource it does not serve now. With `insist` it takes what nobody has
-/// although it would place it elsewhere: another node, which may know better, has sent the call here.
+/// Decides what to do about a resource that this node does not serve yet. With `insist`, the node takes an unowned
+/// resource even if it would place it elsewhere: the node that forwarded the call may have a newer view.
 pub(super) fn decide(record: Option<&OwnerRecord>, view: &impl View, insist: bool) -> Decision {
     let me = view.me();
     let holder = record.and_then(OwnerRecord::holder);

@@ -1,9 +1,9 @@
-//! Taking over from a dead node before its lease is over.
+//! Early takeover from a dead node, before its lease expires.
 //!
-//! Over a replicated store leases are long, so that healthy nodes keep what they serve while the store elects a leader. Nobody
-//! would want to wait so long for a node that is dead. So a node that is *isolated*, which reaches neither the store nor another
-//! node, ends its session much earlier, and says in its lease that it does. Others take over once they have seen for long enough
-//! that it does not answer them and does not renew its lease, while the store worked: docs/decisions/0019.
+//! Leases over a replicated store are long, so that healthy nodes keep their resources during a leader election. That
+//! is too long to wait for a dead node. An *isolated* node, which reaches neither the store nor a peer, therefore ends
+//! its session much earlier and declares this in its lease. Other nodes take over once it has neither responded nor
+//! renewed its lease for long enough while the store was working. See docs/decisions/0019.
 
 use super::timing::{MAX_RENEWAL_INTERVAL, with_drift};
 use crate::{MemberState, Members, NodeId};
@@ -11,28 +11,29 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long an isolated node goes on after it renewed its lease.
+/// How long an isolated node keeps its session after its last renewal.
 pub(super) const ISOLATION_TIMEOUT: Duration = Duration::from_secs(3);
-/// A node whose own renewals come back from the store for so long, and none later than that after the one before, sees those of
-/// others, too.
+/// A node that has seen its own renewals for this long, with no longer gap, can assume that it also sees those of
+/// others.
 const STEADY_PERIOD: Duration = MAX_RENEWAL_INTERVAL.saturating_mul(2);
 
-/// How long it goes on after it heard of another node. Less, because others notice only after a while that a node does not answer.
+/// How long a node keeps its session after its last contact with a peer. This is shorter, because peers need time to
+/// notice that a node is unresponsive.
 pub(super) fn peer_timeout(isolated: Duration) -> Duration {
     isolated * 2 / 3
 }
 
-/// What this node has seen for how long.
+/// Observations from which this node concludes that another node is isolated.
 #[derive(Debug, Default)]
 pub(super) struct IsolationEvidence {
-    /// Since when nodes have not answered, suspects as well as dead ones.
+    /// When each suspect or dead node stopped responding.
     missed: BTreeMap<NodeId, Instant>,
-    /// Since when this node's own renewals have come back from the store, and when the last one did.
+    /// The first and last times in the current unbroken series of this node's observed renewals.
     steady: Option<(Instant, Instant)>,
 }
 
 impl IsolationEvidence {
-    /// Notes who answers now; false if nothing has changed.
+    /// Records which nodes are unresponsive. Returns true if the set changed.
     pub(super) fn note_members(&mut self, members: &Members, now: Instant) -> bool {
         let missed = members.nodes.values().filter(|member| member.state != MemberState::Alive);
         let missed: BTreeMap<_, _> =
@@ -42,7 +43,7 @@ impl IsolationEvidence {
         news
     }
 
-    /// Notes that a renewal of this node's own lease came back from the store.
+    /// Records that a renewal of this node's own lease was observed in the store.
     pub(super) fn note_renewal(&mut self, now: Instant) {
         self.steady = match self.steady {
             Some((since, last)) if last + STEADY_PERIOD >= now => Some((since, now)),
@@ -50,8 +51,8 @@ impl IsolationEvidence {
         };
     }
 
-    /// When a node that ends its session after it was isolated for so long has certainly done so, if it goes on like this. `renewed` is
-    /// when its last renewal was seen.
+    /// Returns the time by which `node` will certainly have ended its session, if nothing changes. `isolated` is its
+    /// isolation timeout, and `renewed` is when its last renewal was observed.
     pub(super) fn over_at(
         &self,
         node: NodeId,

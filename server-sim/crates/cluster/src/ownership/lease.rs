@@ -1,7 +1,7 @@
-//! The leases of sessions: what is stored, and how long each may still be valid as seen from here.
+//! Lease records, and this node's estimate of when each lease expires.
 //!
-//! Clocks of two machines are never compared. What counts is how long this node has itself seen a lease unchanged: its
-//! owner renewed it, at the latest, just before it was seen first.
+//! Clocks of different machines are never compared. A node measures how long it has itself seen a lease unchanged. The
+//! holder renewed the lease before that version was first seen.
 
 use super::call_key::CallKey;
 use super::isolation::{ISOLATION_TIMEOUT, IsolationEvidence};
@@ -18,13 +18,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Prefix of all leases.
+/// Key prefix of all leases.
 pub(super) const LEASE_PREFIX: &str = "lease/";
-/// Form of what is written.
+/// Version of the stored format.
 const FORMAT: u32 = 1;
-/// A node whose lease was not renewed for so many quarters of the time that others wait for it serves nothing and gets nothing:
-/// twice the time, or a quarter more than once if it says itself that it has no lease. A store that is away for all and comes back
-/// before that moves nothing.
+/// A node counts as silent, and neither serves nor receives resources, after this many quarters of its lease (with
+/// drift) without a renewal. The limit is lower if the node itself reports that it has no lease. A shorter store outage
+/// moves no resources.
 const SILENT_QUARTERS: u32 = 8;
 const SILENT_QUARTERS_WITHOUT_LEASE: u32 = 5;
 
@@ -33,45 +33,45 @@ pub(super) fn key(node: NodeId) -> String {
     format!("{LEASE_PREFIX}{node}")
 }
 
-/// The newest session of a node.
+/// The stored lease of a node's newest session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseRecord {
     form: u32,
-    /// Which session; later ones of the node are higher.
+    /// Identifies the session. Later sessions of the node have higher generations.
     pub(super) generation: u64,
-    /// Where the node can be found, for error messages.
+    /// The node's address.
     pub(super) address: String,
     /// Grows with every renewal.
     pub(super) beat: u64,
-    /// How long the session goes on without being renewed, in milliseconds.
+    /// Lease duration in milliseconds.
     pub(super) lease_ms: u64,
-    /// The session ended in order.
+    /// Whether the session ended cleanly.
     #[serde(default)]
     pub(super) released: bool,
-    /// The session before this one, if that is known to have ended.
+    /// The previous session, if it is known to have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ended: Option<u64>,
-    /// The first of those before it of which the same was known, one after the other.
+    /// The first in the unbroken series of earlier sessions that are known to have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ended_from: Option<u64>,
-    /// Who holds it, if that could be found out.
+    /// The holding process, if it could be identified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     process: Option<Process>,
-    /// By which its process knows calls of other nodes. Earlier releases have none.
+    /// The key that authenticates calls to the holding process. Earlier releases write none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     call_key: Option<CallKey>,
-    /// How long the session goes on if its node reaches neither the store nor another node, in milliseconds. Earlier releases go on
-    /// for the whole lease.
+    /// How long the session lasts if its node reaches neither the store nor a peer, in milliseconds. Earlier releases
+    /// use the whole lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     isolated_ms: Option<u64>,
-    /// The session before this one, if it was at the same address: nothing reaches its process any more, so that it ends like that of an
-    /// isolated node.
+    /// The previous session, if it had the same address. Its process is then unreachable, so it ends like an isolated
+    /// one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaced: Option<Holder>,
 }
 
 impl LeaseRecord {
-    /// The lease of a session that begins. `over` is the one before it, if its session is known to have ended.
+    /// Creates the lease of a new session. `over` is the previous lease, if its session is known to have ended.
     pub(super) fn new(generation: u64, address: String, lease: Duration, over: Option<&LeaseRecord>) -> Self {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         LeaseRecord {
@@ -90,14 +90,14 @@ impl LeaseRecord {
         }
     }
 
-    /// The same in place of the one `before`, of the same node.
+    /// Records that this lease replaces `before`, a lease of the same node.
     pub(super) fn in_place_of(self, node: NodeId, before: &LeaseRecord) -> Self {
         let isolated = before.isolated_ms.filter(|_| before.address == self.address);
         let replaced = isolated.map(|lease_ms| Holder { node, session: before.generation, lease_ms });
         LeaseRecord { replaced, ..self }
     }
 
-    /// How long an earlier session of the node may go on once this one was seen.
+    /// Returns how long an earlier session of the node may last after this one was first seen.
     fn outlived_by(&self, holder: &Holder) -> Duration {
         self.replaced.filter(|replaced| replaced.session == holder.session).unwrap_or(*holder).lease()
     }
@@ -107,7 +107,7 @@ impl LeaseRecord {
         self.ended.is_some_and(|last| (self.ended_from.unwrap_or(last)..=last).contains(&session))
     }
 
-    /// Whether its session has certainly ended: in order, or with a process of this machine that is gone.
+    /// Whether the session has certainly ended: it was released, or its process ran on this machine and is gone.
     pub(super) fn is_over(&self) -> bool {
         self.released || self.process.as_ref().is_some_and(Process::is_gone)
     }
@@ -122,16 +122,16 @@ impl LeaseRecord {
             .map_err(|error| StoreError::Io(format!("cannot write a lease: {error}")))
     }
 
-    /// `None` for what cannot be read.
+    /// Returns `None` if the value cannot be decoded.
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         serde_json::from_slice(value).ok()
     }
 }
 
-/// Nodes whose newest session is not known to have ended: they run, or stopped without saying so.
+/// Returns the nodes whose newest session is not known to have ended: they are running or stopped uncleanly.
 ///
 /// # Errors
-/// What the store reports.
+/// Returns any error from the store.
 pub async fn lease_holders(meta: &dyn MetaStore) -> Result<Vec<NodeId>, StoreError> {
     let found = meta.list(LEASE_PREFIX).await?;
     let held = found
@@ -140,11 +140,12 @@ pub async fn lease_holders(meta: &dyn MetaStore) -> Result<Vec<NodeId>, StoreErr
     Ok(held.filter_map(|(key, _)| key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId)).collect())
 }
 
-/// A node other than `me` that is seen to renew its lease, and where it is. Looks for half as long as nodes go on without
-/// a renewal, and for no time at all if nobody else holds a lease.
+/// Returns the id and address of a node other than `me` that is renewing its lease.
+///
+/// The call observes the leases for half a lease duration. It returns immediately if no other node holds a lease.
 ///
 /// # Errors
-/// What the store reports.
+/// Returns any error from the store.
 pub async fn renewed_by_others(
     meta: &dyn MetaStore,
     me: NodeId,
@@ -161,7 +162,7 @@ pub async fn renewed_by_others(
     };
     let before = found().await?;
     let Some(longest) = before.values().map(|(_, record)| record.lease()).max() else { return Ok(None) };
-    // Not so long that a record which makes no sense could stop a start.
+    // Cap the wait, so that a nonsensical record cannot block start-up.
     tokio::time::sleep(longest.min(lease * 4) / 2).await;
     let renewed = |(node, (version, record)): (NodeId, (u64, LeaseRecord))| {
         before.get(&node).is_none_or(|(earlier, _)| *earlier != version).then_some((node, record.address))
@@ -169,11 +170,13 @@ pub async fn renewed_by_others(
     Ok(found().await?.into_iter().find_map(renewed))
 }
 
-/// Ends all sessions. Only for who has just opened a store that nobody else can use: those who held their leases are gone. The
-/// leases stay, so that later sessions are higher also if the clock went back.
+/// Marks all sessions as ended.
+///
+/// Call this only just after opening a store exclusively, when all lease holders are gone. The records are kept, so
+/// that later sessions get higher generations even if the clock went backwards.
 ///
 /// # Errors
-/// What the store reports.
+/// Returns any error from the store.
 pub async fn end_sessions(meta: &dyn MetaStore) -> Result<(), StoreError> {
     for (key, found) in meta.list(LEASE_PREFIX).await? {
         match LeaseRecord::decode(&found.value) {
@@ -191,32 +194,32 @@ pub async fn end_sessions(meta: &dyn MetaStore) -> Result<(), StoreError> {
 /// Whether a session may still serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LeaseStatus {
-    /// Certainly not.
+    /// The session has certainly ended.
     Over,
-    /// It may until then, unless it is renewed.
+    /// The session may serve until this time, or longer if it is renewed.
     Until(Instant),
 }
 
-/// The leases of all nodes as seen from here.
+/// The leases of all nodes, as observed by this node.
 #[derive(Debug)]
 pub(super) struct Leases {
     me: NodeId,
-    /// Assumed of a lease that cannot be read.
+    /// The duration assumed for an undecodable lease.
     lease: Duration,
     seen: Mutex<BTreeMap<NodeId, ObservedLease>>,
     evidence: Mutex<IsolationEvidence>,
-    /// Counts what was seen, for those who wait.
+    /// Incremented on every observation, to wake waiters.
     news: watch::Sender<u64>,
 }
 
 #[derive(Debug, Clone)]
 struct ObservedLease {
     version: u64,
-    /// `None` if it cannot be read: then nothing is known but when it changed.
+    /// `None` if the record is undecodable; only the time of its last change is then known.
     record: Option<LeaseRecord>,
-    /// When this version was seen first.
+    /// When this version was first seen.
     at: Instant,
-    /// When this session was seen first: the ones before it cannot be renewed since.
+    /// When this session was first seen. Earlier sessions cannot have been renewed since.
     session_at: Instant,
 }
 
@@ -225,14 +228,14 @@ impl Leases {
         Leases { me, lease, seen: Mutex::default(), evidence: Mutex::default(), news: watch::Sender::new(0) }
     }
 
-    /// Notes which nodes answer now.
+    /// Records which nodes currently respond.
     pub(super) fn note_members(&self, members: &Members) {
         if self.evidence.lock().note_members(members, Instant::now()) {
             self.news.send_modify(|count| *count += 1);
         }
     }
 
-    /// Notes what `key` holds, seen now.
+    /// Records the current value of `key`.
     pub(super) fn note(&self, key: &str, value: Option<&[u8]>, version: u64) {
         let Some(node) = key.strip_prefix(LEASE_PREFIX).and_then(|id| id.parse().ok()).map(NodeId) else {
             return;
@@ -281,7 +284,7 @@ impl Leases {
         self.seen.lock().get(&node)?.record.as_ref().map(|record| record.generation)
     }
 
-    /// Where the newest process of a node is, and by which key it knows calls of other nodes.
+    /// Returns the address and call key of a node's newest process.
     pub(super) fn process(&self, node: NodeId) -> Option<(String, Option<CallKey>)> {
         let seen = self.seen.lock();
         let record = seen.get(&node)?.record.as_ref()?;
@@ -307,7 +310,7 @@ impl Leases {
         self.seen.lock().iter().any(|(node, seen)| *node != self.me && may_serve(seen))
     }
 
-    /// Whether a session may still serve, by what has been seen. `None` if nothing was ever seen of its node.
+    /// Returns the status of a session from the observations so far, or `None` if its node was never seen.
     fn status(&self, holder: &Holder, now: Instant) -> Option<LeaseStatus> {
         let seen = self.seen.lock();
         let seen = seen.get(&holder.node)?;
@@ -326,14 +329,14 @@ impl Leases {
                 at(early.map_or(end, |early| early.min(end)))
             }
             _ if record.has_ended(holder.session) => LeaseStatus::Over,
-            // It was replaced, so it is not renewed any more.
+            // The session was replaced, so it is no longer renewed.
             std::cmp::Ordering::Greater => until(seen.session_at, record.outlived_by(holder)),
-            // Seen before it began: look again.
+            // The observation predates the session, so check again later.
             std::cmp::Ordering::Less => LeaseStatus::Until(now + with_drift(holder.lease())),
         })
     }
 
-    /// Whether a session may still serve, after a fresh look at its lease.
+    /// Reads the lease from the store and returns the status of the session.
     pub(super) async fn look(
         &self,
         meta: &dyn MetaStore,
@@ -341,7 +344,7 @@ impl Leases {
     ) -> Result<LeaseStatus, StoreError> {
         let key = key(holder.node);
         match meta.get(&key).await? {
-            // A session that owns something was written before; only who has the store to itself removes leases.
+            // A session writes its lease before it owns anything, and only a node with exclusive access deletes leases.
             None => return Ok(LeaseStatus::Over),
             Some(found) => self.note(&key, Some(&found.value), found.version),
         }
@@ -349,10 +352,10 @@ impl Leases {
         Ok(self.status(holder, now).unwrap_or(LeaseStatus::Until(now + with_drift(holder.lease()))))
     }
 
-    /// Waits until a session is certainly over.
+    /// Waits until a session has certainly ended.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any error from the store.
     pub(super) async fn over(&self, meta: &dyn MetaStore, holder: &Holder) -> Result<(), StoreError> {
         let mut news = self.news.subscribe();
         loop {
@@ -362,7 +365,7 @@ impl Leases {
                 LeaseStatus::Until(end) => end,
             };
             let mut end = end;
-            // News about other nodes change nothing.
+            // Changes to other leases need no new read.
             loop {
                 tokio::select! {
                     () = tokio::time::sleep_until(end) => break,
@@ -375,8 +378,8 @@ impl Leases {
         }
     }
 
-    /// True if a node was seen to have no session any more: it serves nothing, whatever gossip says about it. `watching` is
-    /// since when this node itself has had a lease: what was not renewed before may have been everybody's.
+    /// Whether a node is known to have no session, regardless of its gossip state. `watching` is the start of this
+    /// node's own term: a renewal missed before then may be due to a store outage that affected all nodes.
     pub(super) fn silent(&self, node: NodeId, now: Instant, watching: Instant, says_so: bool) -> bool {
         let seen = self.seen.lock();
         let Some(seen) = seen.get(&node) else { return false };
@@ -467,7 +470,7 @@ mod tests {
         assert!(is_over(&leases, 5).await && !is_over(&leases, 6).await);
         note(&leases, &LeaseRecord { ended: Some(6), ..record(7) }, 4);
         assert!(is_over(&leases, 6).await && !is_over(&leases, 7).await);
-        // Killed twice in a row: nobody had time to take anything in between.
+        // Killed twice in a row, too quickly for any takeover.
         let after =
             LeaseRecord::new(8, "here".into(), LEASE, Some(&LeaseRecord { ended: Some(6), ..record(7) }));
         let other = Leases::new(NodeId(1), LEASE);

@@ -1,29 +1,29 @@
-//! Who serves what: one node at a time, whatever the network does.
+//! Resource ownership: at most one node serves a resource, under any network fault.
 //!
-//! A node serves while its *session* is valid: a lease in the metadata store that it renews, and that is over, by its own
-//! clock, before anybody else may think so. What it serves is written in *owner records*, which change by compare-and-set
-//! only and whose versions guard every write of the owner. Membership decides where things go, never who may write:
-//! docs/decisions/0019.
+//! A node serves only while its *session* is valid. A session is a lease in the metadata store that the node renews.
+//! The node stops by its own clock before any other node may consider the lease expired. *Owner records* assign
+//! resources to nodes. They change only by compare-and-set, and their versions guard every write of the owner.
+//! Membership decides placement, never write access. See docs/decisions/0019.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `session` | this node's own lease: begin, renewal, end |
-//! | `term` | the time in which it may serve |
-//! | `lease` | the leases of others, as seen from here |
+//! | `session` | acquires, renews and releases this node's lease |
+//! | `term` | the period in which this node may serve |
+//! | `lease` | lease records and their observed expiry |
 //! | `timing` | the renewal interval and the allowance for clock drift |
-//! | `isolation` | taking over from a dead node before its lease is over |
-//! | `call_key` | by which a node knows calls of other nodes |
-//! | `process` | whether a process of this machine is gone, so that nobody waits for its lease |
-//! | `resource`, `record` | what is owned; what is stored about who owns it |
-//! | `placement` | where something goes that nobody owns |
-//! | `decision` | what a node may do about a resource, without waiting or I/O |
-//! | `claim` | the right to serve one resource, and how it ends |
-//! | `resource_handler` | what serves the resources of a kind: which nodes can, what a move does to them |
-//! | `owners` | look-ups, and what everything here shares |
-//! | `writes` | what only the owner may write |
-//! | `acquire`, `watch` | how a claim comes about; how it is lost to another node |
-//! | `rebalance` | giving things to other nodes, before a stop and when some join |
-//! | `table` | the owner records in memory, following the store |
+//! | `isolation` | early takeover from a dead node |
+//! | `call_key` | authenticates calls between nodes |
+//! | `process` | detects that a local lease holder has exited |
+//! | `resource`, `record` | resources and their owner records |
+//! | `placement` | chooses the node for an unowned resource |
+//! | `decision` | pure ownership decisions |
+//! | `claim` | the right to serve one resource |
+//! | `resource_handler` | callbacks for each kind of resource |
+//! | `owners` | look-ups and shared state |
+//! | `writes` | fenced writes of the owner |
+//! | `acquire`, `watch` | acquire claims and detect their loss |
+//! | `rebalance` | hands resources over before a stop and after a join |
+//! | `table` | the in-memory mirror of the owner records |
 
 mod acquire;
 mod call_key;

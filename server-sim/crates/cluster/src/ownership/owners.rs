@@ -1,4 +1,4 @@
-//! Look-ups and claims.
+//! The `Ownership` handle: owner look-ups and claims.
 
 use super::call_key::CallKey;
 use super::claim::{Claim, ClaimError};
@@ -22,15 +22,15 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Who serves what, as one node sees it, and what this node serves itself.
+/// A node's view of resource ownership, and its own claims.
 #[derive(Debug)]
 pub struct Ownership {
     session: Arc<Session>,
-    /// `None` on a node that has its store to itself: it owns everything and writes nothing about that.
+    /// `None` if the store is exclusive to this node, which then owns everything and writes no owner records.
     shared: Option<SharedOwnership>,
 }
 
-/// What it takes to share a store.
+/// The state and background task needed for a shared store.
 #[derive(Debug)]
 struct SharedOwnership {
     state: Arc<OwnershipState>,
@@ -45,9 +45,9 @@ pub(super) struct OwnershipState {
     pub(super) leases: Leases,
     pub(super) table: Arc<Follower<Table>>,
     claims: Mutex<HashMap<Resource, Claim>>,
-    /// What is being given to another node.
+    /// Resources that are being handed over, with their target nodes.
     leaving: Mutex<HashMap<Resource, NodeId>>,
-    /// Writers of one owner record take turns.
+    /// Serialises the writers of each owner record.
     write_locks: Mutex<HashMap<Resource, Arc<WriteLock>>>,
     handlers: Mutex<BTreeMap<Kind, Weak<dyn ResourceHandler>>>,
     pub(super) draining: AtomicBool,
@@ -56,20 +56,20 @@ pub(super) struct OwnershipState {
 #[derive(Debug, Default)]
 pub(super) struct WriteLock {
     lock: tokio::sync::Mutex<()>,
-    /// Its owner record has changed.
+    /// Notified when the owner record changes.
     pub(super) news: Notify,
 }
 
 impl Ownership {
-    /// Ownership of a node that has its store to itself.
+    /// Creates the ownership of a node with exclusive access to its store.
     pub fn alone(session: Arc<Session>) -> Arc<Ownership> {
         Arc::new(Ownership { session, shared: None })
     }
 
-    /// Ownership among the nodes that use `meta`, followed from now on. An exclusive session is alone.
+    /// Starts tracking ownership among the nodes that share `meta`. An exclusive session gets [`Ownership::alone`].
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any error from the store.
     pub async fn start(
         session: Arc<Session>,
         meta: Arc<dyn MetaStore>,
@@ -108,7 +108,7 @@ impl Ownership {
         }))
     }
 
-    /// Ownership of a node that shares `meta` with others, none of which runs, for tests.
+    /// Creates the ownership of the only running node on a shared store, for tests.
     ///
     /// # Panics
     /// If the store fails.
@@ -122,18 +122,17 @@ impl Ownership {
         Ownership::start(Arc::new(session), meta, members).await.expect("it follows the store")
     }
 
-    /// This node.
+    /// Returns this node's id.
     pub fn me(&self) -> NodeId {
         self.session.node()
     }
 
-    /// The session everything of this node hangs on.
+    /// Returns this node's session.
     pub fn session(&self) -> &Arc<Session> {
         &self.session
     }
 
-    /// Where the newest process of another node is, as it has written beside its lease, and by which key it knows calls of other nodes.
-    /// Earlier releases have no key.
+    /// Returns the address and call key from a node's newest lease. Earlier releases have no key.
     pub fn process(&self, node: NodeId) -> Option<(String, Option<CallKey>)> {
         self.shared.as_ref()?.state.leases.process(node)
     }
@@ -143,15 +142,17 @@ impl Ownership {
         self.shared.as_ref().is_some_and(|shared| shared.state.leases.have_earlier_release())
     }
 
-    /// The node that serves a resource, or would if it were claimed now. Nothing is written: until somebody claims it,
-    /// the answer follows from who is there, and all nodes that agree on that agree on the answer.
+    /// Returns the node that serves a resource, or that would get it if it were claimed now.
+    ///
+    /// Nothing is written. The result for an unclaimed resource depends on the member list, so nodes with the same list
+    /// agree.
     ///
     /// # Errors
-    /// [`ClaimError::NoTaker`]; what the store reports.
+    /// [`ClaimError::NoTaker`], [`ClaimError::NotYet`] if this node is the owner but has no lease, or a store error.
     pub async fn owner_of(&self, kind: Kind, id: &str) -> Result<NodeId, ClaimError> {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return Ok(self.me()) };
         let resource = Resource::new(kind, id);
-        // It is not served here any more, and the store is about to say where it will be.
+        // The resource is being handed over, and the store will soon name the new owner.
         let leaving = state.leaving().get(&resource).copied();
         if let Some(to) = leaving.filter(|_| state.session.term().is_valid()) {
             return Ok(to);
@@ -160,17 +161,17 @@ impl Ownership {
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
         let owner = locate(record.as_ref(), &state.view(&resource)).ok_or(ClaimError::NoTaker)?;
         if owner == state.me() && !state.session.term().is_valid() {
-            // Others may know by now who serves it instead, and whoever asks should ask them.
+            // Other nodes may already know a new owner, so the client should ask them.
             return Err(ClaimError::NotYet(format!("node {owner} has no lease right now; ask another node")));
         }
         Ok(owner)
     }
 
-    /// The node that a resource belongs to as the store has it, if that node is there. Unlike
-    /// [`Ownership::owner_of`] this does not depend on whom else this node knows.
+    /// Returns the recorded owner of a resource, if that node is present. Unlike [`Ownership::owner_of`], this never
+    /// falls back to placement by the member list.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any error from the store.
     pub async fn stored_owner_of(&self, kind: Kind, id: &str) -> Result<Option<NodeId>, StoreError> {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return Ok(None) };
         let resource = Resource::new(kind, id);
@@ -179,9 +180,10 @@ impl Ownership {
         Ok(stays(record.as_ref(), &state.view(&resource)))
     }
 
-    /// The node for something that every node can serve, out of those that may be named. While the store is gone for all that
-    /// is this one: it may be back before a call gives up. `None` if this node is about to stop and no other one takes
-    /// anything.
+    /// Picks a node, among those that `may` accepts, for a resource that any node can serve.
+    ///
+    /// If no node is available, as in a store outage, this node is returned, because the store may recover before the
+    /// call times out. Returns `None` if this node is draining and no other node accepts resources.
     pub fn stateless(&self, key: &str, may: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         match &self.shared {
             None => Some(self.me()),
@@ -193,7 +195,7 @@ impl Ownership {
         }
     }
 
-    /// Whether another node that is there has a resource, as far as is known without asking the store.
+    /// Whether another present node owns the resource, according to the cached records.
     pub fn is_elsewhere(&self, kind: Kind, id: &str) -> bool {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return false };
         let resource = Resource::new(kind, id);
@@ -201,7 +203,7 @@ impl Ownership {
         stays(record.as_ref(), &state.view(&resource)).is_some_and(|node| node != state.me())
     }
 
-    /// Whether this node serves a resource, or would if it were claimed now, as far as is known without asking the store.
+    /// Whether this node serves the resource or would get it, according to the cached records.
     pub fn is_here(&self, kind: Kind, id: &str) -> bool {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return true };
         let resource = Resource::new(kind, id);
@@ -209,7 +211,7 @@ impl Ownership {
         state.session.term().is_valid() && locate(record.as_ref(), &state.view(&resource)) == Some(state.me())
     }
 
-    /// The nodes that take resources now.
+    /// Returns the nodes that currently accept resources.
     pub fn candidates(&self) -> Vec<Candidate> {
         match &self.shared {
             None => vec![Candidate { node: self.me(), session: Some(self.session.generation()) }],
@@ -219,7 +221,7 @@ impl Ownership {
         }
     }
 
-    /// The nodes that are there, also those that take nothing now.
+    /// Returns all present nodes, including those that accept no resources.
     pub fn present(&self) -> Vec<Candidate> {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return self.candidates() };
         let (members, now) = (state.members.borrow().clone(), Instant::now());
@@ -227,20 +229,21 @@ impl Ownership {
         there.map(|node| state.candidate(*node)).collect()
     }
 
-    /// The right to serve a resource, taken if need be. Waits, for a bounded time, until whoever had it certainly serves
-    /// it no more; that is usually so already when a node is found dead.
+    /// Returns this node's claim on a resource, acquiring it if necessary.
+    ///
+    /// Waits for a bounded time until the previous holder has certainly stopped serving. That is usually already the
+    /// case when a node is declared dead.
     ///
     /// # Errors
-    /// [`ClaimError`].
+    /// [`ClaimError`] if this node cannot serve the resource.
     pub async fn claim(&self, kind: Kind, id: &str) -> Result<Claim, ClaimError> {
         self.claim_if(kind, id, false).await
     }
 
-    /// As [`Ownership::claim`], for what another node has sent here: it is taken if nobody has it, wherever this node
-    /// would place it.
+    /// Like [`Ownership::claim`], but for a forwarded call: takes an unowned resource regardless of placement.
     ///
     /// # Errors
-    /// [`ClaimError`].
+    /// [`ClaimError`] if this node cannot serve the resource.
     pub async fn claim_here(&self, kind: Kind, id: &str) -> Result<Claim, ClaimError> {
         self.claim_if(kind, id, true).await
     }
@@ -256,15 +259,15 @@ impl Ownership {
         }
     }
 
-    /// Waits until a session of a node is certainly over, as the store has it: nothing is served under it any more. Never
-    /// resolves while this node itself has no lease: then what it sees of others may be old.
+    /// Waits until a node's session has certainly ended, according to the store. Does not return while this node has no
+    /// lease, because its observations may then be stale.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any error from the store.
     pub async fn session_over(&self, node: NodeId, session: u64) -> Result<(), StoreError> {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return std::future::pending().await };
         let mut terms = state.session.terms();
-        // What it may last if its lease does not say: as long as that of this node.
+        // If the lease gives no duration, assume this node's own.
         let lease = u64::try_from(state.session.term().lease().as_millis()).unwrap_or(u64::MAX);
         let holder = Holder { node, session, lease_ms: lease };
         loop {
@@ -279,29 +282,28 @@ impl Ownership {
         }
     }
 
-    /// Names what serves the resources of a kind here. It is asked to let go of those that move to another node.
+    /// Registers the handler for a kind of resource. It is asked to release resources that move to another node.
     pub fn keep(&self, kind: Kind, handler: Weak<dyn ResourceHandler>) {
         if let Some(SharedOwnership { state, .. }) = &self.shared {
             state.handlers.lock().insert(kind, handler);
         }
     }
 
-    /// Before a planned stop: takes nothing any more and gives everything to other nodes, in at most `patience`. Where no
-    /// other node takes anything, what is served here goes on.
+    /// Stops accepting resources and hands all of them over, taking at most `patience`. Call this before a planned
+    /// stop. If no other node accepts a resource, this node continues to serve it.
     pub async fn drain(&self, patience: Duration) {
         if let Some(SharedOwnership { state, .. }) = &self.shared {
             state.drain(patience).await;
         }
     }
 
-    /// The claim this node has on a resource.
+    /// Returns this node's valid claim on a resource, if any.
     pub fn held(&self, kind: Kind, id: &str) -> Option<Claim> {
         let SharedOwnership { state, .. } = self.shared.as_ref()?;
         state.held(&Resource::new(kind, id))
     }
 
-    /// How many resources this node serves under a claim, by those kinds that are claimed; a node that has its store to itself
-    /// claims nothing.
+    /// Counts this node's valid claims by kind. A node with exclusive access to its store has none.
     pub fn claimed(&self) -> BTreeMap<Kind, usize> {
         let mut counts =
             BTreeMap::from([Kind::Subscription, Kind::ShardReader, Kind::Connector].map(|kind| (kind, 0)));
@@ -320,10 +322,10 @@ impl Ownership {
         }
     }
 
-    /// Gives a claim a new guard, so that what was written under the old one is refused if it comes now.
+    /// Gives a claim a new guard, which fences late writes under the old one.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] if the resource is not ours any more; the claim has ended then. What the store reports.
+    /// [`StoreError::Conflict`] if this node has lost the resource, which ends the claim, or any other store error.
     pub(super) async fn renew_guard(&self, claim: &Claim) -> Result<(), StoreError> {
         match &self.shared {
             None => Ok(()),
@@ -331,10 +333,10 @@ impl Ownership {
         }
     }
 
-    /// Forgets who owns a resource that is deleted; its claim ends.
+    /// Deletes the owner record of a deleted resource and ends its claim.
     ///
     /// # Errors
-    /// What the store reports; what remains is taken over by a later resource of the same name.
+    /// Returns any error from the store. A later resource of the same name reuses the leftover record.
     pub async fn forget(&self, claim: &Claim) -> Result<(), StoreError> {
         match &self.shared {
             None => Ok(()),
@@ -343,7 +345,7 @@ impl Ownership {
     }
 }
 
-/// What this node knows, for one resource.
+/// This node's view of the cluster, for one resource.
 pub(super) struct ResourceView<'a> {
     state: &'a OwnershipState,
     members: Members,
@@ -371,7 +373,7 @@ impl View for ResourceView<'_> {
 }
 
 impl ResourceView<'_> {
-    /// Whether another node can do more for the resource than this one.
+    /// Whether another node is fitter for the resource than `node`.
     fn has_fitter_node(&self, node: NodeId) -> bool {
         let fitness = self.state.fitness(self.resource, node);
         fitness != Fitness::Serves
@@ -403,26 +405,26 @@ impl OwnershipState {
         Candidate { node, session }
     }
 
-    /// What a node can do for a resource.
+    /// Returns a node's fitness for a resource.
     pub(super) fn fitness(&self, resource: &Resource, node: NodeId) -> Fitness {
         let handler = self.handler(resource.kind);
         handler.map_or(Fitness::Serves, |handler| handler.fitness(&resource.id, self.candidate(node)))
     }
 
-    /// Those of these nodes that can do the most for a resource.
+    /// Keeps the nodes with the highest fitness for a resource.
     pub(super) fn fittest(&self, resource: &Resource, nodes: Vec<NodeId>) -> Vec<NodeId> {
         let rated: Vec<_> = nodes.into_iter().map(|node| (self.fitness(resource, node), node)).collect();
         let most = rated.iter().map(|(fitness, _)| *fitness).max();
         rated.into_iter().filter(|(fitness, _)| Some(*fitness) == most).map(|(_, node)| node).collect()
     }
 
-    /// Whether a node serves nothing any more, as far as is known here.
+    /// Whether a node is known to have stopped serving.
     pub(super) fn is_away(&self, members: &Members, node: NodeId, now: Instant) -> bool {
         members.is_gone(node) || self.is_silent(members, node, now)
     }
 
-    /// Whether a node was seen to have no lease for long enough. Who has none itself does not see those of others being renewed:
-    /// it believes what they say, and passes over one without a lease for one that serves, which sees who has it now.
+    /// Whether a node has been without a lease for long enough. A node that has no lease itself cannot observe
+    /// renewals. It relies on the reported phases instead, and prefers a running node, which knows the current owner.
     fn is_silent(&self, members: &Members, node: NodeId, now: Instant) -> bool {
         let says_so = members.get(node).is_some_and(|member| member.phase == Phase::NoLease);
         let term = self.session.term();
@@ -433,7 +435,7 @@ impl OwnershipState {
         }
     }
 
-    /// A node without a lease cannot take anything, and one that drains does not.
+    /// Excludes nodes that have no lease or are draining.
     fn takers_among(&self, members: &Members, now: Instant) -> Vec<NodeId> {
         let takes = |&node: &NodeId| match node == self.me() {
             true => self.session.term().is_valid() && !self.draining.load(Ordering::Acquire),
@@ -442,12 +444,12 @@ impl OwnershipState {
         members.takers().map(|member| member.id).filter(takes).collect()
     }
 
-    /// Tells the session of this node whether others may have one.
+    /// Tells the session whether other nodes may hold a lease.
     pub(super) fn note_leases(&self) {
         self.session.note_others(self.leases.has_others());
     }
 
-    /// The owner records, with all that has come.
+    /// Returns the owner records with all received changes applied.
     pub(super) fn table(&self) -> impl Deref<Target = Table> {
         self.table.read()
     }
@@ -469,7 +471,7 @@ impl OwnershipState {
         handlers.get(&kind).and_then(Weak::upgrade)
     }
 
-    /// Tells all keepers that there may be something for them to serve.
+    /// Tells all handlers to check for resources to serve.
     pub(super) fn look(&self) {
         let handlers = self.handlers.lock().clone();
         handlers.values().filter_map(Weak::upgrade).for_each(|handler| handler.look());
@@ -479,7 +481,7 @@ impl OwnershipState {
         self.claims().get(resource).filter(|claim| claim.is_valid()).cloned()
     }
 
-    /// Waits for its turn with a resource, for as long as `work` takes.
+    /// Runs `work` under the resource's write lock.
     pub(super) async fn with_write_lock<T>(
         &self,
         resource: &Resource,
@@ -491,7 +493,7 @@ impl OwnershipState {
             work(&turn.news).await
         };
         let mut write_locks = self.write_locks();
-        // The map's and ours: nobody else waits.
+        // Only the map and this call hold the lock, so there is no waiter.
         if Arc::strong_count(&turn) == 2 {
             write_locks.remove(resource);
         }

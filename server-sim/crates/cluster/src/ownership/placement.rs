@@ -1,13 +1,13 @@
-//! Where something goes that nobody owns: rendezvous hashing.
+//! Places unowned resources by rendezvous hashing.
 //!
-//! Each node scores the key together with its own number; the highest score wins. When a node goes, what it had spreads
-//! over all others and nothing else moves. The hash is part of what nodes of different releases must agree on.
+//! Each node's score is the hash of its id and the key, and the highest score wins. When a node leaves, its resources
+//! spread over the other nodes and nothing else moves. All releases must use the same hash.
 
 use super::resource::Resource;
 use crate::NodeId;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The node, out of `nodes`, for a key. `None` if there are no nodes.
+/// Picks the node for a key. Returns `None` if `nodes` is empty.
 pub fn place(key: &str, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
     let mut bytes = Vec::with_capacity(4 + key.len());
     nodes.into_iter().max_by_key(|&node| {
@@ -18,7 +18,7 @@ pub fn place(key: &str, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeI
     })
 }
 
-/// The node, out of `nodes`, for a resource.
+/// Picks the node for a resource. Returns `None` if `nodes` is empty.
 pub fn place_resource(resource: &Resource, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
     place(&resource.key(), nodes)
 }

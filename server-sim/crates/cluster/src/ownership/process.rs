@@ -1,27 +1,27 @@
-//! Which process holds a lease, so that the next one of the same machine can see that it is gone.
+//! Identifies the process that holds a lease, so that a successor on the same machine can detect its exit.
 //!
-//! A process that was killed cannot say that it serves nothing any more, and everybody would wait for its lease. Mostly the same
-//! machine starts it again a moment later, and the kernel knows. What is not certain is waited for: another machine, another
-//! container, a system without `/proc`.
+//! A killed process cannot release its lease, so other nodes would wait for it to expire. Usually the same machine
+//! restarts the node at once, and the kernel can confirm the exit. Nodes still wait when that is impossible: on another
+//! machine, in another container or without `/proc`.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 use std::fs;
 
-/// A process, as Linux tells it from all others.
+/// The unique identity of a Linux process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Process {
-    /// Made by chance whenever the machine starts.
+    /// The random boot id of the machine.
     boot: String,
-    /// What its number is counted in; containers have one each.
+    /// The PID namespace. Each container has its own.
     namespace: String,
     pid: u32,
-    /// When it started, in ticks since the machine did: numbers come again.
+    /// Start time in clock ticks since boot, because PIDs are reused.
     started: u64,
 }
 
-/// What `/proc/<pid>/stat` says.
+/// Fields of `/proc/<pid>/stat`.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     state: char,
@@ -30,7 +30,7 @@ struct Stat {
 }
 
 impl Process {
-    /// This one; `None` where that cannot be found out.
+    /// Returns the current process, or `None` if it cannot be identified.
     pub(super) fn current() -> Option<Process> {
         let pid = std::process::id();
         let started = Stat::of(pid)?.started;
@@ -38,16 +38,16 @@ impl Process {
         Some(Process { boot, namespace, pid, started })
     }
 
-    /// Whether it is certain that it has ended.
+    /// Whether the process has certainly exited.
     pub(super) fn is_gone(&self) -> bool {
         if here().is_none_or(|(boot, namespace)| boot != self.boot || namespace != self.namespace) {
             return false;
         }
         match Stat::of(self.pid) {
             Some(stat) if stat.started == self.started => stat.is_dead(),
-            // Its number is another one's.
+            // The PID was reused.
             Some(_) => true,
-            // It may only be hidden from us: the kernel is asked.
+            // `/proc` may hide the process, so ask the kernel.
             None => i32::try_from(self.pid)
                 .ok()
                 .and_then(Pid::from_raw)
@@ -56,9 +56,9 @@ impl Process {
     }
 }
 
-/// The machine since it was started, and the numbers of processes that count here.
+/// Returns the boot id and the PID namespace of this process.
 fn here() -> Option<(String, String)> {
-    // A `/proc` of other numbers than ours would speak of others.
+    // A `/proc` from another PID namespace describes different processes.
     if fs::read_link("/proc/self").ok()?.to_string_lossy() != std::process::id().to_string() {
         return None;
     }
@@ -84,7 +84,7 @@ impl Stat {
         None
     }
 
-    /// Killed, but its parent has not looked yet. While it has other threads they may go on.
+    /// Whether the process is a zombie with no other threads, which could still be running.
     fn is_dead(&self) -> bool {
         matches!(self.state, 'Z' | 'X') && self.threads <= 1
     }

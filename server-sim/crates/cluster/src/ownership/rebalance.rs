@@ -1,4 +1,4 @@
-//! Giving resources to other nodes: all of them before a planned stop, some to nodes that have less.
+//! Hands resources to other nodes: all of them before a planned stop, and the surplus to less loaded nodes.
 
 use super::owners::OwnershipState;
 use super::placement::place_resource;
@@ -14,29 +14,28 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-/// A node with more than its share gives some of it away this often …
+/// Interval between rebalancing rounds.
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(5);
-/// … so that it has its share after so many times, however much it has.
+/// Number of rounds over which a node gives away its surplus, whatever its size.
 const REBALANCE_ROUNDS: usize = 8;
-/// Resources given away at the same time.
 const MAX_CONCURRENT_HANDOVERS: usize = 16;
-/// Longest wait for what serves a resource to write what is to be kept.
+/// Timeout for a handler to persist its state during a handover.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node has too much.
+/// A node's resources in excess of its fair share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Surplus {
-    /// What is more than its share. Of that only idle resources move.
+    /// The number above the fair share. Up to this many idle resources move.
     idle: usize,
-    /// What is clearly more than its share, which is a tenth and one. Resources with clients move, too, until that is gone.
+    /// The number above the fair share plus a tenth plus one. Up to this many move even if they have clients.
     busy: usize,
-    /// How much of it each other node should get.
+    /// How many resources each other node should receive.
     room: BTreeMap<NodeId, usize>,
 }
 
 impl Surplus {
-    /// What `me` has too much; `None` if it has not more than its share, or no other node has less. `counts` is what each node has,
-    /// `takers` are those that take anything.
+    /// Returns the surplus of `me`, or `None` if it has none or no other node is below its share. `counts` holds the
+    /// resources per node, and `takers` are the nodes that accept resources.
     pub(super) fn of(me: NodeId, takers: &[NodeId], counts: &BTreeMap<NodeId, usize>) -> Option<Surplus> {
         let count = |node: &NodeId| counts.get(node).copied().unwrap_or(0);
         let share = takers.iter().map(count).sum::<usize>() / takers.len().max(1);
@@ -44,7 +43,7 @@ impl Surplus {
             return None;
         }
         let enough = share + share / 10 + 1;
-        // Others may have too much as well, and what a node lacks comes from all of them.
+        // Other nodes may have a surplus too, and they fill each deficit together.
         let idle = count(&me) - share;
         let of_all: usize = takers.iter().map(|node| count(node).saturating_sub(share)).sum();
         let lacks = |node: &NodeId| share.max(1).saturating_sub(count(node));
@@ -54,7 +53,7 @@ impl Surplus {
         (!room.is_empty()).then_some(Surplus { idle, busy: count(&me).saturating_sub(enough), room })
     }
 
-    /// Whether something is to be given away, and how much of it now. It begins when there is clearly too much.
+    /// Whether to rebalance, which starts once `busy` is positive. Updates `pace`, the number of moves per round.
     fn goes_on(&self, pace: &mut usize) -> bool {
         if *pace > 0 || self.busy > 0 {
             *pace = self.idle.div_ceil(REBALANCE_ROUNDS).max(*pace);
@@ -62,7 +61,8 @@ impl Surplus {
         *pace > 0
     }
 
-    /// What to give away now, at most so much, and to whom: first what is idle, and of that what belongs there by its placement.
+    /// Chooses up to `at_most` resources and their targets. Idle resources go first, especially those whose placement
+    /// is a target node.
     pub(super) fn choose(
         mut self,
         mine: impl Iterator<Item = Movable>,
@@ -89,22 +89,22 @@ impl Surplus {
     }
 }
 
-/// Something that this node may give away.
+/// A resource that this node may hand over.
 #[derive(Debug, Clone)]
 pub(super) struct Movable {
     pub(super) resource: Resource,
-    /// Whether no client would notice.
+    /// Whether it can move without affecting a client.
     pub(super) idle: bool,
     /// The nodes that can serve it.
     pub(super) takers: Vec<NodeId>,
 }
 
 impl OwnershipState {
-    /// Gives resources away once this node has clearly more than its share, until it has no more than that.
+    /// Runs the rebalancing loop. It starts moving resources well above the fair share and stops at the fair share.
     pub(super) async fn spread(&self) {
         let mut round = interval_at(Instant::now() + REBALANCE_INTERVAL, REBALANCE_INTERVAL);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // How much moves in a round; 0 while nothing has to.
+        // Moves per round; 0 while the node is balanced.
         let mut pace = 0;
         loop {
             round.tick().await;
@@ -142,7 +142,7 @@ impl OwnershipState {
         given.buffer_unordered(MAX_CONCURRENT_HANDOVERS).collect::<Vec<()>>().await;
     }
 
-    /// What this node owns and cannot serve while others can, and where it goes.
+    /// Returns the owned resources that this node cannot serve but another can, with their targets.
     fn misplaced(&self) -> Vec<(Resource, NodeId)> {
         let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
         let cannot = |resource: &Resource| self.fitness(resource, self.me()) != Fitness::Serves;
@@ -151,7 +151,7 @@ impl OwnershipState {
         given.filter_map(|(to, resource)| Some((resource, to?))).collect()
     }
 
-    /// What this node may give away so that others have as much.
+    /// Returns the resources that may move for load balancing.
     fn movable(&self, takers: &[NodeId]) -> impl Iterator<Item = Movable> {
         let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
         mine.into_iter().filter(|resource| self.may_move(resource)).map(|resource| Movable {
@@ -165,19 +165,19 @@ impl OwnershipState {
         self.handler(resource.kind).is_none_or(|handler| handler.may_move(&resource.id))
     }
 
-    /// Those of these nodes that can serve a resource.
+    /// Keeps the nodes that can serve a resource.
     fn able(&self, resource: &Resource, nodes: &[NodeId]) -> Vec<NodeId> {
         let serves = |node: &NodeId| self.fitness(resource, *node) == Fitness::Serves;
         nodes.iter().copied().filter(serves).collect()
     }
 
-    /// The node that is to serve a resource when this one does not.
+    /// Returns the node that should take over a resource from this one.
     fn next_of(&self, resource: &Resource) -> Option<NodeId> {
         let others: Vec<NodeId> = self.takers().into_iter().filter(|node| *node != self.me()).collect();
         place_resource(resource, self.able(resource, &others))
     }
 
-    /// Before a planned stop: takes nothing any more and gives everything away.
+    /// Stops accepting resources and hands all of them over.
     pub(super) async fn drain(&self, patience: Duration) {
         self.draining.store(true, Ordering::Release);
         let all = async {
@@ -200,7 +200,7 @@ impl OwnershipState {
         }
     }
 
-    /// Gives a resource of ours to another node, which can serve it at once.
+    /// Hands a resource to another node, which can serve it immediately.
     pub(super) async fn hand_over(&self, resource: &Resource, to: NodeId) -> Result<(), StoreError> {
         self.leaving().insert(resource.clone(), to);
         let _stays = HandoverGuard { state: self, resource };
@@ -210,7 +210,8 @@ impl OwnershipState {
             if let Some(handler) = &handler {
                 handler.finish(&resource.id).await;
             }
-            // Once the claim has ended nothing leaves; what is to be kept can be written until the record changes.
+            // After the claim ends nothing is delivered, but state can still be persisted until the owner record
+            // changes.
             let settled = tokio::time::timeout(RELEASE_TIMEOUT, self.settle(claim)).await;
             if !matches!(settled, Ok(Ok(()))) {
                 tracing::debug!(%resource, "moves although it is not known what was written last");
@@ -231,7 +232,8 @@ impl OwnershipState {
             };
             let term = self.session.term();
             let term = held.as_ref().map_or(&term, |claim| claim.term());
-            // Claimed while this waited for its turn: it is let go when this node sees the record, and the other one waits for that.
+            // If it was claimed again while waiting for the lock, this node releases it on seeing the record. The
+            // target waits for that.
             let taken = self.held(resource).is_some();
             let previous = record.holder().filter(|holder| taken || !self.is_ours(holder, term));
             let next = OwnerRecord::assigned(record.epoch + 1, to, previous);
@@ -244,7 +246,7 @@ impl OwnershipState {
     }
 }
 
-/// Ends a hand-over, however it ends.
+/// Clears the handover marker on drop.
 struct HandoverGuard<'a> {
     state: &'a OwnershipState,
     resource: &'a Resource,
@@ -327,7 +329,7 @@ mod tests {
     proptest! {
         #![proptest_config(sample::seeded())]
 
-        /// All nodes give at the same time, each knowing what all had before.
+        /// All nodes rebalance concurrently, from the same counts.
         #[test]
         fn giving_comes_to_an_end_and_leaves_nobody_with_much_more(
             start in proptest::collection::vec(0_usize..120, 1..8),

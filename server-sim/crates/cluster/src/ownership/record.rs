@@ -1,4 +1,4 @@
-//! What is stored about who owns a resource.
+//! Owner records: the stored assignment of a resource to a node.
 
 use crate::NodeId;
 use bytes::Bytes;
@@ -6,12 +6,12 @@ use hstream_store::{StoreError, Versioned};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Form of what is written. A later release may add fields, which this one does not keep.
+/// Version of the stored format. A later release may add fields, which this release drops.
 const FORMAT: u32 = 1;
 
-/// Who owns a resource, under its key in `owner/`.
+/// The owner of a resource, stored under `owner/`.
 ///
-/// Without a session nobody serves it, and `node` is who should; it serves once it has claimed.
+/// Without a session, the resource is only assigned to `node`, which serves it after claiming it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct OwnerRecord {
     form: u32,
@@ -22,22 +22,22 @@ pub(super) struct OwnerRecord {
     /// The session of `node` that serves it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) session: Option<u64>,
-    /// How long that session may go on without being renewed, in milliseconds.
+    /// Lease duration of that session, in milliseconds.
     #[serde(default)]
     pub(super) lease_ms: u64,
-    /// Who may serve it still although it was given to `node`.
+    /// A session that may still be serving the resource although it is assigned to `node`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) previous: Option<Holder>,
 }
 
-/// A session that serves something, or may do so still.
+/// A session that serves a resource, or may still be serving it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Holder {
-    /// Whose session.
+    /// The session's node.
     pub(super) node: NodeId,
-    /// Which one.
+    /// The session's generation.
     pub(super) session: u64,
-    /// How long it may go on without being renewed, in milliseconds.
+    /// Lease duration in milliseconds.
     pub(super) lease_ms: u64,
 }
 
@@ -48,19 +48,18 @@ impl Holder {
 }
 
 impl OwnerRecord {
-    /// Served by a session; nobody else may serve it still.
+    /// Creates a record for a resource that only `holder` serves.
     pub(super) fn claimed(epoch: u64, holder: Holder) -> Self {
         let Holder { node, session, lease_ms } = holder;
         OwnerRecord { form: FORMAT, epoch, node, session: Some(session), lease_ms, previous: None }
     }
 
-    /// Meant for a node that has not claimed it yet.
+    /// Creates a record for a resource that is assigned to `node` but not yet claimed.
     pub(super) fn assigned(epoch: u64, node: NodeId, previous: Option<Holder>) -> Self {
         OwnerRecord { form: FORMAT, epoch, node, session: None, lease_ms: 0, previous }
     }
 
-    /// The one session that may serve it right now. There is never more than one: whoever claims waits until the one
-    /// before is over.
+    /// Returns the only session that may be serving the resource. A claim always waits for the previous holder to end.
     pub(super) fn holder(&self) -> Option<Holder> {
         match self.session {
             Some(session) => Some(Holder { node: self.node, session, lease_ms: self.lease_ms }),

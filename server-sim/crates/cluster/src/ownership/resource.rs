@@ -1,16 +1,16 @@
-//! What one node at a time serves.
+//! Resources: the objects that are assigned to nodes.
 
 use std::fmt;
 
 /// Prefix of all owner records.
 pub(super) const OWNER_PREFIX: &str = "owner/";
 
-/// What kind of thing is served.
+/// The kind of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Kind {
-    /// A stream, which every node serves: only placed, never claimed.
+    /// A stream. Every node serves streams, so they are placed but never claimed.
     Stream,
-    /// A shard, likewise.
+    /// A shard. Like a stream, it is placed but never claimed.
     Shard,
     /// A subscription.
     Subscription,
@@ -25,7 +25,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All there are.
+    /// All kinds.
     pub const ALL: [Kind; 7] = [
         Kind::Stream,
         Kind::Shard,
@@ -36,7 +36,7 @@ impl Kind {
         Kind::Connector,
     ];
 
-    /// Its name in keys; stays as it is for ever.
+    /// Returns the name used in stored keys, which must never change.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Stream => "stream",
@@ -50,27 +50,27 @@ impl Kind {
     }
 }
 
-/// One thing that is served.
+/// Identifies a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Resource {
-    /// What it is.
+    /// Its kind.
     pub kind: Kind,
     /// Its name or id.
     pub id: String,
 }
 
 impl Resource {
-    /// The thing of this kind and name, whether it exists or not.
+    /// Creates the identifier. The resource need not exist.
     pub fn new(kind: Kind, id: impl Into<String>) -> Self {
         Resource { kind, id: id.into() }
     }
 
-    /// Key of its owner record.
+    /// Returns the key of its owner record.
     pub fn key(&self) -> String {
         format!("{OWNER_PREFIX}{}/{}", self.kind.name(), self.id)
     }
 
-    /// The thing a key is about.
+    /// Parses the key of an owner record.
     pub(super) fn parse(key: &str) -> Option<Self> {
         let (kind, id) = key.strip_prefix(OWNER_PREFIX)?.split_once('/')?;
         let kind = Kind::ALL.into_iter().find(|known| known.name() == kind)?;

@@ -1,53 +1,54 @@
-//! What serves the resources of one kind on this node, as ownership sees it.
+//! The interface between ownership and the components that serve resources.
 
 use crate::NodeId;
 use async_trait::async_trait;
 use std::fmt;
 
-/// A node that may be given something.
+/// A node that may receive a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its number.
+    /// The node's id.
     pub node: NodeId,
-    /// Its newest session that this node has seen.
+    /// The generation of its newest observed session.
     pub session: Option<u64>,
 }
 
-/// What a node can do for a resource, the least first.
+/// A node's ability to serve a resource, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fitness {
-    /// Nothing.
+    /// The node cannot handle the resource at all.
     Useless,
-    /// Answer calls about it.
+    /// The node can answer calls about the resource but cannot serve it.
     Answers,
-    /// Serve it.
+    /// The node can serve the resource.
     Serves,
 }
 
-/// What serves the resources of one kind on this node.
+/// The component that serves one kind of resource on this node.
 #[async_trait]
 pub trait ResourceHandler: Send + Sync + fmt::Debug + 'static {
-    /// What a node can do for a resource, whether that exists or not. By default every node serves everything. All nodes have to
-    /// come to the same answer, a moment later at the latest.
+    /// Returns a node's fitness for a resource, which need not exist. The default is [`Fitness::Serves`]. All nodes
+    /// must converge quickly on the same result.
     fn fitness(&self, _id: &str, _node: Candidate) -> Fitness {
         Fitness::Serves
     }
 
-    /// Whether no client would notice if this resource moved.
+    /// Whether the resource can move without affecting a client.
     fn is_idle(&self, id: &str) -> bool;
 
-    /// Whether this resource may move although this node goes on, so that others have as much to do.
+    /// Whether the resource may be moved for load balancing.
     fn may_move(&self, _id: &str) -> bool {
         true
     }
 
-    /// Ends in order what is done for a resource that is about to move. The claim is still valid, and nothing may begin under it
-    /// after that.
+    /// Cleanly finishes the work on a resource that is about to move. The claim is still valid, but no new work may
+    /// start under it afterwards.
     async fn finish(&self, _id: &str) {}
 
-    /// Stops serving a resource whose claim has just ended: on return, what is to be kept has been written, or cannot be.
+    /// Stops serving a resource whose claim has just ended. Returns once its state is persisted or cannot be.
     async fn let_go(&self, id: &str);
 
-    /// This node may have something to serve that no client asks for: a node has gone, or has given something to this one.
+    /// Called when a node has gone or has assigned a resource to this one. The handler should check for resources to
+    /// start without a client request.
     fn look(&self) {}
 }

@@ -1,7 +1,7 @@
-//! This node's own lease.
+//! Acquires, renews and releases this node's lease.
 //!
-//! A session goes on from [`Term`] to term: each ends when its lease was not renewed in time, and the next one has a higher
-//! generation.
+//! A session is a series of [`Term`]s. A term ends when its lease is not renewed in time, and the next term has a
+//! higher generation.
 
 use super::lease::{LeaseRecord, key};
 use super::term::Term;
@@ -16,27 +16,27 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Attempts to renew a lease in its time, each of which may go without an answer.
+/// Number of renewal attempts that can time out within one lease.
 const ATTEMPTS_PER_LEASE: u32 = 3;
-/// Pauses after a failure in the time of a lease.
+/// The retry delay after a failure is the lease duration divided by this.
 const RETRIES_PER_LEASE: u32 = 20;
-/// Writes of a lease without an answer that are remembered.
+/// Maximum number of remembered lease writes with an unknown outcome.
 const MAX_UNANSWERED_WRITES: usize = 1024;
 
-/// What a session needs to begin.
+/// Parameters of [`Session::begin`].
 #[derive(Debug, Clone)]
 pub struct SessionStart {
-    /// Where leases are kept.
+    /// The store that holds the leases.
     pub meta: Arc<dyn MetaStore>,
-    /// Number of this node.
+    /// This node's id.
     pub node: NodeId,
-    /// Where other nodes find it; tells two nodes of the same number apart.
+    /// This node's address, which distinguishes two processes with the same id.
     pub address: String,
-    /// How long it may serve without having renewed its lease.
+    /// How long the node may serve without renewing its lease.
     pub lease: Duration,
 }
 
-/// Why a session did not begin.
+/// An error from [`Session::begin`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BeginError {
@@ -45,9 +45,9 @@ pub enum BeginError {
         "node {node} runs already, at {address}: give this one another --server-id, or stop that one first"
     )]
     Running {
-        /// The number both have.
+        /// The duplicate id.
         node: NodeId,
-        /// Where the other one is.
+        /// The address of the other process.
         address: String,
     },
     /// The store failed.
@@ -55,12 +55,13 @@ pub enum BeginError {
     Store(#[from] StoreError),
 }
 
-/// The right of this process to serve as one node. Dropping it lets its lease run out; [`Session::release`] gives it back.
+/// This process's right to serve as a node. Dropping it lets the lease expire; [`Session::release`] ends it
+/// immediately.
 #[derive(Debug)]
 pub struct Session {
     node: NodeId,
     terms: watch::Receiver<Term>,
-    /// Whether another node may have a lease, by what was seen in the store last.
+    /// Whether another node may hold a lease, as last observed in the store.
     others: Arc<AtomicBool>,
     renewal: Option<Renewal>,
 }
@@ -74,17 +75,17 @@ struct Renewal {
 }
 
 impl Session {
-    /// Begins to serve as a node: writes its lease and renews it from now on.
+    /// Writes the node's lease and keeps renewing it in the background.
     ///
     /// # Errors
-    /// [`BeginError::Running`] if another process, elsewhere, renews the lease of this number; what the store reports.
+    /// [`BeginError::Running`] if a process at another address is renewing this node's lease, or [`BeginError::Store`].
     pub async fn begin(start: SessionStart) -> Result<Session, BeginError> {
         check_free(&start).await?;
         let (term, held) = take(&start).await?;
         let (sender, terms) = watch::channel(term);
         let (release, abandon) = (CancellationToken::new(), CancellationToken::new());
         let (node, patience) = (start.node, start.lease);
-        // Until this node has looked.
+        // Assume that there are other nodes until the leases have been read.
         let others = Arc::new(AtomicBool::new(true));
         let renewer =
             LeaseRenewer { start, held, terms: sender, others: others.clone(), release: release.clone() };
@@ -102,48 +103,49 @@ impl Session {
         Ok(Session { node, terms, others, renewal: Some(renewal) })
     }
 
-    /// The session of a node that has its store to itself: never over, nothing is written.
+    /// Creates the session of a node with exclusive access to its store. It never ends and writes nothing.
     pub fn exclusive(node: NodeId) -> Session {
         let (_, terms) = watch::channel(Term::endless(now_ms()));
         Session { node, terms, others: Arc::default(), renewal: None }
     }
 
-    /// Number of the node.
+    /// Returns the node's id.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Whether nobody else can use the store.
+    /// Whether this node has exclusive access to the store.
     pub fn is_exclusive(&self) -> bool {
         self.renewal.is_none()
     }
 
-    /// Which session it is now; higher than all before it, of this process and of earlier ones.
+    /// Returns the current generation, which is higher than all earlier ones of this node, also across restarts.
     pub fn generation(&self) -> u64 {
         self.terms.borrow().generation()
     }
 
-    /// The newest term, which may be over.
+    /// Returns the newest term, which may have ended.
     pub fn term(&self) -> Term {
         self.terms.borrow().clone()
     }
 
-    /// The newest term as it changes.
+    /// Returns a receiver for the newest term.
     pub fn terms(&self) -> watch::Receiver<Term> {
         self.terms.clone()
     }
 
-    /// Another node was heard of just now: this one is not isolated.
+    /// Records contact with another node, which shows that this node is not isolated.
     pub fn heard(&self) {
         self.terms.borrow().heard();
     }
 
-    /// Whether a renewal is missing for so long that this node should hear of others soon.
+    /// Whether the renewal is so late that the session will soon depend on contact with other nodes.
     pub fn is_overdue(&self) -> bool {
         self.terms.borrow().is_overdue()
     }
 
-    /// Notes whether another node may have a lease. Without one no node can take over, and an isolated node keeps what it has.
+    /// Records whether another node may hold a lease. If not, no takeover is possible, and an isolated node keeps
+    /// serving.
     pub(super) fn note_others(&self, there: bool) {
         self.others.store(there, Ordering::Relaxed);
         if !there {
@@ -151,8 +153,8 @@ impl Session {
         }
     }
 
-    /// Ends the session and tells the others, so that they need not wait. To be called when nothing is served any more;
-    /// takes at most one lease.
+    /// Ends the session and releases the lease, so that other nodes need not wait for it to expire. Call this after the
+    /// node has stopped serving. Takes at most one lease duration.
     pub async fn release(&self) {
         let Some(renewal) = &self.renewal else { return };
         renewal.release.cancel();
@@ -165,7 +167,7 @@ impl Session {
     }
 }
 
-/// This node's lease as it was written last.
+/// This node's lease as last written.
 #[derive(Debug, Clone)]
 struct HeldLease {
     record: LeaseRecord,
@@ -173,13 +175,13 @@ struct HeldLease {
     version: Option<u64>,
 }
 
-/// How a term ended.
+/// The reason why a term ended.
 enum TermEnd {
-    /// It was not renewed in time, or its lease was taken away.
+    /// The lease was not renewed in time, or was deleted.
     Lapsed,
     /// Another process runs as this node.
     Replaced,
-    /// It was given back.
+    /// The lease was released.
     Released,
 }
 
@@ -268,14 +270,14 @@ impl LeaseRenewer {
                     self.held.version = Some(version);
                     return Ok(RenewalOutcome::Yes);
                 }
-                // By an earlier write of our own that was late, or by somebody else.
+                // Caused by a late write of this node, or by another process.
                 Err(StoreError::Conflict { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// The version of our own lease in the store, or why it is not ours any more.
+    /// Returns the stored version of this node's lease, or the reason why it was lost.
     async fn read_lease(&mut self) -> Result<Result<u64, RenewalOutcome>, StoreError> {
         let Some(found) = self.start.meta.get(&key(self.start.node)).await? else {
             return Ok(Err(RenewalOutcome::Gone));
@@ -296,7 +298,7 @@ impl LeaseRenewer {
 
     /// Takes a new lease once no other process runs as this node.
     async fn next_term(&mut self, ended: u64) -> Term {
-        // Written under an outcome that is not known.
+        // Generations that this process may have written.
         let mut tried = vec![ended];
         let mut other: Option<(u64, Instant)> = None;
         loop {
@@ -312,7 +314,7 @@ impl LeaseRenewer {
         }
     }
 
-    /// Takes a new lease; `None` while another process renews it, of which `other` keeps what was seen last.
+    /// Acquires a new lease. Returns `None` while another process renews it; `other` tracks the last version seen.
     async fn try_next(
         &self,
         ended: u64,
@@ -384,16 +386,16 @@ impl LeaseRenewer {
     }
 }
 
-/// What became of a renewal.
+/// The outcome of a renewal.
 enum RenewalOutcome {
     Yes,
-    /// The lease is not there any more, so others take it for over.
+    /// The lease was deleted, so other nodes consider it ended.
     Gone,
-    /// It is another process's.
+    /// Another process holds the lease.
     Replaced,
 }
 
-/// Takes the lease of a node that begins.
+/// Acquires the first lease of a starting node.
 async fn take(start: &SessionStart) -> Result<(Term, HeldLease), StoreError> {
     loop {
         let found = start.meta.get(&key(start.node)).await?;
@@ -405,7 +407,7 @@ async fn take(start: &SessionStart) -> Result<(Term, HeldLease), StoreError> {
     }
 }
 
-/// A lease with a generation above the one `before`. `ended` is a session of this process that is over.
+/// Builds a lease with a higher generation than `before`. `ended` is an ended session of this process.
 fn offer(start: &SessionStart, ended: Option<u64>, before: Option<&LeaseRecord>) -> LeaseRecord {
     let generation = now_ms().max(before.map_or(1, |before| before.generation.saturating_add(1)));
     let over = before.filter(|before| ended == Some(before.generation) || before.is_over());
@@ -416,7 +418,7 @@ fn offer(start: &SessionStart, ended: Option<u64>, before: Option<&LeaseRecord>)
     }
 }
 
-/// Writes a lease in place of what was found.
+/// Writes a lease, conditional on the version in `found`.
 async fn put(
     start: &SessionStart,
     record: LeaseRecord,
@@ -429,15 +431,15 @@ async fn put(
     Ok((term, HeldLease { record, version: Some(version) }))
 }
 
-/// Looks whether another process renews this node's lease. Only a courtesy towards it: a second process of the same
-/// number ends the first one's session, whatever this says.
+/// Fails if another process is renewing this node's lease. Safety does not depend on this check: a second process with
+/// the same id always ends the first one's session.
 async fn check_free(start: &SessionStart) -> Result<(), BeginError> {
     let key = key(start.node);
     let read = |found: Option<Versioned>| {
         found.and_then(|found| Some((LeaseRecord::decode(&found.value)?, found.version)))
     };
     let Some((record, version)) = read(start.meta.get(&key).await?) else { return Ok(()) };
-    // Whoever had our address does not have it any more.
+    // A previous process at this address can no longer be using it.
     if record.is_over() || record.address == start.address {
         return Ok(());
     }

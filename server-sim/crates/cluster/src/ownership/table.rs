@@ -1,4 +1,4 @@
-//! The owner records in memory.
+//! The in-memory mirror of the owner records.
 
 use super::record::OwnerRecord;
 use super::resource::Resource;
@@ -6,14 +6,14 @@ use crate::NodeId;
 use hstream_store::{Mirror, StoreError, Versioned};
 use std::collections::BTreeMap;
 
-/// All owner records there are, with their versions.
+/// All owner records, with their versions.
 #[derive(Debug, Default)]
 pub(super) struct Table(BTreeMap<Resource, (OwnerRecord, u64)>);
 
 impl Mirror for Table {
     type Error = StoreError;
 
-    /// A record that cannot be read is left out: that must not keep a node from what the others are about.
+    /// Skips an undecodable record, so that the other resources stay available.
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         let Some(resource) = Resource::parse(key) else { return Ok(()) };
         match value.map(|found| OwnerRecord::found(key, found)) {
@@ -33,12 +33,12 @@ impl Mirror for Table {
 }
 
 impl Table {
-    /// What a node serves or is to serve.
+    /// Returns the resources assigned to a node.
     pub(super) fn of(&self, node: NodeId) -> impl Iterator<Item = &Resource> {
         self.0.iter().filter(move |(_, (record, _))| record.node == node).map(|(resource, _)| resource)
     }
 
-    /// How much each node serves or is to serve.
+    /// Counts the resources assigned to each node.
     pub(super) fn counts(&self) -> BTreeMap<NodeId, usize> {
         let mut counts = BTreeMap::new();
         for (record, _) in self.0.values() {

@@ -1,9 +1,9 @@
-//! The time in which this node may serve.
+//! Terms: the periods in which this node may serve.
 //!
-//! A [`Term`] is valid until a moment of this node's own clock that lies one lease behind the moment just *before* its
-//! last successful renewal was sent. Others begin to wait when they see that renewal, which is later, and wait longer.
-//! An isolated node, which reaches neither the store nor another node, stops earlier: see `isolation`.
-//! A term that has lapsed is over for good: whatever comes later cannot bring it back.
+//! A [`Term`] is valid for one lease duration on this node's clock, measured from just *before* the last successful
+//! renewal was sent. Other nodes start waiting when they see that renewal, which is later, and they wait longer. An
+//! isolated node, which reaches neither the store nor a peer, stops earlier: see `isolation`. An expired term never
+//! becomes valid again.
 
 use super::isolation::{ISOLATION_TIMEOUT, peer_timeout};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 /// Deadline of a term that never ends.
 const NEVER: u64 = u64::MAX;
 
-/// The time from a session's begin to its end.
+/// One uninterrupted period in which a session holds its lease.
 #[derive(Debug, Clone)]
 pub struct Term(Arc<Inner>);
 
@@ -27,22 +27,22 @@ struct Inner {
     zero: Instant,
     /// End of the lease; 0 once the term is over.
     deadline: AtomicU64,
-    /// An isolated node goes on until both have passed: this since it was in touch with the store …
+    /// Isolation deadline from the last renewal. An isolated node stops once both isolation deadlines have passed.
     without_store: AtomicU64,
-    /// … and this since it heard of another node.
+    /// Isolation deadline from the last contact with a peer.
     without_others: AtomicU64,
     over: CancellationToken,
 }
 
 impl Term {
-    /// That of a lease which was written just after `sent`.
+    /// Creates the term of a lease that was written just after `sent`.
     pub(super) fn leased(generation: u64, lease: Duration, sent: Instant) -> Self {
         let term = Term::new(generation, lease, sent, nanos(lease));
         term.extend(sent, true);
         term
     }
 
-    /// That of a node which has its store to itself.
+    /// Creates the term of a node with exclusive access to its store.
     pub(super) fn endless(generation: u64) -> Self {
         Term::new(generation, Duration::MAX, Instant::now(), NEVER)
     }
@@ -59,12 +59,12 @@ impl Term {
         }))
     }
 
-    /// Which session; later ones of the same node are higher.
+    /// Returns the generation. Later terms of the same node have higher generations.
     pub fn generation(&self) -> u64 {
         self.0.generation
     }
 
-    /// How long it goes on without being renewed.
+    /// Returns the lease duration.
     pub fn lease(&self) -> Duration {
         self.0.lease
     }
@@ -74,7 +74,7 @@ impl Term {
         self.0.zero
     }
 
-    /// Whether what this node owns may be served this very moment: some atomic loads and a look at the clock.
+    /// Whether this node may serve its resources right now. Costs a few atomic loads and a clock read.
     pub fn is_valid(&self) -> bool {
         match self.end_nanos() {
             NEVER => true,
@@ -82,7 +82,7 @@ impl Term {
         }
     }
 
-    /// How long its lease goes on if it is not renewed; zero once it is over, `None` if it never ends.
+    /// Returns the remaining lease time: zero once the term has ended, `None` if it never ends.
     pub fn remaining(&self) -> Option<Duration> {
         match self.0.deadline.load(Ordering::Acquire) {
             NEVER => None,
@@ -90,12 +90,12 @@ impl Term {
         }
     }
 
-    /// Cancelled when it is over; a moment after [`Term::is_valid`] says so.
+    /// Returns a token that is cancelled when the term ends, shortly after [`Term::is_valid`] turns false.
     pub fn over(&self) -> &CancellationToken {
         &self.0.over
     }
 
-    /// Resolves when it is not valid any more.
+    /// Waits until the term is no longer valid.
     pub(super) async fn lapsed(&self) {
         while self.is_valid() {
             match self.end_nanos() {
@@ -105,8 +105,8 @@ impl Term {
         }
     }
 
-    /// Its lease was renewed just after `sent`; false if it was over before. `others` says whether another node may have a lease:
-    /// if not, no node can take over from an isolated one.
+    /// Extends the term for a renewal sent just after `sent`. Returns false if it had already ended. `others` is
+    /// whether another node may hold a lease; if not, the isolation timeout does not apply.
     pub(super) fn extend(&self, sent: Instant, others: bool) -> bool {
         if !self.is_valid() {
             return false;
@@ -118,14 +118,14 @@ impl Term {
         true
     }
 
-    /// No other node has a lease: it goes on to the end of its own, also if the next renewal is late.
+    /// Lifts the isolation deadline to the end of the lease, because no other node holds a lease.
     pub(super) fn alone(&self) {
         if self.is_valid() {
             self.0.without_store.store(self.0.deadline.load(Ordering::Acquire), Ordering::Release);
         }
     }
 
-    /// Another node was heard of just now.
+    /// Records contact with another node.
     pub(super) fn heard(&self) {
         if self.is_valid() {
             let until = self.0.zero.elapsed() + peer_timeout(ISOLATION_TIMEOUT);
@@ -133,7 +133,7 @@ impl Term {
         }
     }
 
-    /// Whether half of the time has passed without a renewal after which it ends if no other node is heard of.
+    /// Whether half of the isolation timeout has passed without a renewal.
     pub(super) fn is_overdue(&self) -> bool {
         let end = Duration::from_nanos(self.0.without_store.load(Ordering::Acquire));
         self.0.lease > ISOLATION_TIMEOUT
@@ -141,7 +141,7 @@ impl Term {
             && end < self.0.zero.elapsed() + ISOLATION_TIMEOUT / 2
     }
 
-    /// Ends it now.
+    /// Ends the term immediately.
     pub(super) fn end(&self) {
         self.0.deadline.store(0, Ordering::Release);
         self.0.over.cancel();

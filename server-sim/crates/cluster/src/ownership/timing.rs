@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// Longest time between two renewals. Others see by them that a node lives, long before its lease is over.
+/// Maximum interval between renewals. Frequent renewals show that a node is alive long before its lease expires.
 pub(super) const MAX_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-/// Two clocks run apart by at most this part of a lease, and what is shorter than the second figure counts as that.
+/// The assumed clock drift is the lease duration divided by this, and at least `MIN_DRIFT`.
 const DRIFT_DIVISOR: u32 = 10;
 const MIN_DRIFT: Duration = Duration::from_millis(100);
 
-/// How long a lease must be seen unchanged before it is over everywhere.
+/// Returns how long a lease must be seen unchanged before it has expired on every clock.
 pub(super) fn with_drift(lease: Duration) -> Duration {
     lease + (lease / DRIFT_DIVISOR).max(MIN_DRIFT)
 }

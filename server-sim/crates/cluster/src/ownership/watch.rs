@@ -1,4 +1,4 @@
-//! Following the leases and the owner records of others.
+//! Watches the leases and owner records in the store.
 
 use super::claim::Claim;
 use super::owners::OwnershipState;
@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Pause after the store failed.
+/// Delay after a store error.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl OwnershipState {
-    /// Follows leases and owner records as long as the node lives.
+    /// Processes changes to leases and owner records until the node stops.
     pub(super) async fn follow(self: Arc<Self>, mut leases: MetaWatch, mut owners: MetaWatch) {
         let mut terms = self.session.terms();
         let mut members = self.members.clone();
@@ -48,7 +48,7 @@ impl OwnershipState {
                     Err(_) => told = false,
                 },
                 changed = terms.changed() => match changed {
-                    // Claims of the term that ended are worth nothing any more.
+                    // Drop the claims of the term that ended.
                     Ok(()) => self.claims().retain(|_, claim| claim.is_valid()),
                     Err(_) => return,
                 },
@@ -86,7 +86,7 @@ impl OwnershipState {
         }
     }
 
-    /// Says that we do not serve any more what was given to another node.
+    /// Confirms in the owner record that this node has released a reassigned resource.
     async fn let_go(self: Arc<Self>, resource: Resource) {
         let key = resource.key();
         loop {
@@ -127,7 +127,7 @@ impl OwnershipState {
             self.compare_one(resource, Some(record), *version);
             held.remove(resource);
         }
-        // Those that are not there any more; one claimed just now is found by its write.
+        // The remaining claims have no cached record. Check the store, because one may have just been written.
         for (resource, claim) in held {
             if let Ok(None) = self.stored(&resource.key()).await {
                 self.end(&claim);

@@ -1,4 +1,4 @@
-//! What only the owner of a resource may write.
+//! Fenced writes that only a resource's owner may make.
 
 use super::claim::{Claim, ClaimError, Outcome};
 use super::owners::{Ownership, OwnershipState};
@@ -6,12 +6,14 @@ use bytes::Bytes;
 use hstream_store::{MetaStore, StoreError, Written};
 
 impl Ownership {
-    /// Writes as the owner; durable on return. Writes under one claim take turns, and none lands after a later one: one whose
-    /// answer was lost, or that the store sent twice, is shut out before the next.
+    /// Writes `values` as the owner. They are durable on return.
+    ///
+    /// Writes under one claim are serialised and never applied out of order. A write whose response was lost, or that
+    /// was sent twice, is fenced before the next one starts.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] if the resource is not ours any more: the claim has ended, and what was not written by then never
-    /// will be. What the store reports: then it may have been written, or may be yet.
+    /// [`StoreError::Conflict`] if this node has lost the resource. The claim has then ended, and no pending write will
+    /// be applied. After any other store error the write may have been applied, or may still be.
     pub async fn write(
         &self,
         claim: &Claim,
@@ -20,7 +22,7 @@ impl Ownership {
     ) -> Result<(), StoreError> {
         let mut outcome = claim.writing().lock().await;
         outcome.settle(self.renew_guard(claim)).await?;
-        // Also if this call is given up half-way.
+        // Set this first, in case the call is cancelled.
         *outcome = Outcome::Open;
         match meta.put_many(values, claim.guard()).await {
             Ok(Written::Once) => *outcome = Outcome::Known,
@@ -35,11 +37,10 @@ impl Ownership {
         Ok(())
     }
 
-    /// Sees to it that nothing written under a claim takes effect any more that has not yet. To be called before reading what
-    /// would be changed by that.
+    /// Fences all pending writes under a claim. Call this before reading data that they could change.
     ///
     /// # Errors
-    /// [`ClaimError::NotYet`] if the claim has ended; what the store reports.
+    /// [`ClaimError::NotYet`] if the claim has ended, or a store error.
     pub async fn settle(&self, claim: &Claim) -> Result<(), ClaimError> {
         let mut outcome = claim.writing().lock().await;
         match outcome.settle(self.renew_guard(claim)).await {
@@ -54,14 +55,15 @@ impl Ownership {
 }
 
 impl OwnershipState {
-    /// The same before a planned move: once a claim has ended it can shut out nothing, and nothing could be written any more.
+    /// Fences pending writes before a handover. An ended claim could no longer fence them, which would block the final
+    /// write.
     pub(super) async fn settle(&self, claim: &Claim) -> Result<(), StoreError> {
         claim.writing().lock().await.settle(self.renew_guard(claim)).await
     }
 }
 
 impl Outcome {
-    /// Sees to it that it is known. `renewed` gives the claim a new guard.
+    /// Makes the outcome known by fencing an open write. `renewed` gives the claim a new guard.
     async fn settle(
         &mut self,
         renewed: impl Future<Output = Result<(), StoreError>>,

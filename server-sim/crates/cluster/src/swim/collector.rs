@@ -1,4 +1,4 @@
-//! What foca wants to be done, collected while it handles one input.
+//! Collects foca's output while it handles one input.
 
 use super::identity::Identity;
 use super::io::Packet;
@@ -10,16 +10,16 @@ use std::time::Duration;
 pub(super) struct Collector {
     pub packets: Vec<Packet>,
     pub timers: Vec<(Duration, Timer<Identity>)>,
-    /// Who was probed.
+    /// The probed node.
     pub pinged: Option<Identity>,
     pub indirect: u64,
-    /// Packets that only carry news.
+    /// Number of packets that carry only updates.
     pub gossip: u64,
-    /// Whom a probe has not reached.
+    /// The node whose probe failed.
     pub failed: Option<Identity>,
     /// Whether others declared this node dead.
     pub defunct: bool,
-    /// The highest one that a packet was sent with.
+    /// The highest incarnation in any sent packet.
     pub incarnation: Option<Incarnation>,
 }
 
@@ -37,7 +37,7 @@ impl Runtime<Identity> for Collector {
             }
             Notification::ProbeFailed(_, identity) => self.failed = Some(identity.clone()),
             Notification::Defunct => self.defunct = true,
-            // The table tells what changed.
+            // Membership changes are derived from the table instead.
             _ => {}
         }
     }

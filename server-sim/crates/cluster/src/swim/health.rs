@@ -1,8 +1,7 @@
-//! How well this node itself is: Lifeguard's local health.
+//! Lifeguard's local health score.
 
-/// A node that misses answers may be the one that is slow. Its score rises with every failed probe, with every suspicion it
-/// has to refute and with every timer that comes late, and falls with every probe that succeeds; its own probes and verdicts
-/// take (score + 1) times longer.
+/// A node that misses responses may itself be slow. The score rises with each failed probe, refuted suspicion and late
+/// timer, and falls with each successful probe. Probe and suspicion timeouts are multiplied by score + 1.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LocalHealth {
     score: u32,
@@ -18,7 +17,7 @@ impl LocalHealth {
         self.score
     }
 
-    /// By how much timers are stretched.
+    /// The multiplier for timeouts.
     pub fn factor(self) -> u32 {
         self.score.saturating_add(1)
     }

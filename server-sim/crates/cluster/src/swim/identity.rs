@@ -1,4 +1,4 @@
-//! What tells one run of one node from all others.
+//! The SWIM identity of one run of a node.
 
 use super::peer::Peer;
 use crate::NodeId;
@@ -6,19 +6,19 @@ use crate::listener::Address;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
-/// Longest host name that travels in every packet; a longer one is learnt from the node's description.
+/// Maximum length of the host name in an identity. A longer name comes from the node's metadata.
 const MAX_HOST: usize = 64;
 
-/// One run of one node. It is in every packet two or three times, so it is small: about 30 bytes, at most 120.
+/// One run of a node. Each packet holds two or three identities, so they are small: about 30 bytes, at most 120.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Identity {
     pub id: NodeId,
     pub internal: SocketAddr,
-    /// The node's session in the metadata store: later runs have higher ones.
+    /// The generation of the node's session. Later runs have higher generations.
     pub generation: u64,
-    /// How often this run was declared dead by mistake and came back.
+    /// How often this run has rejoined after being wrongly declared dead.
     pub returns: u32,
-    /// What its clients connect to; shown until its description is known. The host is empty if it is long.
+    /// The client address, used until the node's metadata arrives. The host is empty if it is too long.
     pub client: Address,
 }
 
@@ -28,7 +28,7 @@ impl Identity {
         Identity { id, internal, generation, returns: 0, client: Address { host, port: client.port } }
     }
 
-    /// Whether a node could really be called so.
+    /// Whether a real node could have this identity.
     pub fn is_plausible(&self) -> bool {
         let reachable = match self.internal.ip() {
             IpAddr::V4(ip) => !ip.is_unspecified() && !ip.is_multicast() && !ip.is_broadcast(),
@@ -37,7 +37,7 @@ impl Identity {
         reachable && self.internal.port() != 0 && self.client.host.len() <= MAX_HOST
     }
 
-    /// Which of two runs of a node at one address is the later one.
+    /// Orders the runs of a node at one address. Later runs compare higher.
     pub fn age(&self) -> (u64, u32) {
         (self.generation, self.returns)
     }
@@ -46,7 +46,7 @@ impl Identity {
         (self.id, self.internal)
     }
 
-    /// The name under which a run goes on that was declared dead by mistake.
+    /// Returns the identity under which a run rejoins after being wrongly declared dead.
     pub fn again(&self) -> Option<Self> {
         Some(Identity { returns: self.returns.checked_add(1)?, ..self.clone() })
     }
@@ -55,7 +55,7 @@ impl Identity {
         Peer { id: self.id, generation: self.generation, internal: self.internal }
     }
 
-    /// What clients are told while the description is not known.
+    /// Returns the client address to use while the node's metadata is unknown.
     pub fn client(&self) -> Address {
         let mut client = self.client.clone();
         if client.host.is_empty() {
@@ -65,8 +65,8 @@ impl Identity {
     }
 }
 
-/// The place of a node: runs of one node at one address follow each other, so only the latest is kept. The number is part
-/// of it because generations of different nodes cannot be compared, and an address may be given to another node.
+/// The key of a member. Runs of a node at one address are sequential, so only the latest is kept. The key includes the
+/// id, because an address can be reused and generations of different nodes are not comparable.
 pub(super) type MemberKey = (NodeId, SocketAddr);
 
 impl foca::Identity for Identity {
@@ -76,13 +76,13 @@ impl foca::Identity for Identity {
         self.place()
     }
 
-    /// Not foca's concern: it would come back with all rumours that it could not spread while nobody heard it, that
-    /// everybody else is dead for one.
+    /// `Membership` handles rejoining. Foca would rejoin with the stale updates queued during the partition, such as
+    /// that all other nodes are dead.
     fn renew(&self) -> Option<Self> {
         None
     }
 
-    /// Any order will do for equals, but all nodes have to agree on it.
+    /// The tie-break is arbitrary, but must be the same on all nodes.
     fn win_addr_conflict(&self, other: &Self) -> bool {
         let rank = |identity: &Self| (identity.age(), identity.client.host.clone(), identity.client.port);
         rank(self) > rank(other)

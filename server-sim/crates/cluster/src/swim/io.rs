@@ -1,4 +1,4 @@
-//! What goes into membership and what comes out.
+//! The inputs and outputs of the membership state machine.
 
 use super::peer::Peer;
 use super::timer::TimerToken;
@@ -6,74 +6,74 @@ use crate::{NodeId, Phase};
 use bytes::Bytes;
 use std::time::Duration;
 
-/// What happened outside.
+/// An input to the state machine.
 #[derive(Debug)]
 pub enum Input<'a> {
-    /// A packet came.
+    /// A packet arrived.
     Packet(&'a [u8]),
     /// A timer is due.
     Timer(TimerToken),
-    /// Another node's records came, as question or as answer of a push/pull.
+    /// Another node's state arrived in a push/pull request or response.
     Records(&'a [u8]),
-    /// This node is in another phase.
+    /// This node's phase changed.
     Phase(Phase),
     /// This node has a new session in the metadata store, of this generation.
     Generation(u64),
-    /// The session of a run of a node is over, by the metadata store: the run serves nothing any more.
+    /// According to the metadata store, the session of this run has ended.
     SessionOver(NodeId, u64),
-    /// An operator says that a dead node does not come back.
+    /// An operator marked a dead node as permanently gone.
     WriteOff(NodeId),
-    /// This node goes. Nothing is taken in and nothing asked for any more.
+    /// This node is leaving. Later inputs are ignored.
     Leave,
 }
 
-/// What is to be done now.
+/// The actions that the caller must perform.
 #[derive(Debug, Default)]
 pub struct Output {
     /// Packets to send, by UDP.
     pub packets: Vec<Packet>,
     /// Timers to start.
     pub timers: Vec<(Duration, TimerToken)>,
-    /// Nodes to compare everything with: send them the records, give back theirs.
+    /// Nodes to run a push/pull with: send them this node's records and feed theirs back in.
     pub push_pull: Vec<Peer>,
-    /// Whether the members are not the same any more, or are described otherwise.
+    /// Whether the member list or a member's metadata changed.
     pub members_changed: bool,
-    /// What happened, for logs and for what watches single events.
+    /// Membership events, for logging and observers.
     pub events: Vec<Event>,
 }
 
 /// A packet to send.
 #[derive(Debug, Clone)]
 pub struct Packet {
-    /// To whom; nobody else takes it.
+    /// The recipient. Any other node rejects the packet.
     pub to: Peer,
-    /// What.
+    /// The payload.
     pub bytes: Bytes,
 }
 
-/// What happened to a node, as this one sees it.
+/// A membership change, as observed by this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// It is there: for the first time, again, or as a new run.
+    /// The node joined, rejoined or restarted.
     Up(Peer),
-    /// It does not answer and may refute that.
+    /// The node missed a probe and can still refute the suspicion.
     Suspect(Peer),
-    /// It did refute.
+    /// The node refuted a suspicion.
     Refuted(Peer),
-    /// It is dead.
+    /// The node was declared dead.
     Down(Peer),
-    /// It went on purpose.
+    /// The node left cleanly.
     Left(Peer),
-    /// It was declared dead by mistake and is back; an [`Event::Up`] goes with it.
+    /// The node was wrongly declared dead and has rejoined. An [`Event::Up`] accompanies this event.
     WronglyDown(Peer),
-    /// Two nodes of one number seem to be alive. The one with the lower generation may also be a run that ended
-    /// without a word and will be found dead soon: ask it before anything is refused.
+    /// Two nodes with the same id appear to be alive. The older one may have crashed and not been declared dead yet, so
+    /// contact it before rejecting anything.
     Duplicate {
         /// With the lower generation; may be this node.
         older: Peer,
         /// With the higher generation; may be this node.
         newer: Peer,
     },
-    /// This node itself was declared dead by mistake and came back.
+    /// This node was wrongly declared dead and has rejoined.
     Returned,
 }

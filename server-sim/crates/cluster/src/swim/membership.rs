@@ -1,4 +1,4 @@
-//! The membership of one node.
+//! The membership state machine of one node.
 
 use super::collector::Collector;
 use super::health::LocalHealth;
@@ -22,37 +22,36 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Longest packet in bytes, taken or sent. It leaves 120 bytes of a usual 1,400 for what packets are sealed with.
+/// Maximum packet size in bytes. It leaves 120 bytes of a 1,400-byte datagram for the envelope.
 pub const MAX_PACKET: usize = 1280;
-/// So many nodes are known at most, dead ones included; of those the oldest are forgotten first.
+/// Maximum number of known nodes, including dead ones. The longest-dead nodes are evicted first.
 pub const MAX_MEMBERS: usize = 512;
 
-/// What changes about a node itself it tells so many others at once, which is all of them in a cluster of the usual size; the
-/// rest hear of it as of any news.
+/// Number of nodes that are told directly when this node changes. That covers a typical cluster; gossip reaches the
+/// rest.
 const DIRECT_FANOUT: usize = 8;
-/// A node that leaves says so to so many others itself.
+/// Maximum number of nodes that are told directly about a leave.
 const MAX_LEAVE_TARGETS: usize = 64;
-/// How often the dead are looked through for those to forget.
+/// Interval between sweeps that remove long-dead nodes.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 const PACKET_SIZE: NonZeroUsize = NonZeroUsize::new(MAX_PACKET).unwrap();
 
 type Swim = Foca<Identity, PostcardCodec, SmallRng, SharedMetadata>;
 
-/// The membership of one node: who is there, as far as it knows.
+/// The membership state machine of one node.
 ///
-/// It does nothing by itself: it is [fed](Membership::handle) with what happens and answers with what to do. Whatever
-/// comes from the network is counted and dropped if it is not good; nothing of it can make the membership fail or grow
-/// without bound.
+/// It performs no I/O: [`Membership::handle`] takes an input and returns the actions to perform. Invalid network input
+/// is counted and dropped, and cannot cause a failure or unbounded growth.
 pub struct Membership {
     foca: Swim,
-    /// Counts the focas there were: timers of earlier ones are void.
+    /// Counts the foca instances. Timers of earlier instances are ignored.
     life: u64,
     settings: GossipSettings,
-    /// The size of the cluster that foca is set for.
+    /// The cluster size that foca is configured for.
     nodes: usize,
     identity: Identity,
-    /// How often this identity refuted, as it tells others.
+    /// The SWIM incarnation of this identity, which rises with each refutation.
     incarnation: foca::Incarnation,
     me: NodeMetadata,
     table: Table,
@@ -60,7 +59,7 @@ pub struct Membership {
     health: LocalHealth,
     /// Whether a probe is under way.
     probing: bool,
-    /// Whether a timer is under way that asks for missing descriptions.
+    /// Whether a timer for requesting missing metadata is pending.
     asking: bool,
     left: bool,
     stats: SwimStats,
@@ -77,11 +76,13 @@ impl fmt::Debug for Membership {
 }
 
 impl Membership {
-    /// A node that knows nobody yet; it learns of others by their packets and records. Its generation has to be higher
-    /// than in all its earlier runs. The output is what to do first.
+    /// Creates a membership that holds only `me`, and returns the initial actions.
+    ///
+    /// The node learns about others from their packets and records. Its generation must be higher than in all earlier
+    /// runs.
     ///
     /// # Errors
-    /// What the node says about itself does not fit into a packet.
+    /// [`NodeMetadataTooLong`] if the node's metadata does not fit into a packet.
     pub fn new(
         me: &Member,
         settings: GossipSettings,
@@ -120,7 +121,7 @@ impl Membership {
         Ok((membership, output))
     }
 
-    /// Takes in what happened and tells what to do now.
+    /// Handles an input and returns the actions to perform.
     pub fn handle(&mut self, input: Input<'_>, now: Instant) -> Output {
         let mut output = Output::default();
         if self.left {
@@ -150,8 +151,8 @@ impl Membership {
         output
     }
 
-    /// All nodes it knows, itself included, suspects and dead ones too. Of a node that was started again or moved only the
-    /// newest run, or the one that is alive.
+    /// Returns all known nodes, including this one, suspects and dead nodes. For a node with several runs, it lists the
+    /// live run, or else the newest.
     pub fn members(&self) -> Members {
         let metadata = self.metadata.lock();
         let mut rows: BTreeMap<NodeId, &Row> = BTreeMap::new();
@@ -167,7 +168,7 @@ impl Membership {
         Members { me: self.identity.id, nodes: Arc::new(nodes) }
     }
 
-    /// What it thinks of one node, as [`Membership::members`] has it.
+    /// Returns the state of one node, consistent with [`Membership::members`].
     pub fn state_of(&self, id: NodeId) -> Option<MemberState> {
         if id == self.identity.id {
             return Some(self.own_state());
@@ -193,7 +194,7 @@ impl Membership {
         }
     }
 
-    /// Everything it knows, for a push/pull. At most [`super::MAX_RECORDS`] bytes.
+    /// Encodes the full state for a push/pull, in at most [`super::MAX_RECORDS`] bytes.
     pub fn records(&self) -> Vec<u8> {
         let my_place = self.place();
         let members =
@@ -208,7 +209,7 @@ impl Membership {
         records.encode()
     }
 
-    /// What it counted so far.
+    /// Returns the current counters.
     pub fn stats(&self) -> SwimStats {
         let count = |state| self.table.rows().filter(|row| row.state == state).count();
         SwimStats {
@@ -242,7 +243,7 @@ impl Membership {
         self.settle(run, now, output);
         self.accuse(&seen.from, now, output);
         if self.life != life {
-            // It said that this node is dead: it knows what else was missed here.
+            // The sender reported this node dead, so it also has the other updates that this node missed.
             output.push_pull.push(seen.from.peer());
         }
     }
@@ -255,7 +256,7 @@ impl Membership {
         };
         let late = now.saturating_duration_since(token.due) > self.settings.roundtrip_timeout;
         if late && !token.put_off {
-            // The answers may lie in the socket, behind this timer: the verdict has to wait until they are read.
+            // Responses may be waiting in the socket. Postpone the timeout until they have been read.
             let pause = match timer {
                 Timer::ProbeRandomMember(_) if self.probing => {
                     self.health.worse();
@@ -274,14 +275,15 @@ impl Membership {
         if let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer
             && !self.is_suspect(member_id, *incarnation)
         {
-            // Foca would tell it that it is dead, although it has refuted.
+            // Foca would tell the node that it is dead, although it has refuted the suspicion.
             return;
         }
-        // A verdict is stretched by how this node was before, or every first failure would double its own.
+        // Scale the suspicion timeout by the health before this probe. Otherwise a first failure would double its own
+        // timeout.
         let verdict = self.health;
         let mut run = Collector::default();
         let ends_probe = matches!(timer, Timer::ProbeRandomMember(_)) && self.probing;
-        // What foca complains about here it has also put right: a probe that was not completed.
+        // The only error is an incomplete probe, from which foca recovers by itself.
         let _ = self.foca.handle_timer(timer, &mut run);
         if ends_probe {
             self.judge_probe(run.failed.as_ref());
@@ -296,9 +298,9 @@ impl Membership {
         }
     }
 
-    /// Whoever is probed or heard of while it is a suspect is told so: rumours have an end, and it could not refute one that
-    /// never came through to it.
-    /// Not more often than it can answer, or two nodes that are slow would bury each other in packets.
+    /// Tells a suspect about the suspicion when it is probed or heard from. Gossip is retransmitted a limited number of
+    /// times, and the suspect cannot refute an update that it never received. Sent at most once per round trip, so that
+    /// two slow nodes do not flood each other.
     fn accuse(&mut self, node: &Identity, now: Instant, output: &mut Output) {
         let pause = self.settings.roundtrip_timeout;
         let Some(row) = self.table.row_of(node).filter(|row| row.state == State::Suspect) else { return };
@@ -321,7 +323,7 @@ impl Membership {
         self.foca.iter_members().any(|member| *member == suspicion)
     }
 
-    /// A failed probe speaks against this node, too, unless others have found the same.
+    /// Updates local health after a probe. A failure counts against this node unless the target is already suspected.
     fn judge_probe(&mut self, failed: Option<&Identity>) {
         let Some(failed) = failed else { return self.health.better() };
         self.stats.probes_failed += 1;
@@ -353,7 +355,7 @@ impl Membership {
                 let metadata = self.metadata.lock();
                 let missing =
                     self.table.rows().filter(|row| !row.is_down() && metadata.get(row.run()).is_none());
-                // Whoever is asked will know most of the others, too.
+                // Any node is likely to have most of the other nodes' metadata too.
                 let asked = missing.choose(&mut self.rng).map(Row::peer);
                 drop(metadata);
                 self.asking = false;
@@ -376,7 +378,7 @@ impl Membership {
         }
     }
 
-    /// Forgets as many of those that are dead for the longest time as are needed for so many new ones.
+    /// Evicts the longest-dead nodes to make room for `newcomers`. Returns false if that is impossible.
     fn make_room(&mut self, newcomers: usize) -> bool {
         let room = (MAX_MEMBERS - 1).saturating_sub(self.table.len());
         if newcomers <= room {
@@ -393,11 +395,11 @@ impl Membership {
 
     fn forget(&mut self, identity: Identity) {
         self.table.remove(&identity.place());
-        // It only looks for the member and takes it out.
+        // This timer only removes the member.
         let _ = self.foca.handle_timer(Timer::RemoveDown(identity), Collector::default());
     }
 
-    /// Takes over what another node knows.
+    /// Merges another node's state.
     fn merge(&mut self, bytes: &[u8], now: Instant, output: &mut Output) {
         let Some(records) = Records::decode(bytes) else { return self.stats.malformed += 1 };
         let place = records.from.place();
@@ -419,8 +421,8 @@ impl Membership {
             |member: &&foca::Member<Identity>| *member.id() == self.identity && member.state() == State::Down;
         let says_dead = records.members.iter().find(says_dead).is_some();
         if stale {
-            // Each thinks the other is dead. The one that sees fewer nodes was cut off: it comes back and forgets whom it
-            // thought dead. If that is the other one, it will do so when it has got this node's records.
+            // Each node considers the other dead. The one that sees fewer nodes was partitioned: it rejoins and
+            // discards its list of dead nodes. If that is the other node, it does so on receiving this node's records.
             let theirs = (records.active(), records.from.id);
             if !says_dead || theirs < (self.foca.num_members() + 1, self.identity.id) {
                 return;
@@ -439,12 +441,12 @@ impl Membership {
         let life = self.life;
         self.apply(updates.clone(), now, output);
         if self.life != life {
-            // It came back in between, and forgot what it had just heard.
+            // This node rejoined while applying the updates, which discarded them.
             self.apply(updates, now, output);
         }
     }
 
-    /// Who said that it goes is gone, whatever else is heard of it.
+    /// Marks the nodes that announced a leave as down, overriding other updates.
     fn let_go(&mut self, now: Instant, output: &mut Output) {
         let leaving = self.metadata.lock().take_leaving();
         if leaving.is_empty() {
@@ -458,8 +460,8 @@ impl Membership {
         self.apply(left, now, output);
     }
 
-    /// A suspect without a session is not worth waiting for: it serves nothing, whether it is dead or only slow. Who is no
-    /// suspect stays, as it answers.
+    /// Declares a suspect dead when its session has ended, because it serves nothing even if it is only slow. A node
+    /// that still responds is unaffected.
     fn confirm(&mut self, node: NodeId, generation: u64, now: Instant, output: &mut Output) {
         let is_meant = |member: &&foca::Member<Identity>| {
             let identity = member.id();
@@ -477,8 +479,8 @@ impl Membership {
         self.gossip(now, output);
     }
 
-    /// A dead node counts as one that has left: all others learn that from its description, which this node changes in its place. Who is
-    /// there stays, and so does a later run.
+    /// Marks a dead node as having left, by broadcasting changed metadata on its behalf. Live and later runs are
+    /// unaffected.
     fn write_off(&mut self, node: NodeId, now: Instant, output: &mut Output) {
         let mut metadata = self.metadata.lock();
         let dead = self.table.of_node(node).filter(|row| row.is_down() && !row.has_left(&metadata));
@@ -490,7 +492,7 @@ impl Membership {
                 None => NodeMetadata { left: true, ..NodeMetadata::of(&row.member(&metadata)) },
             })
             .collect();
-        // They were short enough before.
+        // The metadata fitted before this change.
         let news: Vec<_> = gone.iter().filter_map(|description| description.encode().ok()).collect();
         for description in gone {
             metadata.take(description);
@@ -509,7 +511,7 @@ impl Membership {
         self.settle(run, now, output);
     }
 
-    /// What the teller says about itself goes on as a rumour; what it heard from others has been one already.
+    /// Merges node metadata. Only the sender's own is broadcast again; the rest has already been gossiped.
     fn merge_metadata(&mut self, records: &Records) {
         for description in &records.metadata {
             let Ok(bytes) = description.encode() else {
@@ -524,7 +526,7 @@ impl Membership {
         }
     }
 
-    /// Turns what foca wants into what the caller has to do.
+    /// Converts foca's output into actions for the caller.
     fn settle(&mut self, run: Collector, now: Instant, output: &mut Output) {
         self.settle_after(run, self.health, now, output);
     }
@@ -543,7 +545,7 @@ impl Membership {
         output.packets.extend(run.packets);
         for (after, timer) in run.timers {
             let after = match timer {
-                // Done by sweeping: a node that dies often would have a day's worth of timers.
+                // The sweep does this. A node that dies often would otherwise accumulate a day of timers.
                 Timer::RemoveDown(_) => continue,
                 Timer::ChangeSuspectToDown { .. } => after.saturating_mul(verdict.factor()),
                 Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => {
@@ -569,7 +571,7 @@ impl Membership {
         }
     }
 
-    /// Compares with what foca thinks now, and sets it for the size of the cluster.
+    /// Updates the table from foca's state and adapts foca's configuration to the cluster size.
     fn follow(&mut self, now: Instant, output: &mut Output) {
         let mut metadata = self.metadata.lock();
         let members = self.foca.iter_membership_state();
@@ -585,17 +587,17 @@ impl Membership {
         let nodes = self.foca.num_members() + 1;
         if nodes != self.nodes {
             self.nodes = nodes;
-            // Only what may be changed is.
+            // Only mutable settings change, so this cannot fail.
             let _ = self.foca.set_config(self.settings.of_foca(nodes, PACKET_SIZE));
         }
     }
 
-    /// Others declared this node dead while it was not: it returns under a new name.
+    /// Rejoins under a new identity after being wrongly declared dead.
     fn come_back(&mut self, now: Instant, output: &mut Output) {
-        // Four thousand million returns of one run do not happen.
+        // The 32-bit counter does not overflow in practice.
         let Some(next) = self.identity.again() else { return };
         self.follow(now, output);
-        // Nobody heard this node, so it heard nobody: what it thought of others is worth nothing now.
+        // This node was cut off, so its list of dead nodes is unreliable.
         self.table.doubt(&self.metadata.lock());
         self.stats.returns += 1;
         self.health.worse();
@@ -603,7 +605,7 @@ impl Membership {
         self.begin_again(next, now, output);
     }
 
-    /// Goes on under another identity, knowing what it knew but for what is doubtful.
+    /// Restarts foca under a new identity, keeping all members that are not doubtful.
     fn begin_again(&mut self, next: Identity, now: Instant, output: &mut Output) {
         let my_place = self.place();
         let known: Vec<_> = self
@@ -625,7 +627,7 @@ impl Membership {
         }
         self.identity = next;
         let mut run = Collector::default();
-        // Others know all that already. It fails only if a member cannot be written into a vector.
+        // No broadcast is needed. This fails only if a member cannot be serialised.
         let _ = self.foca.apply_many(known.into_iter(), false, &mut run);
         self.settle(run, now, output);
         self.broadcast_metadata();
@@ -639,20 +641,20 @@ impl Membership {
     }
 
     fn broadcast_metadata(&mut self) {
-        // Its length was checked at the beginning, and only numbers have changed since.
+        // The length was checked at start, and only numeric fields have changed since.
         if let Ok(bytes) = self.me.encode() {
             let _ = self.foca.add_broadcast(&bytes);
         }
     }
 
-    /// Tells others right now what is new.
+    /// Sends the pending updates immediately.
     fn gossip(&mut self, now: Instant, output: &mut Output) {
         let usual = self.settings.of_foca(self.nodes, PACKET_SIZE);
         let mut wide = usual.clone();
-        // It is foca's name for how many are told.
+        // Foca also uses this setting as the gossip fan-out.
         wide.num_indirect_probes = NonZeroUsize::new(DIRECT_FANOUT).unwrap_or(NonZeroUsize::MIN);
         let mut run = Collector::default();
-        // Only what may be changed is.
+        // Only mutable settings change, so this cannot fail.
         let _ = self.foca.set_config(wide);
         // It fails only if a packet has no room for two identities.
         let _ = self.foca.gossip(&mut run);
@@ -660,7 +662,7 @@ impl Membership {
         self.settle(run, now, output);
     }
 
-    /// Says goodbye to everybody, twice.
+    /// Announces the leave to the other nodes, twice.
     fn leave(&mut self, now: Instant, output: &mut Output) {
         let others = self.foca.num_members().clamp(1, MAX_LEAVE_TARGETS);
         let mut config = self.settings.of_foca(self.nodes, PACKET_SIZE);

@@ -1,11 +1,12 @@
-//! Who is in the cluster and who is dead: SWIM membership without sockets, clock or randomness of its own.
+//! SWIM membership and failure detection, as a deterministic state machine without I/O.
 //!
-//! [`Membership`] is fed with packets, timers and the records of other nodes, and answers with what to send and what to
-//! wake it up for. The protocol is foca's: probes, indirect probes through proxies, suspicion that can be refuted, rumours on
-//! the back of every packet. Added here: descriptions of nodes, leaving that is told from dying, timers stretched by local
-//! health, a way back for nodes that were declared dead by mistake, bounds on everything a peer can make grow.
+//! [`Membership`] takes packets, timers and other nodes' records, and returns packets to send and timers to start. Foca
+//! provides the protocol: probes, indirect probes, refutable suspicions and piggybacked updates. This module adds node
+//! metadata, clean leaves, timeouts scaled by local health, rejoining after a false death, and bounds on all state that
+//! a peer can grow.
 //!
-//! The caller owns time: the same inputs at the same moments give the same outputs, so all of it is tested in virtual time.
+//! The caller supplies the time. The same inputs at the same times give the same outputs, so the tests run in virtual
+//! time.
 
 mod collector;
 mod health;

@@ -1,8 +1,8 @@
-//! What nodes say about themselves, spread as rumours of which the newest wins.
+//! Node metadata, disseminated by gossip. The newest version wins.
 //!
-//! Nodes of two releases serve in one cluster. A later release may say more at the end of a description: this one keeps those
-//! bytes and passes them on. The first release refuses a description with such an end, so that nothing may stand there as long as
-//! nodes of it are to be understood. The fields below never change, and neither do the values of [`Phase`].
+//! A cluster may run two releases at once. A later release may append fields, and this release preserves and forwards
+//! those bytes. The first release rejects trailing bytes, so none may be added while it must be supported. The existing
+//! fields and the values of [`Phase`] must never change.
 
 use crate::listener::Advertised;
 use crate::{Member, NodeId, Phase};
@@ -11,36 +11,37 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Longest description in bytes: it has to fit into one packet, beside three identities. Some fifteen listeners do.
+/// Maximum size of encoded node metadata, enough for about fifteen listeners. It must fit into a packet with three
+/// identities.
 pub const MAX_NODE_METADATA_BYTES: usize = 900;
-/// So many descriptions of runs that nobody has heard of are kept until the next sweep.
+/// Maximum number of metadata entries for unknown runs, which are kept until the next sweep.
 const MAX_UNKNOWN_RUNS: usize = 64;
 
-/// What one run of a node says about itself.
+/// The metadata that one run of a node publishes about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeMetadata {
-    /// Who says it.
+    /// The node's id.
     pub id: NodeId,
-    /// Which run of it.
+    /// The generation of the run.
     pub generation: u64,
-    /// Higher in later descriptions of one run.
+    /// Version of the metadata within the run.
     pub counter: u32,
-    /// How far it is.
+    /// The node's phase.
     pub phase: Phase,
-    /// Whether it went on purpose.
+    /// Whether the node has left cleanly.
     pub left: bool,
-    /// What its clients are told to connect to.
+    /// The addresses advertised to clients.
     pub advertised: Advertised,
-    /// Its release.
+    /// The server version.
     pub version: String,
-    /// Commit its release was built from; empty if unknown.
+    /// The commit that the server was built from; empty if unknown.
     pub commit: String,
-    /// What a later release says besides, as it came.
+    /// Trailing bytes from a later release, preserved unchanged.
     #[serde(skip)]
     pub more: Vec<u8>,
 }
 
-/// A description that does not fit into a packet.
+/// The error for node metadata that does not fit into a packet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "what this node tells others about itself takes {size} bytes, more than the {MAX_NODE_METADATA_BYTES} that fit into a packet; \
@@ -51,7 +52,7 @@ pub struct NodeMetadataTooLong {
     pub size: usize,
 }
 
-/// Which run of which node.
+/// A node id and a generation.
 pub(super) type Run = (NodeId, u64);
 
 impl NodeMetadata {
@@ -73,12 +74,12 @@ impl NodeMetadata {
         (self.id, self.generation)
     }
 
-    /// The description as it travels.
+    /// Encodes the metadata for the wire.
     ///
     /// # Errors
-    /// It is too long.
+    /// [`NodeMetadataTooLong`].
     pub(super) fn encode(&self) -> Result<Vec<u8>, NodeMetadataTooLong> {
-        // Not reached: a vector grows.
+        // Serialising into a vector cannot fail.
         let mut bytes = postcard::to_stdvec(self).map_err(|_| NodeMetadataTooLong { size: usize::MAX })?;
         bytes.extend(&self.more);
         if bytes.len() <= MAX_NODE_METADATA_BYTES {
@@ -88,8 +89,10 @@ impl NodeMetadata {
         }
     }
 
+    /// Decodes metadata from the wire.
+    ///
     /// # Errors
-    /// It is none.
+    /// [`InvalidMetadata`] if the bytes are malformed or too long.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, InvalidMetadata> {
         if bytes.len() > MAX_NODE_METADATA_BYTES {
             return Err(InvalidMetadata);
@@ -104,14 +107,14 @@ impl NodeMetadata {
 #[error("not a description of a node")]
 pub(super) struct InvalidMetadata;
 
-/// The newest description of every run that is known.
+/// The newest metadata of every known run.
 #[derive(Debug, Default)]
 pub(super) struct MetadataTable {
     me: Option<Run>,
     known: BTreeSet<Run>,
     of_runs: BTreeMap<Run, NodeMetadata>,
     changed: bool,
-    /// Runs that said they go, since the last call that took them.
+    /// Runs that announced a leave since the last `take_leaving`.
     leaving: Vec<Run>,
 }
 
@@ -120,7 +123,7 @@ impl MetadataTable {
         self.of_runs.get(&run)
     }
 
-    /// This node is another run from now on; only it describes it.
+    /// Sets this node's own metadata, which updates from other nodes never overwrite.
     pub fn set_me(&mut self, description: NodeMetadata) {
         if let Some(before) = self.me.replace(description.run()) {
             self.of_runs.remove(&before);
@@ -130,19 +133,19 @@ impl MetadataTable {
         self.changed = true;
     }
 
-    /// A run that is a member. Its description may have come before.
+    /// Registers a run as a member. Its metadata may already have arrived.
     pub fn expect(&mut self, run: Run) {
         self.known.insert(run);
     }
 
-    /// Forgets what no member says.
+    /// Drops the metadata of all runs except `runs` and this node.
     pub fn retain(&mut self, runs: impl Iterator<Item = Run>) {
         self.known = runs.chain(self.me).collect();
         let known = &self.known;
         self.of_runs.retain(|run, _| known.contains(run));
     }
 
-    /// Keeps a description if it is news, and tells so.
+    /// Stores the metadata if it is new, and returns whether it was.
     pub fn take(&mut self, description: NodeMetadata) -> bool {
         let run = description.run();
         if self.me == Some(run) {
@@ -167,7 +170,7 @@ impl MetadataTable {
         std::mem::take(&mut self.changed)
     }
 
-    /// Runs that said they go since the last call.
+    /// Takes the runs that announced a leave since the last call.
     pub fn take_leaving(&mut self) -> Vec<Run> {
         std::mem::take(&mut self.leaving)
     }
@@ -177,7 +180,8 @@ impl MetadataTable {
     }
 }
 
-/// The descriptions as foca's handler of rumours and the membership share them. Never contended: both are in one task.
+/// The metadata table, shared by foca's broadcast handler and the membership. Both run in one task, so the lock is
+/// uncontended.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SharedMetadata(Arc<Mutex<MetadataTable>>);
 
@@ -187,7 +191,7 @@ impl SharedMetadata {
     }
 }
 
-/// Which rumour takes the place of which.
+/// The broadcast key, which determines which update supersedes which.
 #[derive(Debug)]
 pub(super) struct Key {
     run: Run,
@@ -204,7 +208,7 @@ impl<T> foca::BroadcastHandler<T> for SharedMetadata {
     type Key = Key;
     type Error = InvalidMetadata;
 
-    /// A rumour without a sender is one that this node starts to spread itself.
+    /// An item without a sender is a broadcast that this node starts.
     fn receive_item(&mut self, data: &[u8], sender: Option<&T>) -> Result<Option<Key>, InvalidMetadata> {
         let description = NodeMetadata::decode(data)?;
         let key = Key { run: description.run(), counter: description.counter };

@@ -1,4 +1,4 @@
-//! Looks into packets before foca does: what it would take in and must not.
+//! Validates packets before foca processes them.
 
 use super::identity::{Identity, MemberKey};
 use super::io::Packet;
@@ -6,34 +6,34 @@ use super::table::Table;
 use foca::{Header, Incarnation, Member, Message, State};
 use std::borrow::Cow;
 
-/// What foca would take in.
+/// The content of a valid packet.
 #[derive(Debug)]
 pub(super) struct PacketContent<'a> {
-    /// Who sent it.
+    /// The sender.
     pub from: Identity,
-    /// Places that are not known yet.
+    /// Members that are not in the table yet.
     pub strangers: Vec<MemberKey>,
-    /// The packet, with verdicts that come out of the blue turned into suspicions.
+    /// The packet, with deaths of unsuspected nodes downgraded to suspicions.
     pub packet: Cow<'a, [u8]>,
-    /// How many of these there were.
+    /// The number of downgraded updates.
     pub softened: u64,
 }
 
-/// Why a packet is not taken.
+/// The reason why a packet is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// It cannot be read.
+    /// It cannot be decoded.
     Malformed,
-    /// It names nodes that cannot exist, or would make this one send to strangers.
+    /// It names impossible nodes, or would make this node send to an unknown one.
     Implausible,
-    /// It is for somebody else, or for another run of this node.
+    /// It is addressed to another node or another run of this one.
     Misdirected,
 }
 
-/// Reads a packet as foca will.
+/// Parses and validates a packet the way foca will read it.
 ///
 /// # Errors
-/// Why it must not be given to foca.
+/// The reason why foca must not receive the packet.
 pub(super) fn inspect<'a>(
     bytes: &'a [u8],
     me: &Identity,
@@ -51,7 +51,7 @@ pub(super) fn inspect<'a>(
     if header.dst != *me && !to_my_place {
         return Err(Refusal::Misdirected);
     }
-    // These make this node send to whom they name.
+    // These messages make this node send to their target.
     if let Message::PingReq { target, .. } | Message::IndirectAck { target, .. } = &header.message
         && (target == me || table.get(&target.place()).is_none())
     {
@@ -90,7 +90,7 @@ pub(super) fn inspect<'a>(
     Ok(seen)
 }
 
-/// Tells a suspect what is thought of it.
+/// Builds a packet that tells a suspect about the suspicion.
 pub(super) fn accuse(
     from: &Identity,
     incarnation: Incarnation,
@@ -108,7 +108,7 @@ pub(super) fn accuse(
     Some(Packet { to: suspect.id().peer(), bytes: bytes.into() })
 }
 
-/// [`State::Suspect`] as it is written.
+/// The wire encoding of [`State::Suspect`].
 const SUSPECT: u8 = State::Suspect as u8;
 
 impl PacketContent<'_> {

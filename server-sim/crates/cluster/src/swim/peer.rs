@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 /// A run of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
-    /// Number of the node.
+    /// The node's id.
     pub id: NodeId,
-    /// Its session.
+    /// The generation of its session.
     pub generation: u64,
-    /// Where it gossips.
+    /// Its gossip address.
     pub internal: SocketAddr,
 }
 

@@ -1,32 +1,32 @@
-//! Everything a node knows, as nodes exchange it in a push/pull.
+//! The full membership state that nodes exchange in a push/pull.
 //!
-//! Descriptions stand here one behind the other, so that none of them can grow. What later releases say at the end of theirs
-//! follows as a list of its own, which is left out while it is empty: the first release refuses records with anything at their
-//! end. What comes behind that list is of a later release and passed over.
+//! Metadata entries are concatenated, so an entry cannot grow in place. Fields that later releases append follow in a
+//! separate list. That list is omitted when empty, because the first release rejects trailing bytes. Any bytes after
+//! the list come from a later release and are ignored.
 
 use super::identity::Identity;
 use super::node_metadata::NodeMetadata;
 use serde::{Deserialize, Serialize};
 
-/// Longest records in bytes that are read: room for as many members as there may be, all with the longest description.
+/// Maximum size of the encoded state in bytes, enough for the maximum number of members with the largest metadata.
 pub const MAX_RECORDS: usize = 1024 * 1024;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Records {
-    /// Who tells.
+    /// The sender.
     pub from: Identity,
     pub incarnation: foca::Incarnation,
-    /// All others it knows, dead ones included.
+    /// All other nodes that the sender knows, including dead ones.
     pub members: Vec<foca::Member<Identity>>,
     pub metadata: Vec<NodeMetadata>,
 }
 
-/// The end of one description: its place among the descriptions, and the bytes.
+/// The index of a metadata entry and its trailing bytes.
 type MetadataExtension<B> = (u32, B);
 
 impl Records {
     pub fn encode(&self) -> Vec<u8> {
-        // A vector grows; nothing else can fail.
+        // Serialising into a vector cannot fail.
         let mut bytes = postcard::to_stdvec(self).unwrap_or_default();
         let more = (0..).zip(&self.metadata).filter(|(_, description)| !description.more.is_empty());
         let more: Vec<MetadataExtension<&[u8]>> =
@@ -37,7 +37,7 @@ impl Records {
         bytes
     }
 
-    /// Nothing if they cannot be read.
+    /// Returns `None` if the bytes are malformed or too long.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.len() > MAX_RECORDS {
             return None;
@@ -52,7 +52,7 @@ impl Records {
         Some(records)
     }
 
-    /// How many nodes the teller thinks are there, itself included.
+    /// Returns the number of nodes that the sender does not consider dead, including itself.
     pub fn active(&self) -> usize {
         self.members.iter().filter(|member| member.state() != foca::State::Down).count() + 1
     }

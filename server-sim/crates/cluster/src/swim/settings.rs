@@ -1,31 +1,32 @@
-//! How fast membership notices, and how sure it wants to be.
+//! Settings for failure detection and gossip.
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
-/// How fast nodes notice what happens to others. [`Default`] suits three to eight nodes on one network.
+/// Failure detection and gossip timing. [`Default`] suits three to eight nodes on one network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipSettings {
-    /// One other node is probed per interval; default 500 ms. A dead node is first noticed after about two of them.
+    /// Interval between probes, each of one node. A dead node is first suspected after about two intervals. Default:
+    /// 500 ms.
     pub probe_interval: Duration,
-    /// How long a probed node may take before others are asked to probe it; default 150 ms. Less than half of the probe
-    /// interval, so that their answers can arrive in it.
+    /// Time to wait for a probe response before probing indirectly. Must be less than half of the probe interval, so
+    /// that indirect responses arrive in time. Default: 150 ms.
     pub roundtrip_timeout: Duration,
-    /// How many others are asked; default 3.
+    /// Number of nodes asked to probe indirectly. Default: 3.
     pub indirect_probes: u32,
-    /// How often news are sent beside those on probes; default 200 ms.
+    /// Interval between gossip rounds, which supplement the updates piggybacked on probes. Default: 200 ms.
     pub gossip_interval: Duration,
-    /// To how many nodes each time; default 3.
+    /// Number of recipients per gossip round. Default: 3.
     pub gossip_fanout: u32,
-    /// News are sent `retransmit_mult * ceil(ln(nodes + 1))` times, at least 6 times; default 4.
+    /// Each update is sent `retransmit_mult * ceil(ln(nodes + 1))` times, and at least 6 times. Default: 4.
     pub retransmit_mult: u32,
-    /// A suspect is dead after `suspicion_mult * ceil(ln(nodes + 1))` probe intervals; default 3, which is 3 s for three to
-    /// six nodes.
+    /// A suspect is declared dead after `suspicion_mult * ceil(ln(nodes + 1))` probe intervals. Default: 3, which gives
+    /// 3 s for three to six nodes.
     pub suspicion_mult: u32,
-    /// How often everything is compared with another node, through TCP; default 30 s. More than 32 nodes do it less often.
+    /// Interval between full state exchanges over TCP. It grows in clusters of more than 32 nodes. Default: 30 s.
     pub push_pull_interval: Duration,
-    /// How far a node that misses answers, or wakes up late, slows down its own probes and verdicts: up to this many
-    /// times more; default 7. 0 switches it off.
+    /// Maximum local health score. A node that misses responses or wakes up late multiplies its probe and suspicion
+    /// timeouts by score + 1. 0 disables this. Default: 7.
     pub max_local_health: u32,
 }
 
@@ -45,18 +46,18 @@ impl Default for GossipSettings {
     }
 }
 
-/// Below this number of sends news get lost at a few per cent of loss, however small the cluster is.
+/// With fewer transmissions, a few per cent of packet loss loses updates even in a small cluster.
 const MIN_TRANSMISSIONS: u32 = 6;
-/// Dead nodes are remembered so long: whoever is older than that cannot come back unnoticed.
+/// How long dead nodes are remembered. Within this time a stale run cannot return unnoticed.
 pub(super) const DOWN_RETENTION: Duration = Duration::from_hours(24);
-/// How often two dead nodes are called by UDP; the push/pull that dead nodes are tried with comes more often.
+/// Interval between UDP announcements to two dead nodes. Reconnecting by push/pull happens more often.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
 
 impl GossipSettings {
-    /// Looks for settings that contradict each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The setting that is wrong, and what it has to be.
+    /// A message that names the invalid setting and its permitted range.
     pub fn check(&self) -> Result<(), String> {
         let ms = |time: Duration| time.as_millis();
         for (name, time) in [
@@ -92,30 +93,30 @@ impl GossipSettings {
         Ok(())
     }
 
-    /// How long a suspect of a cluster of so many nodes may take to refute.
+    /// Returns the suspicion timeout for a cluster of this size.
     pub fn suspicion(&self, nodes: usize) -> Duration {
         self.probe_interval.saturating_mul(self.suspicion_mult.max(1)).saturating_mul(log(nodes))
     }
 
-    /// How often news are sent in a cluster of so many nodes.
+    /// Returns how often each update is transmitted in a cluster of this size.
     pub fn transmissions(&self, nodes: usize) -> u8 {
         let sends = self.retransmit_mult.saturating_mul(log(nodes)).max(MIN_TRANSMISSIONS);
         u8::try_from(sends).unwrap_or(u8::MAX)
     }
 
-    /// How often everything is compared in a cluster of so many nodes: memberlist's rule, with which the load of one
-    /// node stays the same above 32 nodes.
+    /// Returns the push/pull interval for a cluster of this size. This is memberlist's rule, which keeps the load per
+    /// node constant above 32 nodes.
     pub(super) fn push_pull(&self, nodes: usize) -> Duration {
         let doublings = (nodes.max(1) as f64 / 32.0).log2().ceil().max(0.0) as u32;
         self.push_pull_interval.saturating_mul(doublings + 1)
     }
 
-    /// How often a dead node is asked whether it is back. It is what a partition heals by.
+    /// Returns the interval between attempts to contact a dead node. These attempts heal partitions.
     pub(super) fn reconnect(&self) -> Duration {
         self.probe_interval.saturating_mul(6)
     }
 
-    /// The same in foca's words.
+    /// Converts the settings to foca's configuration.
     pub(super) fn of_foca(&self, nodes: usize, max_packet: NonZeroUsize) -> foca::Config {
         let some = |number: u32| NonZeroUsize::new(number as usize).unwrap_or(NonZeroUsize::MIN);
         let every = |frequency, nodes| foca::PeriodicParams { frequency, num_members: some(nodes) };
@@ -128,7 +129,7 @@ impl GossipSettings {
             remove_down_after: Some(DOWN_RETENTION),
             max_packet_size: max_packet,
             notify_down_members: true,
-            // Push/pull compares more, and through TCP.
+            // Push/pull replaces this and exchanges more state.
             periodic_announce: None,
             periodic_announce_to_down_members: Some(every(ANNOUNCE_INTERVAL, 2)),
             periodic_gossip: Some(every(self.gossip_interval, self.gossip_fanout)),

@@ -1,53 +1,53 @@
-//! What membership counts.
+//! Membership counters and gauges.
 
-/// What one node's membership has done since it began, and how it is now.
+/// A node's membership counters since its start, and its current gauges.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SwimStats {
     /// Packets sent.
     pub packets_sent: u64,
-    /// Of these, packets that only carry news; there are none while nothing happens.
+    /// Sent packets that carried only updates. A stable cluster sends none.
     pub gossip_sent: u64,
     /// Bytes sent.
     pub bytes_sent: u64,
-    /// Packets taken.
+    /// Packets received.
     pub packets_received: u64,
-    /// Their bytes.
+    /// Bytes received.
     pub bytes_received: u64,
-    /// Probes begun.
+    /// Probes started.
     pub probes: u64,
     /// Probes without any answer.
     pub probes_failed: u64,
-    /// Times others were asked to probe.
+    /// Requests for an indirect probe.
     pub indirect_probes: u64,
     /// Times another node became a suspect.
     pub suspicions: u64,
-    /// Times a suspect refuted.
+    /// Times a suspect refuted the suspicion.
     pub refutations: u64,
-    /// Times this node refuted.
+    /// Times this node refuted a suspicion.
     pub own_refutations: u64,
-    /// Times another node was found dead.
+    /// Times another node was declared dead.
     pub downs: u64,
-    /// Of these, suspects whose session was over, so that nobody had to wait for their time.
+    /// Suspects declared dead early because their session had ended. Included in `downs`.
     pub confirmed: u64,
-    /// Of those found dead, by mistake: the same run was back later.
+    /// Nodes wrongly declared dead: the same run later rejoined.
     pub false_downs: u64,
-    /// Verdicts of others that came out of the blue and were taken as suspicions.
+    /// Reported deaths of unsuspected nodes that were downgraded to suspicions.
     pub doubted_verdicts: u64,
     /// Times another node left.
     pub lefts: u64,
-    /// Times this node was declared dead by mistake and came back.
+    /// Times this node rejoined after being wrongly declared dead.
     pub returns: u64,
-    /// Packets and records that could not be read.
+    /// Packets and records that could not be decoded.
     pub malformed: u64,
-    /// Packets and records that were readable and not taken: impossible addresses, more members than there may be.
+    /// Well-formed packets and records that were rejected, for impossible addresses or too many members.
     pub refused: u64,
     /// Packets that were meant for another node or another run of this one.
     pub misdirected: u64,
-    /// Timers that came so late that answers may have been waiting unread.
+    /// Timers that fired so late that responses may have been waiting unread.
     pub late_timers: u64,
-    /// Local health: 0 is well.
+    /// The local health score; 0 is healthy.
     pub local_health: u32,
-    /// Members that answer, this node included.
+    /// Live members, including this node.
     pub alive: usize,
     /// Members that are suspected.
     pub suspect: usize,

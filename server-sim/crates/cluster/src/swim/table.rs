@@ -1,4 +1,4 @@
-//! The members as they were after the last input, to tell what an input changed.
+//! The member table, which is compared with foca's state after each input to derive events.
 
 use super::identity::{Identity, MemberKey};
 use super::io::Event;
@@ -17,10 +17,10 @@ use std::time::Instant;
 pub(super) struct Row {
     pub identity: Identity,
     pub state: State,
-    /// Since when it is in this state.
+    /// When it entered this state.
     pub since: Instant,
-    /// Whether it is foca's opinion too. It is not after this node came back: what it thought of others while nobody heard
-    /// it is worth nothing, yet until somebody says otherwise they are shown as dead.
+    /// True for a dead node that foca forgot when this node rejoined. The state dates from the partition and is
+    /// unreliable, but the node is listed as dead until an update arrives.
     pub doubtful: bool,
     /// When it was last told that it is a suspect.
     pub accused: Option<Instant>,
@@ -52,7 +52,7 @@ impl Row {
         }
     }
 
-    /// Of several runs of a node that one counts which is there, then the latest.
+    /// Ranks the runs of a node: live runs first, then the latest.
     pub fn rank(&self) -> (bool, (u64, u32)) {
         (!self.is_down(), self.identity.age())
     }
@@ -76,10 +76,10 @@ impl Row {
     }
 }
 
-/// What an input changed.
+/// The changes that an input caused.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// Whether anything did.
+    /// Whether any row changed.
     pub any: bool,
     pub events: Vec<Event>,
 }
@@ -103,7 +103,7 @@ impl Table {
         self.rows.values()
     }
 
-    /// A row of this very identity, to be changed.
+    /// Returns the row with exactly this identity.
     pub fn row_of(&mut self, identity: &Identity) -> Option<&mut Row> {
         self.rows.get_mut(&identity.place()).filter(|row| row.identity == *identity)
     }
@@ -118,37 +118,37 @@ impl Table {
         self.rows.remove(place)
     }
 
-    /// The dead, those first that have been so for the longest time.
+    /// Returns the dead nodes, longest dead first.
     pub fn oldest_down(&self) -> Vec<Identity> {
         let mut down: Vec<&Row> = self.rows().filter(|row| row.is_down()).collect();
         down.sort_by_key(|row| row.since);
         down.into_iter().map(|row| row.identity.clone()).collect()
     }
 
-    /// Whether somebody is said to be dead who was no suspect so far.
+    /// Whether the update reports the death of a node that is not a suspect here.
     ///
-    /// A suspicion is known everywhere long before the verdict. A verdict that comes out of the blue is one by somebody who
-    /// has missed the refutation, or was cut off: it counts as a suspicion, which can be refuted, or the mistake of one node
-    /// would become that of all.
+    /// A suspicion reaches all nodes long before the death is declared. An unexpected death therefore comes from a node
+    /// that missed the refutation or was partitioned. It is treated as a refutable suspicion, so that one node's
+    /// mistake does not spread.
     pub fn is_surprised_by(&self, member: &foca::Member<Identity>) -> bool {
         let unsuspected = |row: &Row| row.state == State::Alive && row.identity == *member.id();
         member.state() == State::Down && self.get(&member.id().place()).is_some_and(unsuspected)
     }
 
-    /// Whether the node of a dead run is alive at another place.
+    /// Whether the node of a dead run is alive at another address.
     pub fn lives_elsewhere(&self, row: &Row, me: &Identity) -> bool {
         let id = row.identity.id;
         id == me.id || self.of_node(id).any(|other| !other.is_down())
     }
 
-    /// Doubts all that are dead but those that said they go.
+    /// Marks all dead nodes as doubtful, except those that left.
     pub fn doubt(&mut self, metadata: &MetadataTable) {
         for row in self.rows.values_mut() {
             row.doubtful = row.is_down() && !row.has_left(metadata);
         }
     }
 
-    /// Takes over what foca thinks, and tells what changed.
+    /// Updates the table from foca's members and returns the changes.
     pub fn follow<'a>(
         &mut self,
         me: &Identity,
@@ -182,7 +182,7 @@ impl Table {
                 continue;
             };
             if row.doubtful && identity.age() < row.identity.age() {
-                // Foca has forgotten the later run, and somebody still speaks of this one.
+                // Foca has forgotten the later run, and a peer still gossips about this older one.
                 continue;
             }
             row.doubtful = false;
@@ -241,7 +241,7 @@ impl Table {
         Changes { any, events }
     }
 
-    /// Others alive under the number of a node that just came up.
+    /// Returns a duplicate event for each other live node with the id of `up`.
     fn twins(&self, me: &Identity, up: Peer) -> Vec<Event> {
         let others = self.rows().filter(|row| row.state == State::Alive).map(Row::peer);
         let twins =

@@ -1,30 +1,30 @@
-//! What membership wants to be woken up for.
+//! The timers that the membership requests.
 
 use super::identity::Identity;
 use std::time::Instant;
 
-/// A wake-up that membership asked for; to be given back when its time has come. Late is fine, never is not. Those that are
-/// due have to come in the order of their moments.
+/// A timer that the membership requested. The caller must pass it back once it is due. Timers may fire late, but must
+/// fire in deadline order.
 #[derive(Debug, Clone)]
 pub struct TimerToken {
     pub(super) what: Wake,
     /// When it is due.
     pub(super) due: Instant,
-    /// Which foca asked: those of one that was replaced are void.
+    /// The foca instance that requested it. Timers of replaced instances are ignored.
     pub(super) life: u64,
-    /// Whether it came late once and was put off.
+    /// Whether it fired late once and was postponed.
     pub(super) put_off: bool,
 }
 
 #[derive(Debug, Clone)]
 pub(super) enum Wake {
     Foca(foca::Timer<Identity>),
-    /// Compare everything with another node.
+    /// Run a push/pull with a random node.
     PushPull,
     /// Try a dead node.
     Reconnect,
-    /// Ask those for their descriptions that none is known of.
+    /// Request missing node metadata.
     Missing,
-    /// Forget what is old.
+    /// Remove long-dead nodes.
     Sweep,
 }

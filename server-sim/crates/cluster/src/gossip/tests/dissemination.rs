@@ -1,11 +1,11 @@
-//! What happens to one node is soon known to all.
+//! Tests that membership changes reach all nodes.
 
 use super::super::Refusal;
 use super::*;
 
 #[tokio::test]
 async fn nodes_that_start_together_see_each_other() {
-    // All of them list all of them, themselves included, and none is there before the others.
+    // Every node lists all nodes as seeds, and all start at the same time.
     let mut specs: Vec<Spec> = Vec::new();
     let ports: Vec<Port> = (0..5).map(|_| Port::keep()).collect();
     let seeds: Vec<SocketAddr> = ports.iter().map(at).collect();
@@ -49,7 +49,7 @@ async fn descriptions_and_phases_spread() {
 
 #[tokio::test]
 async fn a_leave_is_seen_at_once_and_is_no_death() {
-    // Nobody would notice by probes in the time of the test.
+    // Probes are too rare to detect the leave during the test.
     let nodes = cluster_with(4, |spec| {
         spec.settings.probe_interval = Duration::from_secs(600);
         spec.settings.roundtrip_timeout = Duration::from_secs(200);
@@ -60,7 +60,7 @@ async fn a_leave_is_seen_at_once_and_is_no_death() {
         node.until_state(2, MemberState::Left).await;
         assert_eq!(node.gossip.stats().swim.downs, 0);
     }
-    // The port is free again, and a second leave is none.
+    // The port is free again, and a second leave does nothing.
     nodes[1].gossip.leave().await;
     Net::new().datagrams(nodes[1].address).unwrap();
 }
@@ -114,7 +114,7 @@ async fn a_new_session_of_a_running_node_is_seen_by_all() {
         node.until("the new session of node 3", new).await;
         node.until_alive(3).await;
     }
-    // It hears what is said to its new session, and knows itself under the old one.
+    // The node accepts packets for its new generation and still recognises the old one.
     let before = nodes[2].gossip.stats().swim.packets_received;
     poll("packets to node 3", || nodes[2].gossip.stats().swim.packets_received >= before + 20).await;
     for node in &nodes {

@@ -1,4 +1,4 @@
-//! Nodes that do not belong together do not come together, and say why.
+//! Tests that mismatched nodes are rejected with a reason.
 
 use super::super::Refusal;
 use super::*;
@@ -16,7 +16,7 @@ async fn refused(spec: Spec, there: Refusal, words: &str) {
     for node in &nodes {
         poll("the refusal is counted", || node.gossip.stats().refused(there) > 0).await;
     }
-    // Its datagrams do not count either: it knows where to send, and for which run.
+    // Its datagrams are rejected too, even with the right address and run.
     forge(&stranger, &spec, &nodes[0]).await;
     assert_eq!(stranger.members().nodes.len(), 1);
     for node in &nodes {
@@ -24,7 +24,7 @@ async fn refused(spec: Spec, there: Refusal, words: &str) {
     }
 }
 
-/// Sends a push that is sealed with what this stranger has, through both ways in.
+/// Sends a push in this foreign node's envelope, over both transports.
 async fn forge(stranger: &TestNode, spec: &Spec, node: &TestNode) {
     use super::super::envelope::{ClusterIdentity, EnvelopeCodec, Kind, Run};
     use hstreamdb_proto::internal::Sealed;

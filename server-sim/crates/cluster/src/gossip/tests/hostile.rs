@@ -1,4 +1,4 @@
-//! Whoever reaches the port without the key changes nothing, and holds nobody up for long.
+//! Tests that a peer without the key can neither change the membership nor stall a node.
 
 use super::super::envelope::{ClusterIdentity, EnvelopeCodec, Kind, Run};
 use super::super::{MAX_DATAGRAM, Refusal};
@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 
-/// A node of the same cluster that only listens: what it is sent can be looked at and used again.
+/// A passive node of the same cluster, whose incoming packets can be inspected and replayed.
 struct Tapped {
     socket: UdpSocket,
     calls: TcpListener,
@@ -16,14 +16,14 @@ struct Tapped {
 /// Datagrams that pass the tap before one is held back.
 const ARRIVED: usize = 20;
 
-/// What went over the wire to a node.
+/// The packets sent to a node.
 struct Recorded {
     arrived: Vec<Vec<u8>>,
-    /// This one was held back; the node has never heard it.
+    /// A packet that the node never received.
     withheld: Vec<u8>,
 }
 
-/// Lets everything that the others send to a node pass through, and keeps copies.
+/// Relays and records all packets sent to a node.
 async fn tap(nodes: &[TestNode], spec: &Spec) -> (TestNode, Recorded) {
     // Whoever gossips at the tap's address is reached through it.
     let tap = loop {
@@ -123,7 +123,7 @@ async fn forged_and_altered_datagrams_change_nothing() {
         attacker.send_to(&packet[..position], tapped.address).await.unwrap();
         sent += 2;
         if sent % 100 == 0 {
-            // The socket's buffer has an end.
+            // The socket buffer is finite.
             poll("they are refused", || total_refused(&tapped) >= before + sent).await;
         }
     }
@@ -131,12 +131,12 @@ async fn forged_and_altered_datagrams_change_nothing() {
     attacker.send_to(&[0xff; 9000], tapped.address).await.unwrap();
     poll("they are refused", || total_refused(&tapped) >= before + sent + 2).await;
     assert_eq!(tapped.gossip.stats().refused(Refusal::TooLarge), 2);
-    // Those in whom nothing but the proof was wrong got as far as that, and no further.
+    // Packets with only a wrong tag were rejected at the tag check.
     let [malformed, replayed] =
         [Refusal::Malformed, Refusal::Replayed].map(|why| tapped.gossip.stats().refused(why));
     assert_eq!((malformed, replayed), (0, 0));
     assert!(tapped.gossip.stats().refused(Refusal::WrongKey) > packet.len() as u64);
-    // The true one still counts.
+    // The genuine packet is still accepted.
     attacker.send_to(&packet, tapped.address).await.unwrap();
     attacker.send_to(&packet, tapped.address).await.unwrap();
     poll("the second copy is recognized", || tapped.gossip.stats().refused(Refusal::Replayed) == 1).await;
@@ -202,7 +202,7 @@ async fn an_insider_who_talks_nonsense_is_counted_and_changes_nothing() {
 #[tokio::test]
 async fn a_peer_that_hangs_or_babbles_holds_a_join_up_for_a_bounded_time() {
     let nodes = cluster(2).await;
-    // It takes the connection and says nothing, it speaks something else, it sends for ever.
+    // Three faulty seeds: one is silent, one speaks another protocol, one sends endlessly.
     let mut seeds = Vec::new();
     for behaviour in 0..3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -254,7 +254,7 @@ async fn callers_that_hang_send_too_much_or_garbage_leave_the_node_as_it_was() {
         let status = client.push_pull(Sealed { packet: vec![0; length].into() }).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status}");
     }
-    // Without an introduction there is an answer all the same, and it lets nobody in.
+    // An empty hello gets a response but admits no node.
     let answer = client.hello(HelloRequest::default()).await.unwrap().into_inner();
     assert_eq!(answer.from.unwrap().id, 1);
     assert!(nodes[0].gossip.stats().refused(Refusal::Malformed) >= 1);

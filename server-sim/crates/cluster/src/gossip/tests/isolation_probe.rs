@@ -1,4 +1,4 @@
-//! A node whose store is silent.
+//! Tests of the isolation probe while the store is unavailable.
 
 use super::*;
 use crate::ownership::SessionStart;
@@ -12,7 +12,7 @@ async fn a_node_whose_store_is_silent_keeps_its_session_as_long_as_another_node_
     let meta = Staged::over(store.meta());
     let start = |meta, id| SessionStart { meta, node: NodeId(id), address: id.to_string(), lease: SOON * 3 };
     let session = Arc::new(Session::begin(start(meta.clone(), 1)).await.unwrap());
-    // Nothing else makes them talk in the time of this test.
+    // No regular gossip happens during this test.
     let rare = GossipSettings { probe_interval: SOON * 3, gossip_interval: SOON * 3, ..Default::default() };
     let one = Spec { settings: rare.clone(), session: session.clone(), ..Spec::new(1, &[]) };
     let one = TestNode::join(&one).await.unwrap();

@@ -1,4 +1,4 @@
-//! Who is let in, and how long a node tries.
+//! Tests of joining through seeds.
 
 use super::*;
 
@@ -19,7 +19,7 @@ async fn a_seed_that_comes_later_is_found() {
     let port = Port::keep();
     let bind = at(&port);
     let early = TestNode::join(&Spec::new(1, &[bind])).await.unwrap();
-    // The later one knows of nobody: it is found.
+    // The late node has no seeds, so the early node must find it.
     let late = TestNode::start(&Spec { bind, ..Spec::new(2, &[]) });
     early.until_alive(2).await;
     late.until_alive(2).await;

@@ -1,4 +1,4 @@
-//! Several nodes in one process, each with a socket and an internal service of its own.
+//! Gossip tests with several nodes in one process, each with its own socket and internal service.
 
 mod dissemination;
 mod handshake;
@@ -20,11 +20,11 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
 
-/// How long anything may take that happens at once on a machine with time.
+/// Timeout for steps that are immediate on an idle machine.
 const SOON: Duration = Duration::from_secs(20);
 const STORE: u128 = 0x5107e;
 
-/// What a node is started with.
+/// Parameters of a test node.
 #[derive(Debug, Clone)]
 struct Spec {
     id: u32,
@@ -73,7 +73,7 @@ impl TestNode {
         TestNode::start_at(spec, None)
     }
 
-    /// Like [`TestNode::start`]; others are told that it gossips at that address.
+    /// Like [`TestNode::start`], but advertises `told` as the gossip address.
     fn start_at(spec: &Spec, told: Option<SocketAddr>) -> TestNode {
         let net = Net::new();
         let (calls, socket) = listen(&net, spec.bind);
@@ -127,7 +127,7 @@ impl TestNode {
         self.gossip.members().borrow().clone()
     }
 
-    /// What it thinks of that node.
+    /// Returns this node's view of another node's state.
     fn state_of(&self, id: u32) -> Option<MemberState> {
         self.members().get(NodeId(id)).map(|member| member.state)
     }
@@ -161,7 +161,7 @@ impl Drop for TestNode {
     }
 }
 
-/// So many nodes that know each other. All list the first as seed.
+/// Starts `count` nodes, with the first as seed, and waits until they know each other.
 async fn cluster(count: u32) -> Vec<TestNode> {
     cluster_with(count, |_| {}).await
 }
@@ -180,8 +180,7 @@ async fn cluster_with(count: u32, change: impl Fn(&mut Spec)) -> Vec<TestNode> {
     nodes
 }
 
-/// Opens a port, perhaps one that a test kept. A program that another test starts has a copy of every socket for a moment, also
-/// of one that was dropped.
+/// Binds a port, with retries. A child process of another test briefly inherits every socket, including dropped ones.
 fn listen(net: &Net, bind: SocketAddr) -> (Listener, Datagrams) {
     let end = std::time::Instant::now() + SOON;
     loop {
@@ -194,12 +193,12 @@ fn listen(net: &Net, bind: SocketAddr) -> (Listener, Datagrams) {
     }
 }
 
-/// Where a port is.
+/// Returns the loopback address of a port.
 fn at(port: &Port) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port.number()))
 }
 
-/// Waits until that is so.
+/// Waits until `done` returns true.
 async fn poll(what: &str, mut done: impl FnMut() -> bool) {
     let end = tokio::time::Instant::now() + SOON;
     while !done() {

@@ -1,4 +1,4 @@
-//! Envelopes and hellos of the first release, which all later ones write and read.
+//! Tests that envelopes and handshakes stay compatible with the first release.
 
 use super::{STORE, key};
 use crate::NodeId;
@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
-/// What the first release writes: a datagram without a key and one with it, a question, its answer.
+/// Output of the first release: a datagram without a key, one with a key, a hello request and its response.
 const FIRST_RELEASE: [&str; 4] = [
     "4853744701018188ab349db3e8da0000000000000000000000000005107e000000010000018bcfe56801000000020000018bcfe568020000000000000001636f6e74656e74",
     "4853744701818188ab349db3e8da0000000000000000000000000005107e000000010000018bcfe56801000000020000018bcfe568020000000000000001636f6e74656e74bbba3a4a33adee44606aa1c273282295",

@@ -1,4 +1,4 @@
-//! Resources that not every node can serve.
+//! Tests of resources that only some nodes can serve.
 
 use super::world::World;
 use super::{lease_ms, wait_ms};
@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-/// What all nodes know, and what the keeper of one has seen.
+/// A handler with a shared set of capable nodes, which records its calls.
 #[derive(Debug)]
 struct SelectiveHandler {
     able: Arc<Mutex<BTreeSet<u32>>>,
     ownership: Weak<Ownership>,
-    /// Whether the resource runs here: then it does not move without need.
+    /// Whether the resource is running here, which keeps it from being rebalanced.
     runs: AtomicBool,
     looks: AtomicUsize,
-    /// Whether the claim was still there when what is done for the resource was to end.
+    /// Records the calls that end the work, and whether the claim was still valid.
     ended: Mutex<Vec<&'static str>>,
 }
 

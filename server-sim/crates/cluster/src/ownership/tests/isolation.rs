@@ -1,4 +1,4 @@
-//! Long leases over a replicated store: healthy nodes outlive its elections, and dead ones are not waited for.
+//! Tests of long leases: healthy nodes survive store elections, and dead nodes are taken over early.
 
 use super::sim_store::Ms;
 use super::world::{LONG_LEASE, World};
@@ -7,14 +7,14 @@ use crate::{MemberState, NodeId};
 
 /// Longest time from the last renewal of a dead node until its lease is over.
 const WHOLE_LEASE: Ms = 11_000;
-/// Others take over this long after a node has ended, at the latest, if gossip does not need longer.
+/// Maximum time from a node's death to the takeover, unless gossip is slower.
 const EARLY: Ms = 3_300 + 200;
 
 fn started(seed: u64, count: u32) -> World {
     World::leased(seed, count, LONG_LEASE)
 }
 
-/// Others find out that a node does not answer, first one of them and then all.
+/// Makes one node, then all nodes, notice that `node` is unresponsive.
 fn is_missed(world: &mut World, node: u32, after: Ms) {
     world.run(after);
     world.all_see(node, MemberState::Suspect);
@@ -32,7 +32,7 @@ fn a_dead_node_is_followed_long_before_its_lease_is_over() {
         let ownership = world.node(2).ownership().unwrap();
         let session = world.store.get("lease/1").unwrap().value;
         let session = serde_json::from_slice::<serde_json::Value>(&session).unwrap()["generation"].as_u64();
-        // As a node asks that has a suspect, to tell gossip.
+        // The call that a node makes about a suspect.
         world.on(2, async move { ownership.session_over(NodeId(1), session.unwrap()).await }).unwrap();
         assert!(world.now - killed <= EARLY, "{} ms until the verdict", world.now - killed);
         world.all_see(1, MemberState::Down);
@@ -52,7 +52,7 @@ fn everybody_keeps_everything_while_the_store_elects() {
             world.run(5_000);
             assert!(claims.iter().all(|(node, claim)| world.is_valid(*node, claim)), "seed {seed}");
         }
-        // Also what belongs to a node that is wrongly found dead meanwhile: the others wait until its renewals can come again.
+        // A node that is wrongly declared dead during the election also keeps its resources.
         world.cut(1, true);
         world.cut(2, true);
         world.run(4_000);

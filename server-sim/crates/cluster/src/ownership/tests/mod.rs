@@ -1,5 +1,4 @@
-//! The protocol, case by case, in the time of a simulated world. Each rule that is named here was broken once to see its
-//! case fail.
+//! Scenario tests of the ownership protocol, in simulated time.
 
 mod fitness;
 mod isolation;
@@ -15,7 +14,7 @@ use hstream_store::{MetaStore, StoreError};
 use std::sync::{Arc, Weak};
 use world::{LEASE, World};
 
-/// Longest time from an owner's last renewal until anybody else may serve.
+/// Maximum time from an owner's last renewal until another node may serve.
 fn wait_ms() -> u64 {
     with_drift(LEASE).as_millis() as u64
 }
@@ -160,7 +159,7 @@ fn a_paused_owner_finds_its_claim_over_when_it_wakes_and_cannot_write() {
 
 #[test]
 fn clocks_that_run_apart_do_not_make_two_owners() {
-    // The owner's runs slow, the taker's fast: together a tenth.
+    // The owner's clock runs slow and the successor's fast, with a total drift of a tenth.
     for seed in 0..10 {
         let mut world = World::started(seed, 2);
         world.clock(1, 96);
@@ -276,7 +275,7 @@ fn a_taker_that_dies_half_way_leaves_behind_whom_to_wait_for() {
     let old = world.claimed(1, "s");
     world.all_see(1, MemberState::Down);
     world.run(500);
-    // Cut off from the store the owner does not hear that it should let go; its lease is the only end.
+    // The owner cannot see the release request without the store, so only lease expiry ends its claim.
     let _taking = world.claim_here(2, "s");
     world.until("the taker wants it", 2 * wait_ms(), |world| {
         let record = world.store.get("owner/subscription/s").unwrap().value;
@@ -337,10 +336,10 @@ fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that
         world.claimed(1, name);
     }
     assert_eq!(told(&mut world), [Some(1)], "who serves knows better");
-    // Nobody does any more.
+    // No node is running any more.
     world.says(1, Phase::NoLease);
     assert_eq!(told(&mut world), [Some(2)], "what was known last is as good as anything");
-    // Gossip had it wrong about itself: a moment ago it served.
+    // The node's own gossip phase is stale: it was serving a moment ago.
     world.says(1, Phase::Running);
     world.says(3, Phase::Running);
     world.all_see(2, MemberState::Down);
@@ -453,7 +452,7 @@ fn the_last_node_keeps_what_it_has_when_it_drains() {
     assert!(world.is_valid(1, &claim));
 }
 
-/// Writes a checkpoint when it has to let go.
+/// A handler that writes a checkpoint on release.
 #[derive(Debug)]
 struct LastWord {
     ownership: Arc<Ownership>,

@@ -1,8 +1,10 @@
-//! Random histories: nodes that pause, die, come back, lose the store and are wrongly found dead, while all of them serve
-//! what they believe to be theirs. Checked at every step: one owner at a time, checkpoints that never go back. Checked
-//! at the end of every history: everything is served again.
+//! Randomised ownership tests.
 //!
-//! `HSTREAM_OWNERSHIP_ROUNDS` runs more histories than the few that every test run does.
+//! Nodes pause, crash, restart, lose the store and are wrongly declared dead, while each serves the resources it
+//! believes it owns. Every step checks that a resource has one owner and that checkpoints never move backwards. The end
+//! of each history checks that all resources are served again.
+//!
+//! Set `HSTREAM_OWNERSHIP_ROUNDS` to run more histories.
 
 use super::sim_store::Ms;
 use super::world::{LEASE, LONG_LEASE, World};
@@ -35,7 +37,7 @@ async fn serve(ownership: Arc<Ownership>, meta: Arc<dyn MetaStore>, resource: &'
     }
 }
 
-/// Moves the checkpoint on from where it is, as long as the claim is there or until it begins again under the same one.
+/// Advances the checkpoint until the claim ends or the worker restarts under the same claim.
 async fn own(ownership: &Ownership, meta: &dyn MetaStore, resource: &str, claim: &Claim) {
     if ownership.settle(claim).await.is_err() {
         return;
@@ -43,7 +45,7 @@ async fn own(ownership: &Ownership, meta: &dyn MetaStore, resource: &str, claim:
     let key = format!("checkpoint/{resource}");
     let Ok(found) = meta.get(&key).await else { return };
     let at: u64 = found.map_or(0, |found| String::from_utf8_lossy(&found.value).parse().unwrap());
-    // Without an answer it may land yet; what was acknowledged meanwhile goes further.
+    // An unanswered write may still be applied after later acknowledgements.
     for next in at + 1..=at + 30 {
         if !claim.is_valid() {
             return;
@@ -61,7 +63,7 @@ struct History {
     rng: StdRng,
     count: u32,
     checkpoints: BTreeMap<String, u64>,
-    /// When a node is thought of differently: (when, observer, node, how).
+    /// Scheduled changes of view: (time, observer, node, state).
     rumours: Vec<(u64, u32, u32, MemberState)>,
     told: Vec<String>,
     serving: Vec<bool>,
@@ -96,7 +98,7 @@ impl History {
         self.told.push(format!("{:>7} ms: {what}", self.world.now));
     }
 
-    /// All others come to think so of a node, each in its own time.
+    /// Schedules all other nodes to see `node` in `state`, each after a random delay.
     fn rumour(&mut self, node: u32, state: MemberState, after: std::ops::Range<u64>) {
         self.rumours.retain(|(_, _, about, _)| *about != node);
         for observer in (1..=self.count).filter(|observer| *observer != node) {
@@ -105,8 +107,8 @@ impl History {
         }
     }
 
-    /// With long leases others take over from a node that they find dead and that does not renew its lease. If gossip has it wrong, it
-    /// goes on until its lease is over, or until it has read the owner records again.
+    /// With long leases, other nodes take over from a node that seems dead and does not renew. If gossip is wrong, that
+    /// node serves until its lease expires or it reads the owner records again.
     fn longest_overlap(&self) -> Ms {
         if self.world.lease == LEASE { 0 } else { self.world.lease.as_millis() as Ms }
     }
@@ -138,7 +140,7 @@ impl History {
         Ok(())
     }
 
-    /// A tenth of a second.
+    /// Advances by a tenth of a second.
     fn go(&mut self) -> Result<(), String> {
         let now = self.world.now;
         let (due, later) = self.rumours.drain(..).partition(|(when, ..)| *when <= now);
@@ -168,7 +170,7 @@ impl History {
         Ok(())
     }
 
-    /// Something goes wrong, or right again.
+    /// Injects or heals a random fault.
     fn trouble(&mut self) {
         let node = self.rng.random_range(1..=self.count);
         if self.world.lease != LEASE && self.rng.random_bool(0.3) {
@@ -220,7 +222,7 @@ impl History {
         }
     }
 
-    /// What long leases are for, and what others must not wait for.
+    /// Injects the faults that matter for long leases.
     fn more_trouble(&mut self, node: u32) {
         match self.rng.random_range(0..3) {
             0 => {
@@ -290,7 +292,7 @@ impl History {
                 }
             }
         }
-        // A lease that must run out, twice where gossip says nothing; then answers that were lost in time.
+        // Allow for lease expiry (twice without gossip) and then for timeouts of lost responses.
         self.world.store.late(0);
         (1..=self.count).for_each(|node| self.world.leave_alone(node, false));
         let bound = 3 * with_drift(self.world.lease).as_millis() as Ms + 6_000;

@@ -1,4 +1,4 @@
-//! Nodes that have more than others give some of it away.
+//! Tests of rebalancing.
 
 use super::world::World;
 use crate::ownership::{Kind, ResourceHandler};

@@ -1,7 +1,7 @@
-//! Metadata shared by simulated nodes: requests and answers travel, get lost and come late.
+//! A simulated metadata store whose requests and responses can be delayed or lost.
 //!
-//! The engine itself is a map, because one on disk has threads whose time nobody can stop. Compare-and-set, guards,
-//! versions and watches behave as `store::MetaStore` says.
+//! The data is a plain map, because the disk engine's threads cannot run in simulated time. Compare-and-set, guards,
+//! versions and watches follow the `MetaStore` contract.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// More changes than a watch holds.
 const TOO_MANY: usize = 1100;
 
-/// Milliseconds of the world, which are nobody's clock.
+/// Simulated global time in milliseconds, independent of the nodes' clocks.
 pub(super) type Ms = u64;
 
 #[derive(Debug, Clone)]
@@ -78,9 +78,9 @@ pub(super) struct Written {
 struct Core {
     now: Ms,
     rng: StdRng,
-    /// Longest way of a request or an answer, most of the time.
+    /// Usual maximum latency of a request or response.
     slow: Ms,
-    /// How many of a thousand requests, and of a thousand answers, take longer than any node waits, or nearly.
+    /// Requests and responses per thousand that arrive near or after the timeout.
     late: u32,
     data: BTreeMap<String, Versioned>,
     version: u64,
@@ -129,7 +129,7 @@ impl SimStore {
         self.core().ways[node].answers = by;
     }
 
-    /// Cuts or heals one node's way.
+    /// Cuts or restores a node's link to the store.
     pub(super) fn cut(&self, node: usize, cut: bool) {
         let mut core = self.core();
         let way = &mut core.ways[node];
@@ -140,7 +140,7 @@ impl SimStore {
         }
     }
 
-    /// What was written since the last time.
+    /// Takes the writes applied since the last call.
     pub(super) fn written(&self) -> Vec<Written> {
         std::mem::take(&mut self.core().written)
     }
@@ -150,7 +150,7 @@ impl SimStore {
         self.core().data.get(key).cloned()
     }
 
-    /// Lets time pass: what arrives takes effect.
+    /// Advances time and applies the requests that have arrived.
     pub(super) fn step(&self, now: Ms) {
         let mut core = self.core();
         core.now = now;
@@ -296,7 +296,7 @@ impl SimLink {
         }
         match tokio::time::timeout(TIMEOUT, answered).await {
             Ok(Ok(answer)) => answer,
-            // Lost on the way: nobody says so.
+            // A lost request shows only as a timeout.
             Ok(Err(_)) => {
                 tokio::time::sleep(TIMEOUT).await;
                 Err(StoreError::Unreachable("no answer".into()))

@@ -1,7 +1,7 @@
-//! Simulated nodes over one simulated store. Each has a runtime and a clock of its own, which the world moves on.
+//! Simulated nodes on one simulated store, each with its own runtime and clock.
 //!
-//! A paused node's clock goes on, but its tasks learn of it only when it runs again: what a stopped process or a
-//! stopped virtual machine looks like from inside. Clocks may run fast or slow.
+//! A paused node's clock keeps running, but its tasks see that only on resuming, as in a stopped process or virtual
+//! machine. Clocks may run fast or slow.
 
 use super::sim_store::{Ms, SimStore};
 use crate::ownership::{Claim, ClaimError, Kind, Ownership, Session, SessionStart};
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub(super) const LEASE: Duration = Duration::from_secs(3);
-/// Of nodes over a store that is replicated.
+/// The lease used with a replicated store.
 pub(super) const LONG_LEASE: Duration = Duration::from_secs(10);
 /// Milliseconds of a step of the world.
 const STEP: Ms = 10;
@@ -29,7 +29,7 @@ pub(super) struct World {
     pub(super) store: SimStore,
     pub(super) nodes: Vec<SimNode>,
     pub(super) now: Ms,
-    /// Of the sessions that begin from now on.
+    /// The lease of sessions started from now on.
     pub(super) lease: Duration,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct SimNode {
     alone: bool,
     /// Nanoseconds of its clock in a millisecond of the world.
     rate: u64,
-    /// What its clock is behind.
+    /// The time that its clock has yet to catch up.
     owed: Duration,
     members: watch::Sender<Members>,
 }
@@ -62,7 +62,7 @@ impl World {
         World::of((1..=count).map(NodeId).collect(), seed, slow)
     }
 
-    /// Processes that run as these nodes. Everywhere here a process is named by its place in this list, from 1 on.
+    /// Creates one process per id. Other methods identify a process by its 1-based index in this list.
     pub(super) fn of(ids: Vec<NodeId>, seed: u64, slow: Ms) -> World {
         let all: BTreeMap<NodeId, Member> = ids.iter().map(|&id| (id, member(id))).collect();
         let node = |id: NodeId| SimNode {
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Changes what a node says of itself, to everybody.
+    /// Changes the phase that a node reports to all nodes.
     pub(super) fn says(&mut self, id: u32, phase: Phase) {
         for node in &self.nodes {
             node.members.send_modify(|members| {
@@ -186,7 +186,7 @@ impl World {
         }
     }
 
-    /// Lets all time of the world pass that a step is.
+    /// Advances the world by one step.
     pub(super) fn step(&mut self) {
         self.now += STEP;
         self.store.step(self.now);
@@ -310,7 +310,7 @@ impl World {
         claim.is_valid()
     }
 
-    /// The node that another one says something is on.
+    /// Returns the owner of a resource according to the node `asked`.
     pub(super) fn owner(&mut self, asked: u32, resource: &str) -> Option<u32> {
         let (ownership, resource) = (self.node(asked).ownership().unwrap(), resource.to_owned());
         let owner = self.on(asked, async move { ownership.owner_of(Kind::Subscription, &resource).await });

@@ -1,4 +1,4 @@
-//! What the simulated network does to packets.
+//! The simulated network: latency, loss and partitions.
 
 use rand_0_10::RngExt as _;
 use rand_0_10::rngs::SmallRng;
@@ -11,11 +11,11 @@ pub struct Network {
     pub latency: Duration,
     /// Probability that a packet is lost, one way.
     pub loss: f64,
-    /// Of single links, from node to node, instead of that.
+    /// Loss per directed link, overriding `loss`.
     pub loss_of: BTreeMap<(usize, usize), f64>,
-    /// Delay of what comes in to single nodes, on average; from half of it to half as much again.
+    /// Mean extra delay of a node's incoming packets, with 50 % jitter.
     pub slow: BTreeMap<usize, Duration>,
-    /// To which side of a partition nodes belong; those that are not named are on side 0.
+    /// The partition side of each node. Unlisted nodes are on side 0.
     pub side: BTreeMap<usize, u32>,
 }
 
@@ -40,7 +40,7 @@ impl Network {
     /// How long a packet takes, if it arrives.
     pub fn carry(&self, from: usize, to: usize, rng: &mut SmallRng) -> Option<Duration> {
         let loss = self.loss_of.get(&(from, to)).copied().unwrap_or(self.loss);
-        // Drawn in any case, so that a lost packet does not change what becomes of the others.
+        // Always draw both numbers, so that a lost packet does not shift the random sequence.
         let (luck, patience): (f64, f64) = (rng.random(), rng.random());
         if !self.connects(from, to) || luck < loss {
             return None;

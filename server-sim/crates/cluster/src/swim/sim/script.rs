@@ -3,11 +3,11 @@
 use super::world::World;
 use std::time::Duration;
 
-/// What is done to a cluster.
+/// An operation on the simulated cluster.
 #[derive(Debug, Clone)]
 pub enum Op {
     Start(usize),
-    /// It is gone from one moment to the next.
+    /// Stops the node without a leave announcement.
     Crash(usize),
     Pause(usize),
     Resume(usize),

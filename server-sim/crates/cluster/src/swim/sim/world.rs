@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-/// Packets a stopped process finds in its socket when it goes on; what comes later is lost.
+/// Number of packets buffered for a paused process. Further packets are lost.
 const SOCKET_BUFFER: usize = 256;
 
 pub struct World {
-    /// Nothing is read from it: virtual time is added to it.
+    /// The origin of virtual time.
     base: Instant,
     pub now: Duration,
     pub network: Network,
@@ -26,11 +26,11 @@ pub struct World {
     happenings: BTreeMap<u64, SimEvent>,
     scheduled: u64,
     rng: SmallRng,
-    /// What every node noticed.
+    /// The events that each node observed.
     pub log: Vec<(Duration, usize, Event)>,
-    /// Of every packet and its moment.
+    /// A hash of every packet and its time.
     pub digest: u64,
-    /// What is never delivered, whatever the network does.
+    /// Selects packets that are always dropped.
     pub censor: fn(&[u8]) -> bool,
     /// Whether a suspect is dead at once.
     pub no_suspicion: bool,
@@ -51,7 +51,7 @@ struct Process {
     address: SocketAddr,
     generation: u64,
     paused: bool,
-    /// What waits for a stopped process: timers and packets.
+    /// Timers and packets queued while the process is paused.
     waiting: Vec<SimEvent>,
 }
 
@@ -81,7 +81,7 @@ pub fn member(id: NodeId, generation: u64, internal: SocketAddr) -> Member {
 }
 
 impl World {
-    /// Nodes that know nobody.
+    /// Creates nodes that do not know each other.
     pub fn new(nodes: usize, settings: GossipSettings, seed: u64) -> Self {
         let process = |node| Process {
             id: id_of(node),
@@ -133,7 +133,7 @@ impl World {
         self.base + self.now
     }
 
-    /// Starts a process, with a higher generation than before. It asks the first that is up.
+    /// Starts a process with a higher generation, and joins it to the cluster.
     pub fn start(&mut self, node: usize) {
         let process = &mut self.nodes[node];
         process.generation += 1;
@@ -147,7 +147,7 @@ impl World {
         self.join(node);
     }
 
-    /// Asks the first that is up, as nodes ask their seeds.
+    /// Joins through the first reachable node, as if it were a seed.
     pub fn join(&mut self, node: usize) {
         let reachable =
             |other: &usize| *other != node && self.is_up(*other) && self.network.connects(node, *other);
@@ -160,7 +160,7 @@ impl World {
         self.nodes[node].generation
     }
 
-    /// Who sees whom how, for messages.
+    /// Formats each node's view, for assertion messages.
     pub fn opinions(&self) -> String {
         let line = |node: usize| {
             let states = self
@@ -179,7 +179,7 @@ impl World {
         self.nodes[node].address = address;
     }
 
-    /// Its next run has the number of another node, and a higher generation.
+    /// Gives the node's next run another id and a higher generation.
     pub fn call_it(&mut self, node: usize, id: NodeId) {
         self.nodes[node].id = id;
         self.nodes[node].generation += 1000;
@@ -193,7 +193,7 @@ impl World {
         self.nodes[node].paused = true;
     }
 
-    /// What is overdue comes first, packets behind it: the unkind order.
+    /// Resumes a node in the worst order: overdue timers first, then packets.
     pub fn resume(&mut self, node: usize) {
         self.nodes[node].paused = false;
         let waiting = std::mem::take(&mut self.nodes[node].waiting);
@@ -223,7 +223,7 @@ impl World {
         self.session_of_run_over(node, other, self.generation(other));
     }
 
-    /// The same of an earlier one.
+    /// Like `session_over`, for a given generation.
     pub fn session_of_run_over(&mut self, node: usize, other: usize, generation: u64) {
         self.handle(node, Input::SessionOver(id_of(other), generation));
     }
@@ -253,7 +253,7 @@ impl World {
         self.up().into_iter().all(|node| node == other || self.sees(node, other) == Some(state))
     }
 
-    /// Whether all that are up see each other alive and everybody else not.
+    /// Whether every running node sees exactly the running nodes as alive.
     pub fn all_agree(&self) -> bool {
         let up = self.up();
         up.iter().all(|node| {
@@ -274,7 +274,7 @@ impl World {
         self.now = end;
     }
 
-    /// Whether it came so within that time; looked at after every happening.
+    /// Runs until `done` holds, checking after every event. Returns false on timeout.
     pub fn run_until(&mut self, time: Duration, mut done: impl FnMut(&World) -> bool) -> bool {
         let end = self.now + time;
         while !done(self) {
@@ -286,7 +286,7 @@ impl World {
         true
     }
 
-    /// Whether it came so within so many periods; looked at once in each.
+    /// Runs until `done` holds, checking once per period. Returns false on timeout.
     pub fn periods_until(&mut self, periods: u32, mut done: impl FnMut(&World) -> bool) -> bool {
         (0..periods).any(|_| {
             self.periods(1);
@@ -294,7 +294,7 @@ impl World {
         })
     }
 
-    /// Nothing left to do until then: false.
+    /// Processes the next event. Returns false if none is due by `end`.
     fn step(&mut self, end: Duration) -> bool {
         let Some(Reverse((due, number))) = self.queue.peek().copied() else { return false };
         if due > end {
@@ -378,7 +378,7 @@ impl World {
         }
     }
 
-    /// A connection, by which nothing gets lost.
+    /// Starts a push/pull, which is lossless like TCP.
     fn visit(&mut self, from: usize, address: SocketAddr) {
         let Some(to) = self.at(address) else { return };
         if self.network.connects(from, to) && self.is_up(to) {
@@ -391,7 +391,7 @@ impl World {
         self.nodes.iter().position(|process| process.address == address)
     }
 
-    /// What nodes noticed of one since some moment.
+    /// Returns the matching events since `since`.
     pub fn noticed(&self, since: Duration, what: impl Fn(Event) -> bool) -> Vec<(Duration, usize, Event)> {
         self.log.iter().copied().filter(|(at, _, event)| *at >= since && what(*event)).collect()
     }

@@ -1,4 +1,4 @@
-//! What nodes send about themselves and others, whole and damaged.
+//! Property tests of the wire encodings, with intact and damaged input.
 
 use crate::listener::{Address, Advertised};
 use crate::swim::MAX_NODE_METADATA_BYTES;

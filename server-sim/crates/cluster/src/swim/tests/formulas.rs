@@ -1,16 +1,17 @@
-//! Measured figures beside the formulas of the papers. Printed by
+//! Compares simulated results with the formulas of the papers. To print the tables, run:
 //!
 //! ```text
-//! cargo test -p hstream-server --lib swim::tests::formulas -- --nocapture
-//! cargo test -p hstream-server --lib swim::tests::formulas -- --nocapture --ignored    (up to 128 nodes, minutes)
+//! cargo test -p hstream-cluster --lib swim::tests::formulas -- --nocapture
+//! cargo test -p hstream-cluster --lib swim::tests::formulas -- --nocapture --ignored    (up to 128 nodes, minutes)
 //! ```
 
 use super::measure::{Deaths, deaths, mean, most, quiet};
 use crate::swim::GossipSettings;
 use hstream_testkit::sample::some_or_all;
 
-/// Mean periods until somebody picks a given node, by the formula, whole periods counted. Nodes are not in step and judge
-/// at the end of a probe's period, so what is measured is up to half a period more; it has to be flat all the same.
+/// The formula's mean number of whole periods until some node probes a given node. Nodes are not synchronised and
+/// evaluate a probe at the end of its period, so the measurement is up to half a period higher. It must still not grow
+/// with the cluster size.
 fn picked_after(nodes: usize) -> f64 {
     let others = nodes as f64 - 1.0;
     1.0 / (1.0 - (1.0 - 1.0 / others).powf(others))
@@ -44,7 +45,7 @@ fn suspicion(nodes: usize) -> u32 {
     (settings.suspicion(nodes).as_secs_f64() / settings.probe_interval.as_secs_f64()).round() as u32
 }
 
-/// One line of the table, and what has to hold in it.
+/// Prints and checks one row of the table.
 fn hold(nodes: usize, times: usize) -> f64 {
     let deaths = deaths(nodes, times, nodes as u64);
     let quiet = quiet(nodes, 100, 0.0, false, nodes as u64);
@@ -73,7 +74,7 @@ fn hold_all(sizes: &[(usize, usize)]) {
     assert!(greatest - least <= 0.8, "not flat in the number of nodes: {means:?}");
 }
 
-/// No false verdict in so many periods at 5 % loss, and many without suspicion.
+/// Checks that 5 % loss causes no false deaths with suspicion, and many without it.
 fn lose(sizes: &[usize], periods: u32) {
     println!(
         "\n{periods} periods at 5 % loss, per member and period: probes (at most 3.2) | news | bytes | suspicions | false verdicts | without suspicion"

@@ -1,10 +1,10 @@
-//! Nodes that are slow themselves.
+//! Tests of local health with slow nodes.
 
 use crate::swim::sim::{World, id_of};
 use crate::swim::{Event, GossipSettings};
 use std::time::Duration;
 
-/// Verdicts over nodes that are well and over those that are slow, all observers together.
+/// Counts the declared deaths of healthy nodes and of slow nodes, over all observers.
 fn verdicts(
     nodes: usize,
     slow: usize,

@@ -1,4 +1,4 @@
-//! What comes from a network and is no good.
+//! Tests with malformed and hostile network input.
 
 use crate::NodeId;
 use crate::listener::Address;
@@ -14,7 +14,7 @@ fn node(number: usize, now: Instant) -> Membership {
     Membership::new(&me, GossipSettings::default(), number as u64, now).unwrap().0
 }
 
-/// Two nodes that know each other, and everything they said.
+/// Returns two nodes that know each other, and all packets that they sent.
 fn acquainted(now: Instant) -> (Membership, Membership, Vec<Vec<u8>>) {
     let (mut a, mut b) = (node(0, now), node(1, now));
     let mut said = Vec::new();
@@ -105,7 +105,7 @@ fn noise_and_packets_that_are_too_long_are_dropped() {
     assert_eq!(dropped(stats) - dropped(before.1), 2 + 1200, "{stats:?}");
 }
 
-/// As many strangers as it takes, each with records of its own.
+/// Introduces `count` unknown nodes, each with its own records.
 fn strangers(membership: &mut Membership, from: usize, count: usize, now: Instant) {
     for number in from..from + count {
         let internal = SocketAddr::new(

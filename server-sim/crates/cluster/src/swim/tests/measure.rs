@@ -1,4 +1,4 @@
-//! What a simulated cluster does, in figures.
+//! Measurements of a simulated cluster.
 
 use crate::MemberState;
 use crate::swim::sim::{World, id_of};
@@ -6,14 +6,14 @@ use crate::swim::{Event, GossipSettings, SwimStats};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What became of nodes that died one after the other, in periods.
+/// Timings of successive node deaths, in probe periods.
 #[derive(Debug, Default)]
 pub struct Deaths {
-    /// From the death to the first that suspects.
+    /// From the death to the first suspicion.
     pub detection: Vec<f64>,
-    /// From there until all do.
+    /// From the first suspicion until all nodes suspect.
     pub spread: Vec<f64>,
-    /// From the first suspicion to the first verdict.
+    /// From the first suspicion until the node is first declared dead.
     pub verdict: Vec<f64>,
     /// From the death until all know.
     pub known: Vec<f64>,
@@ -74,7 +74,7 @@ pub fn deaths(nodes: usize, times: usize, seed: u64) -> Deaths {
     deaths
 }
 
-/// What a cluster in which nobody dies sends, and whom it thinks dead.
+/// Traffic and false deaths in a cluster without failures.
 #[derive(Debug)]
 pub struct Quiet {
     /// Packets per node and period that belong to probes.
@@ -83,7 +83,7 @@ pub struct Quiet {
     pub gossip: f64,
     /// Their bytes.
     pub bytes: f64,
-    /// Verdicts, over all observers.
+    /// Declared deaths, over all observers.
     pub downs: u64,
     pub suspicions: u64,
     /// Whether all see each other alive in the end, given time for what is under way.

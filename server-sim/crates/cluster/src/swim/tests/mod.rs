@@ -1,4 +1,4 @@
-//! Membership in virtual time.
+//! Membership tests in virtual time.
 
 mod encodings;
 mod formulas;

@@ -1,4 +1,4 @@
-//! Nodes that are thought dead and are not.
+//! Tests of nodes that rejoin after being wrongly declared dead.
 
 use crate::MemberState;
 use crate::swim::sim::{Op, World, id_of};
@@ -124,7 +124,7 @@ fn both_sides_of_a_partition_find_each_other_again() {
             assert!(world.periods_until(40, World::all_agree), "{what}");
             world.run(seconds(90));
             assert!(world.all_agree(), "{what}");
-            // What each side thought of the other while it was cut off must not get around afterwards.
+            // Deaths declared during the partition must not spread after it heals.
             assert_eq!(world.noticed(healed, is_down), [], "{what}");
         }
     }
@@ -136,7 +136,7 @@ fn who_was_alone_for_long_forgets_what_it_thought_of_others() {
     world.play([Op::CutOff(vec![3]), Op::Wait(seconds(60))]);
     assert_eq!(world.membership(3).stats().down, 4);
     world.play([Op::Crash(4), Op::Wait(seconds(30)), Op::Heal]);
-    // Of node 4, which is really dead, it must not think otherwise at any moment.
+    // Node 4 is really dead and must stay so throughout.
     let mut doubts = 0;
     assert!(world.run_until(seconds(10), |world| {
         doubts += usize::from(world.sees(3, 4) != Some(MemberState::Down));

@@ -1,4 +1,4 @@
-//! Nodes of other releases, earlier and later ones, in one cluster.
+//! Tests of wire compatibility with earlier and later releases.
 
 use crate::swim::identity::Identity;
 use crate::swim::node_metadata::NodeMetadata;
@@ -9,7 +9,7 @@ use foca::{Header, Message, State};
 use std::fmt::Write as _;
 use std::time::Instant;
 
-/// What the first release writes: a description, records, the head of a packet, a member.
+/// Output of the first release: node metadata, records, a packet header and a member.
 const FIRST_RELEASE: [&str; 4] = [
     "0281d095ffbc31ac0200000831302e302e302e32aa3301067075626c69630e6e322e6578616d706c652e636f6dd83605312e322e330737343036666138",
     "02000a000002ab3381d095ffbc31000831302e302e302e32aa33020103000a000003ab3382d095ffbc31000831302e302e302e33aa330301020281d095ffbc31ac0200000831302e302e302e32aa3301067075626c69630e6e322e6578616d706c652e636f6dd83605312e322e3307373430366661380382d095ffbc31ac0200000831302e302e302e33aa3301067075626c69630e6e332e6578616d706c652e636f6dd83605312e322e330737343036666138",
@@ -64,7 +64,7 @@ fn what_nodes_say_is_what_the_first_release_reads() {
     assert_eq!((read.from, read.metadata), (identity(1), records().metadata));
 }
 
-/// One that says more about itself than this release knows.
+/// Returns metadata with trailing bytes from a later release.
 fn later(number: usize) -> NodeMetadata {
     NodeMetadata { more: b"a zone, perhaps".to_vec(), ..description(number) }
 }

@@ -1,4 +1,4 @@
-//! What happens to whom, step by step.
+//! Scenario tests of joining, failure detection and leaving.
 
 use crate::swim::identity::Identity;
 use crate::swim::sim::{Op, World, address_of, id_of};
@@ -72,7 +72,7 @@ fn a_node_that_starts_again_is_up_everywhere_under_its_new_generation() {
     assert!(world.run_until(world.settings.gossip_interval * 2, World::all_agree));
     assert_eq!(world.view(0).get(id_of(4)).unwrap().generation, before + 1);
 
-    // Not noticed to be dead at all: the new run takes the old one's place.
+    // The restart goes undetected: the new run replaces the old one.
     world.log.clear();
     world.play([Op::Crash(4), Op::Start(4)]);
     world.run(seconds(30));
@@ -105,7 +105,7 @@ fn a_suspect_whose_session_is_over_is_dead_at_once_and_everywhere() {
         let soon = world.settings.gossip_interval * 2;
         assert!(world.run_until(soon, |world| world.all_see(1, MemberState::Down)), "seed {seed}");
         assert_eq!(world.membership(0).stats().confirmed, 1);
-        // Once, and nobody else.
+        // Only that node is declared dead, and only once.
         world.run(seconds(60));
         let downs = world.noticed(Duration::ZERO, |event| matches!(event, Event::Down(_)));
         assert_eq!(downs.len(), 4, "seed {seed}: {downs:?}");

@@ -1,4 +1,4 @@
-//! Whatever happens in whatever order, all agree in the end.
+//! Property tests that membership converges after any sequence of faults.
 
 use crate::swim::sim::{Op, World, id_of};
 use crate::swim::{Event, GossipSettings};
@@ -25,7 +25,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// What must hold at every moment.
+/// Checks the invariants at every step.
 #[derive(Default)]
 struct Watched {
     /// By observer and node: the highest generation seen, and the last that left.
@@ -83,7 +83,7 @@ fn play(ops: Vec<Op>, seed: u64) {
     }
     world.play([Op::Heal, Op::Loss(0.0)]);
     (0..NODES).for_each(|node| world.perform(Op::Resume(node)));
-    // Who started while it could reach nobody asks again, as the runtime does for it.
+    // A node that started while partitioned contacts a seed again, as the runtime would.
     for node in world.up() {
         world.join(node);
     }
@@ -95,7 +95,7 @@ fn play(ops: Vec<Op>, seed: u64) {
         watched.look(&world);
     }
     assert!(world.all_agree(), "they agreed and do not any more: {}", world.opinions());
-    // Suspects that are dead are still found dead; nobody who is there is.
+    // Dead suspects may still be declared dead, but live nodes must not be.
     let up: Vec<NodeId> = world.up().into_iter().map(id_of).collect();
     let late = world.noticed(end, |event| matches!(event, Event::Down(peer) if up.contains(&peer.id)));
     assert!(late.is_empty(), "{late:?}");
@@ -127,7 +127,7 @@ proptest! {
     }
 }
 
-/// Found by the thousand.
+/// A regression case from the property test.
 #[test]
 fn who_comes_back_does_not_take_an_older_run_for_the_latest() {
     let ms = |ms| Op::Wait(Duration::from_millis(ms));
