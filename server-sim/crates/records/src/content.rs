@@ -1,4 +1,4 @@
-//! What a stored record holds, as far as JSON can say it.
+//! Classifies the payload of a stored record as a JSON object, text or binary data.
 
 use hstreamdb_proto::structure::Object;
 use prost::Message as _;
@@ -8,7 +8,7 @@ use prost_types::Struct;
 /// The payload of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content<'a> {
-    /// It begins as a JSON object does.
+    /// Text that starts with `{`. It is not validated as JSON.
     Object(&'a str),
     /// Other text.
     Text(&'a str),
@@ -17,12 +17,13 @@ pub enum Content<'a> {
 }
 
 impl<'a> Content<'a> {
-    /// The content of an encoded `HStreamRecord`. `scratch` takes the text of one that has to be written first.
+    /// Returns the content of an encoded `HStreamRecord`. A protobuf Struct is converted to JSON in
+    /// `scratch`.
     ///
-    /// Clients write objects in two ways: as text under the RAW flag, or as a protobuf Struct under the JSON flag. The
-    /// published Erlang client writes text under the JSON flag.
+    /// Clients write objects in two ways: as text with the RAW flag, or as a protobuf Struct with the JSON
+    /// flag. The upstream Erlang client writes text with the JSON flag.
     pub fn read(record: &'a [u8], scratch: &'a mut Vec<u8>) -> Content<'a> {
-        // An append of this server can hold anything: what is no record is binary data.
+        // Appends are not validated, so bytes that are not a record count as the payload.
         let (json_flag, payload) = parse_record(record).unwrap_or((false, record));
         if json_flag && write_struct(payload, scratch) {
             return Content::of(scratch);
@@ -39,7 +40,7 @@ impl<'a> Content<'a> {
     }
 }
 
-/// Whether the record has the JSON flag, and its payload. Nothing is copied.
+/// Returns whether the record has the JSON flag, and its payload, without copying.
 fn parse_record(record: &[u8]) -> Option<(bool, &[u8])> {
     let (mut json_flag, mut payload) = (true, &record[..0]);
     let mut rest = record;
@@ -65,7 +66,7 @@ enum Field<'a> {
     Other,
 }
 
-/// Takes one field off the front of a message.
+/// Consumes the next field of a protobuf message.
 fn field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Field<'a>)> {
     let (number, wire_type) = decode_key(rest).ok()?;
     let field = match wire_type {
@@ -84,9 +85,9 @@ fn field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Field<'a>)> {
     Some((number, field))
 }
 
-/// Writes a protobuf Struct as JSON, in place of what `text` has; false if the payload is none.
+/// Replaces `text` with the JSON form of a protobuf Struct. Returns false if the payload is not a Struct.
 fn write_struct(payload: &[u8], text: &mut Vec<u8>) -> bool {
-    // An object in text has another first byte.
+    // A non-empty Struct starts with the key of field 1.
     if payload.first().is_some_and(|first| *first != 0x0a) {
         return false;
     }
@@ -134,7 +135,7 @@ mod tests {
         let payload = HRecord::from_json(object).unwrap();
         let payload = Record::hrecord(&payload).payload;
         assert_eq!(Content::read(&record(JSON, &payload), &mut Vec::new()), Content::Object(object));
-        // The flag says what it is.
+        // The flag decides how the payload is read.
         assert!(matches!(
             Content::read(&record(RAW, &payload), &mut Vec::new()),
             Content::Text(_) | Content::Binary(_)

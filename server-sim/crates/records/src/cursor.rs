@@ -1,4 +1,4 @@
-//! A shard read from some place on, as it grows.
+//! A cursor that reads a shard from a given LSN and follows its tail.
 
 use super::received::gap_ids;
 use hstream_store::{
@@ -6,7 +6,7 @@ use hstream_store::{
 };
 use hstreamdb_proto::api::RecordId;
 
-/// A place in one shard that moves forward.
+/// A read position in one shard.
 #[derive(Debug)]
 pub struct Cursor {
     /// The shard that is read.
@@ -14,51 +14,51 @@ pub struct Cursor {
     next: Lsn,
     end: Option<Lsn>,
     tail: TailWatch,
-    /// What the last step passed over before its batches.
+    /// The gap that the last step skipped before its batches.
     gap: Option<Gap>,
 }
 
-/// What a cursor found.
+/// The result of [`Cursor::step`].
 #[derive(Debug)]
 pub enum Step {
-    /// Batches, in order; possibly none although the cursor moved.
+    /// Batches in LSN order. Empty if the cursor only skipped a gap.
     Batches(Vec<StoredBatch>),
-    /// Nothing now.
+    /// No more batches are available yet.
     AtTail,
-    /// Nothing any more.
+    /// The cursor has reached its end position.
     Done,
 }
 
 impl Cursor {
-    /// Begins with the batch at `next` and ends with the one at `end`, if there is an end.
+    /// Opens a cursor over the batches from `next` to `end` inclusive. Without `end`, it follows the tail.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub fn open(log: &dyn LogStore, shard: ShardId, next: Lsn, end: Option<Lsn>) -> Result<Self> {
         Ok(Cursor { shard, next, end, tail: log.watch_tail(shard)?, gap: None })
     }
 
-    /// First LSN it has not read.
+    /// Returns the first LSN that has not been read.
     pub fn next(&self) -> Lsn {
         self.next
     }
 
-    /// What the last step passed over.
+    /// Returns the gap that the last step skipped.
     pub fn gap(&self) -> Option<Gap> {
         self.gap
     }
 
-    /// Acknowledged records that the last step found unreadable.
+    /// Returns the gap that the last step skipped, if it was caused by data loss.
     pub fn lost(&self) -> Option<Gap> {
         self.gap.filter(|gap| gap.kind == GapKind::DataLoss)
     }
 
-    /// Whether nothing was appended since the cursor has come to the end.
+    /// Returns whether the cursor has read every batch appended so far.
     pub fn is_at_tail(&mut self) -> bool {
         self.tail.latest() < self.next
     }
 
-    /// What the last step passed over, as a message that tells so.
+    /// Returns the gap that the last step skipped, encoded as the record ids that report it to a client.
     pub fn gap_ids(&self) -> Option<[RecordId; 2]> {
         self.gap.map(|gap| gap_ids(self.shard, gap))
     }
@@ -69,23 +69,23 @@ impl Cursor {
         self.gap_ids()
     }
 
-    /// Goes back to a batch that was read and not used.
+    /// Rewinds the cursor to a batch that was read but not used.
     pub fn back_to(&mut self, lsn: Lsn) {
         self.next = self.next.min(lsn);
     }
 
-    /// Reads on.
+    /// Reads the next batches, without waiting for new ones.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn step(&mut self, log: &dyn LogStore, limits: ReadLimits) -> Result<Step> {
         if self.end.is_some_and(|end| self.next > end) {
             return Ok(Step::Done);
         }
-        // What is appended from here on wakes `wait`.
+        // Any append after this point wakes `wait`.
         let tail = self.tail.latest();
         let chunk = log.read(self.shard, self.next, limits).await?;
-        // This read ends before the rest of a longer gap.
+        // Clip the gap to the end of the cursor's range.
         self.gap = chunk.gap.map(|gap| Gap { to: self.end.map_or(gap.to, |end| gap.to.min(end)), ..gap });
         if let Some(gap) = self.lost() {
             tracing::error!(shard = self.shard, from = gap.from, to = gap.to, "records are lost and skipped");
@@ -102,7 +102,7 @@ impl Cursor {
         if !moved && batches.is_empty() { Ok(Step::AtTail) } else { Ok(Step::Batches(batches)) }
     }
 
-    /// Resolves when the tail has moved since the last [`Cursor::step`], or the shard is gone.
+    /// Waits until the tail has moved since the last [`Cursor::step`]. Fails if the shard is deleted.
     pub async fn wait(&mut self) -> Result<()> {
         self.tail.moved().await.map_err(|_| StoreError::ShardNotFound(self.shard))
     }

@@ -1,4 +1,4 @@
-//! Stored batches taken apart.
+//! Decodes stored batches into individual records.
 
 use super::encoder::Batch;
 use super::{MAX_CONTENT_BYTES, MAX_RECORDS};
@@ -11,12 +11,12 @@ use prost::Message as _;
 use prost_types::Timestamp;
 use std::ops::Range;
 
-/// Compressed payloads above this size are read where they hold nothing up.
+/// Larger compressed payloads are decoded on the blocking thread pool.
 const MAX_INLINE_DECODE_BYTES: usize = 64 * 1024;
-/// Level of compression, for gzip and zstd: what goes out once is not worth more time.
+/// Compression level for gzip and zstd. It favours speed, because the output is sent only once.
 const COMPRESSION_LEVEL: i32 = 1;
 
-/// Milliseconds since 1970 as the wire writes them.
+/// Converts milliseconds since the Unix epoch to a protobuf timestamp.
 pub fn timestamp(ms: u64) -> Timestamp {
     Timestamp {
         seconds: i64::try_from(ms / 1000).unwrap_or(i64::MAX),
@@ -24,10 +24,10 @@ pub fn timestamp(ms: u64) -> Timestamp {
     }
 }
 
-/// The batch with its append time.
+/// Decodes a stored batch and sets its publish time to the append time.
 ///
 /// # Errors
-/// Why the batch is malformed, as a clause.
+/// Returns the reason if the batch is malformed.
 pub fn envelope(batch: &StoredBatch) -> Result<BatchedRecord, String> {
     if batch.records > MAX_RECORDS {
         return Err(format!("its {} records are more than the {MAX_RECORDS} a message holds", batch.records));
@@ -37,10 +37,10 @@ pub fn envelope(batch: &StoredBatch) -> Result<BatchedRecord, String> {
     Ok(record)
 }
 
-/// The records of a batch, one behind the other.
+/// Decompresses a batch and returns its concatenated, encoded records.
 ///
 /// # Errors
-/// Why it has none that can be read, as a clause.
+/// Returns the reason if the payload cannot be decompressed.
 pub fn content(batch: &BatchedRecord) -> Result<Bytes, String> {
     decompress(kind(batch)?, &batch.payload, MAX_CONTENT_BYTES).map_err(|error| error.to_string())
 }
@@ -49,27 +49,27 @@ fn kind(batch: &BatchedRecord) -> Result<CompressionType, String> {
     CompressionType::try_from(batch.compression_type).map_err(|error| error.to_string())
 }
 
-/// A batch whose records can be taken one by one.
+/// A decompressed batch, split into its records.
 #[derive(Debug)]
 pub struct Unpacked {
     /// The batch without its payload.
     envelope: BatchedRecord,
     kind: CompressionType,
     records: Vec<Bytes>,
-    /// About what it takes in memory.
+    /// Approximate memory use.
     bytes: usize,
 }
 
 impl Unpacked {
-    /// Takes a batch apart. May mean decompressing megabytes.
+    /// Decompresses and splits a stored batch on the current thread. This can process megabytes of data.
     ///
     /// # Errors
-    /// Why that is not possible, as a clause.
+    /// Returns the reason if the batch is malformed.
     pub fn open(batch: &StoredBatch) -> Result<Self, String> {
         Unpacked::of(envelope(batch)?, batch.records)
     }
 
-    /// The same for one that has so many records.
+    /// Decompresses and splits a decoded batch that has `count` records.
     ///
     /// # Errors
     /// As [`Unpacked::open`].
@@ -81,7 +81,7 @@ impl Unpacked {
         Ok(Unpacked { kind: kind(&envelope)?, envelope, records, bytes })
     }
 
-    /// Takes a batch apart where that holds nothing up.
+    /// Like [`Unpacked::open`], but decompresses large batches on the blocking thread pool.
     ///
     /// # Errors
     /// As [`Unpacked::open`].
@@ -94,37 +94,37 @@ impl Unpacked {
         }
         match tokio::task::spawn_blocking(move || Unpacked::of(envelope, batch.records)).await {
             Ok(unpacked) => unpacked,
-            // The server ends. That says nothing about the batch.
+            // The runtime is shutting down. Do not report the batch as malformed.
             Err(error) if error.is_cancelled() => std::future::pending().await,
             Err(error) => Err(error.to_string()),
         }
     }
 
-    /// One without records that takes so many bytes, for tests.
+    /// Creates an empty batch that reports a memory use of `bytes`, for tests.
     pub fn of_size(bytes: usize) -> Self {
         let (envelope, kind) = (BatchedRecord::default(), CompressionType::None);
         Unpacked { envelope, kind, records: Vec::new(), bytes }
     }
 
-    /// How it is compressed.
+    /// Returns the compression type.
     pub fn kind(&self) -> CompressionType {
         self.kind
     }
 
-    /// Its records, encoded.
+    /// Returns the encoded records.
     pub fn records(&self) -> &[Bytes] {
         &self.records
     }
 
-    /// About what it takes in memory.
+    /// Returns the approximate memory use in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Some of its records as a batch of their own, compressed as before.
+    /// Builds a batch from the records in the given index ranges, with the original compression type.
     ///
     /// # Errors
-    /// Why that is not possible.
+    /// Fails if an index is out of range or compression fails.
     pub fn pick(&self, open: &[Range<u32>]) -> Result<BatchedRecord, String> {
         let mut picked = Batch::default();
         for range in open {

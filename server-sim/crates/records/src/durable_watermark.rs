@@ -1,8 +1,8 @@
-//! Up to which record everything is durable.
+//! Tracks the record number up to which all records are durable.
 //!
-//! Records are numbered as they come, whatever stream and shard they go to. What covers all records before a place, such as the state of
-//! a source, may be saved once these are durable, so one number decides: the front. It is kept per batch, not per record: the first
-//! record that is not durable is the first one of some batch.
+//! Records are numbered in arrival order across all streams and shards. State that covers all records up to
+//! some number, such as a source's checkpoint, can be saved once the watermark reaches that number. Tracking
+//! is per batch, because the first non-durable record is always the first record of a batch.
 
 use std::collections::BTreeSet;
 
@@ -10,38 +10,38 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub struct DurableWatermark {
     read: u64,
-    /// First records of the batches that are not durable.
+    /// Number of the first record of each batch that is not durable yet.
     open: BTreeSet<u64>,
 }
 
 impl DurableWatermark {
-    /// Numbers the next record, beginning with 1.
+    /// Assigns the next record number. The first is 1.
     pub fn next(&mut self) -> u64 {
         self.read += 1;
         self.read
     }
 
-    /// The next record has a number above this one.
+    /// Ensures that the next record number is greater than `number`.
     pub fn skip(&mut self, number: u64) {
         self.read = self.read.max(number);
     }
 
-    /// Number of the last record that was read.
+    /// Returns the last record number assigned.
     pub fn read(&self) -> u64 {
         self.read
     }
 
-    /// A batch begins with this record.
+    /// Registers a pending batch that starts at record `first`.
     pub fn open(&mut self, first: u64) {
         self.open.insert(first);
     }
 
-    /// The batch that begins with this record is durable.
+    /// Marks the batch that starts at record `first` as durable.
     pub fn close(&mut self, first: u64) {
         self.open.remove(&first);
     }
 
-    /// Every record up to this one is durable.
+    /// Returns the watermark: every record up to and including this number is durable.
     pub fn durable(&self) -> u64 {
         self.open.first().map_or(self.read, |first| first - 1)
     }
@@ -53,14 +53,14 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::VecDeque;
 
-    /// What happens to the batches of one of three shards.
+    /// An operation on one of three shards.
     #[derive(Debug, Clone, Copy)]
     enum Step {
-        /// A record comes into the open batch.
+        /// Adds a record to the open batch.
         Record(usize),
-        /// The open batch leaves.
+        /// Sends the open batch.
         Leave(usize),
-        /// One of the batches that left is durable, by its place among them.
+        /// Marks an in-flight batch as durable, chosen by index.
         Durable(usize, usize),
     }
 

@@ -1,8 +1,8 @@
-//! Records on their way into a shard, written straight into the bytes that are stored.
+//! Encodes records directly into the bytes of a stored batch.
 //!
-//! A stored batch is an encoded `BatchedRecord`, whose payload is the list of records. Its two lengths are known at the end
-//! only, so room for them is left in front of the first record. The data of a record is copied once: from where it comes
-//! into the batch.
+//! A stored batch is an encoded `BatchedRecord` whose payload is the list of records. The record count and
+//! payload length are known only at the end, so space for them is reserved before the first record. Record
+//! data is copied once, from its source into the batch.
 
 use crate::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use bytes::Bytes;
@@ -24,32 +24,32 @@ const HEADER_KEY: u32 = 3;
 const ENTRY_NAME: u32 = 1;
 const ENTRY_VALUE: u32 = 2;
 
-/// Flag `RAW`: the payload is what its writer gave, not a Struct.
+/// The `RAW` flag: the payload is opaque bytes, not a Struct.
 const RAW: u64 = 1;
 
-/// Most bytes of a batch of several records. A reader gets the ids of all its records with it, in one message.
+/// Maximum size of a batch with several records. The batch and its record ids must fit in one response.
 pub const MAX_BATCH_BYTES: usize = 1 << 20;
-/// Most records of a batch: as many ids as fit into a message beside it.
+/// Maximum number of records in a batch, so that their ids fit in the same response.
 const MAX_BATCH_RECORDS: u32 = ((MAX_MESSAGE_BYTES - MAX_BATCH_BYTES) / MAX_ID_BYTES) as u32;
 
-/// Room for number and length of the records: twice a key of one byte and a number of at most five.
+/// Space for the record count and payload length. Each is a one-byte key and a varint of up to five bytes.
 const MAX_PREFIX_BYTES: usize = 12;
 
-/// What a batch takes as a record.
+/// A value that can be added to a batch as a record.
 pub trait Encode {
-    /// Bytes of the encoded record.
+    /// Returns the length of the encoded record in bytes.
     fn encoded_len(&self) -> usize;
 
-    /// Writes them.
+    /// Appends the encoded record to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 }
 
-/// Bytes that a record adds to a batch.
+/// Returns the number of bytes that a record adds to a batch.
 pub fn added_len(record: &impl Encode) -> usize {
     field_len(record.encoded_len())
 }
 
-/// One that is encoded.
+/// A record that is already encoded.
 impl Encode for &[u8] {
     fn encoded_len(&self) -> usize {
         self.len()
@@ -70,12 +70,12 @@ impl Encode for HStreamRecord {
     }
 }
 
-/// The part of a record's header that many records share.
+/// Encoded header fields that many records share.
 #[derive(Debug, Clone, Default)]
 pub struct Header(Vec<u8>);
 
 impl Header {
-    /// The header of records of raw bytes, without attributes.
+    /// Creates a header with the RAW flag and no attributes.
     pub fn new() -> Self {
         let mut header = Vec::new();
         encode_key(HEADER_FLAG, WireType::Varint, &mut header);
@@ -83,7 +83,7 @@ impl Header {
         Header(header)
     }
 
-    /// With one more attribute.
+    /// Adds an attribute.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         put_attribute(&mut self.0, name, value);
@@ -91,12 +91,12 @@ impl Header {
     }
 }
 
-/// A record of raw bytes, written out of its parts.
+/// A RAW record that is encoded from borrowed parts.
 #[derive(Debug, Clone, Copy)]
 pub struct NewRecord<'a> {
-    /// What it shares with others.
+    /// Header fields shared with other records.
     pub header: &'a Header,
-    /// Attributes of its own, as far as it has them.
+    /// Per-record attributes. Those without a value are omitted.
     pub attributes: [(&'static str, Option<&'a str>); 2],
     /// Partition key.
     pub key: &'a str,
@@ -130,7 +130,7 @@ impl Encode for NewRecord<'_> {
     }
 }
 
-/// A batch that grows.
+/// A batch under construction.
 #[derive(Debug)]
 pub struct Batch {
     bytes: Vec<u8>,
@@ -144,35 +144,35 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// An empty batch with room for records of so many bytes.
+    /// Creates an empty batch with capacity for `content` bytes of records.
     pub fn with_capacity(content: usize) -> Self {
         let mut bytes = Vec::with_capacity(MAX_PREFIX_BYTES + content);
         bytes.resize(MAX_PREFIX_BYTES, 0);
         Batch { bytes, records: 0 }
     }
 
-    /// Bytes of a stored batch whose only record adds so many.
+    /// Returns the stored size of a batch with a single record whose [`added_len`] is `record`.
     pub fn len_alone(record: usize) -> usize {
         2 + field_len(record)
     }
 
-    /// Most that the stored batch takes with `more` bytes.
+    /// Returns an upper bound on the stored size after adding `more` bytes.
     pub fn len_with(&self, more: usize) -> usize {
         self.bytes.len() + more
     }
 
-    /// Whether a record that adds so many bytes belongs into this batch, of at most `most` bytes. An empty batch takes every record.
+    /// Returns whether `more` bytes fit within the size limit `most`. An empty batch accepts any record.
     pub fn has_room(&self, more: usize, most: usize) -> bool {
         self.records == 0
             || (self.len_with(more) <= most.min(MAX_BATCH_BYTES) && self.records < MAX_BATCH_RECORDS)
     }
 
-    /// Bytes of the records in it.
+    /// Returns the size of the records in bytes.
     pub fn content_len(&self) -> usize {
         self.bytes.len() - MAX_PREFIX_BYTES
     }
 
-    /// How many there are.
+    /// Returns the number of records.
     pub fn records(&self) -> u32 {
         self.records
     }
@@ -184,12 +184,12 @@ impl Batch {
         self.records += 1;
     }
 
-    /// The records alone, one behind the other, and how many there are.
+    /// Returns the concatenated, encoded records and their count.
     pub fn content(self) -> (Bytes, u32) {
         (Bytes::from(self.bytes).slice(MAX_PREFIX_BYTES..), self.records)
     }
 
-    /// The batch as it is stored.
+    /// Finishes the batch without compression.
     pub fn finish(mut self) -> NewBatch {
         let mut lengths = Vec::with_capacity(MAX_PREFIX_BYTES);
         encode_key(BATCH_SIZE, WireType::Varint, &mut lengths);
@@ -197,17 +197,17 @@ impl Batch {
         put_length(&mut lengths, BATCH_PAYLOAD, self.content_len());
         let start = MAX_PREFIX_BYTES - lengths.len();
         self.bytes.iter_mut().skip(start).zip(lengths).for_each(|(room, byte)| *room = byte);
-        // Stores keep the bytes for a while, and with them all the room they were given.
+        // Stores cache these bytes for a while, which also retains any unused capacity.
         if self.bytes.capacity() > 2 * self.bytes.len() {
             self.bytes.shrink_to_fit();
         }
         NewBatch { bytes: Bytes::from(self.bytes).slice(start..), records: self.records, producer: None }
     }
 
-    /// The same, compressed.
+    /// Finishes the batch with the given compression.
     ///
     /// # Errors
-    /// Why that fails, as a clause.
+    /// Returns the reason if compression fails.
     pub fn compressed(self, kind: CompressionType) -> Result<NewBatch, String> {
         if kind == CompressionType::None {
             return Ok(self.finish());
@@ -220,12 +220,12 @@ impl Batch {
     }
 }
 
-/// A field with a length, whatever that is.
+/// Returns the encoded size of a length-delimited field.
 fn field_len(length: usize) -> usize {
     1 + encoded_len_varint(length as u64) + length
 }
 
-/// The same for a field that is left out when empty.
+/// Like [`field_len`], for a field that is omitted when empty.
 fn optional_len(length: usize) -> usize {
     if length == 0 { 0 } else { field_len(length) }
 }
@@ -295,7 +295,7 @@ mod tests {
             prop_assert_eq!(stored.batch_size, count);
             prop_assert_eq!(stored.compression_type, CompressionType::None as i32);
             prop_assert_eq!(BatchHStreamRecords::decode(stored.payload.clone()).unwrap().records, expected);
-            // To the byte, because sizes are compared with limits.
+            // The length must be exact, because it is compared with limits.
             prop_assert_eq!(bytes.len(), stored.encoded_len());
         }
 

@@ -1,14 +1,15 @@
-//! Records in the server: written into batches, taken apart, followed as they come.
+//! Encoding, decoding, batching and tailing of records in the server.
 //!
-//! | file | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `encoder` | records written into the bytes of a batch |
-//! | `shard_batcher`, `durable_watermark` | batches of several shards: some grow while others are under way; up to which record all are durable |
-//! | `decoder` | a stored batch taken apart |
-//! | `content` | what a record holds, as far as JSON can say it |
-//! | `dead_letter` | records that are put aside |
-//! | `cursor`, `tailer` | one shard from some place on; all shards of a stream side by side |
-//! | `received` | a stored batch as clients receive it |
+//! | `encoder` | encodes records into a batch |
+//! | `shard_batcher` | builds batches per shard while earlier ones are in flight |
+//! | `durable_watermark` | tracks up to which record all are durable |
+//! | `decoder` | decompresses and splits a stored batch |
+//! | `content` | classifies a payload as a JSON object, text or binary data |
+//! | `dead_letter` | adds the attributes of dead-letter records |
+//! | `cursor`, `tailer` | read one shard, or all shards of a stream |
+//! | `received` | converts a stored batch to the form that clients receive |
 #![warn(missing_docs)]
 
 pub mod content;
@@ -24,15 +25,16 @@ pub mod tailer;
 
 pub use deprecated::*;
 
-/// Most bytes one response may take: published clients refuse messages of 4 MiB, and framing needs room.
+/// Maximum size of a response. Upstream clients reject messages of 4 MiB, and framing needs some headroom.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;
 
-/// Most bytes one record id takes inside a response.
+/// Maximum encoded size of one record id in a response.
 pub const MAX_ID_BYTES: usize = 28;
 
-/// Most bytes of content a batch may hold to be taken apart.
+/// Maximum decompressed size of a batch that the server will unpack.
 pub const MAX_CONTENT_BYTES: usize = 64 << 20;
 
-/// Most records of a batch: as many ids as fit into a message. Appends are held to less, so this only keeps a damaged count from filling
-/// the memory.
+/// Maximum number of records in a batch: the number of ids that fit in one response.
+///
+/// Appends have a lower limit. This one only stops a corrupt count from exhausting memory.
 pub const MAX_RECORDS: u32 = (MAX_MESSAGE_BYTES / MAX_ID_BYTES) as u32;

@@ -1,4 +1,4 @@
-//! A stored batch as clients receive it.
+//! Converts stored batches to the form that clients receive.
 
 use super::MAX_ID_BYTES;
 use super::decoder::{Unpacked, envelope};
@@ -9,11 +9,13 @@ use hstreamdb_proto::metadata::{GAP_LOST, GAP_TRIMMED};
 use std::ops::Range;
 use tokio::sync::Semaphore;
 
-/// Batches that are taken apart at a time, as each may take [`MAX_CONTENT_BYTES`](super::MAX_CONTENT_BYTES).
+/// Limits concurrent unpacking, because each batch can take [`MAX_CONTENT_BYTES`](super::MAX_CONTENT_BYTES).
 static UNPACK_PERMITS: Semaphore = Semaphore::const_new(4);
 
-/// The batch with its record ids, in short, and its append time; `None` (and a log line) when the stored bytes are no
-/// batch, which an append of this server cannot produce.
+/// Returns the batch with its append time and run-length encoded record ids.
+///
+/// Logs an error and returns `None` if the stored bytes are not a batch. An append through this server cannot
+/// cause that.
 pub fn received(shard: ShardId, batch: &StoredBatch) -> Option<ReceivedRecord> {
     match envelope(batch) {
         Ok(record) => Some(with_ids(shard, batch.lsn, record, std::iter::once(0..batch.records))),
@@ -24,7 +26,7 @@ pub fn received(shard: ShardId, batch: &StoredBatch) -> Option<ReceivedRecord> {
     }
 }
 
-/// Records of a batch under their ids, in short.
+/// Pairs a batch with run-length encoded ids for the given record indexes.
 pub fn with_ids(
     shard_id: ShardId,
     batch_id: Lsn,
@@ -38,18 +40,20 @@ pub fn with_ids(
     ReceivedRecord { record_ids, record: Some(record) }
 }
 
-/// The same with an id for each record, for those who do not understand ids in short.
+/// Expands id runs to one id per record, for clients that do not support runs.
 pub fn with_each_id(received: ReceivedRecord) -> ReceivedRecord {
     ReceivedRecord { record_ids: id_runs::expanded(received.record_ids), ..received }
 }
 
-/// A batch, with an id for each record, from the record with this index on, compressed as before; `None` if there is none. A batch that
-/// cannot be taken apart stays whole: its reader is told that it is unreadable.
+/// Drops the records before index `first` and recompresses the rest. Returns `None` if no record remains.
+///
+/// `received` must have one id per record. A batch that cannot be unpacked is returned whole, so that the
+/// client reports it as unreadable.
 pub async fn without_head(mut received: ReceivedRecord, first: u32) -> Option<ReceivedRecord> {
     let record = received.record.clone().unwrap_or_default();
     let count = record.batch_size;
     let rest = move || Unpacked::of(record, count)?.pick(std::slice::from_ref(&(first.min(count)..count)));
-    // It is never closed.
+    // The semaphore is never closed.
     let turn = UNPACK_PERMITS.acquire().await.ok();
     let rest = tokio::task::spawn_blocking(rest).await;
     drop(turn);
@@ -60,7 +64,7 @@ pub async fn without_head(mut received: ReceivedRecord, first: u32) -> Option<Re
     (!received.record_ids.is_empty()).then_some(received)
 }
 
-/// Both ends of a gap, as those are told of it who ask. The first one's index says why.
+/// Encodes a gap as its first and last id, for clients that request gaps. The first id's index is the reason.
 pub fn gap_ids(shard_id: ShardId, gap: Gap) -> [RecordId; 2] {
     let kind = match gap.kind {
         GapKind::DataLoss => GAP_LOST,
@@ -70,7 +74,7 @@ pub fn gap_ids(shard_id: ShardId, gap: Gap) -> [RecordId; 2] {
     [id(gap.from, kind), id(gap.to, 0)]
 }
 
-/// Upper bound of what a stored batch takes inside a response.
+/// Returns an upper bound on the size of a stored batch in a response.
 pub fn received_bytes(batch: &StoredBatch) -> usize {
     batch.bytes.len() + batch.records as usize * MAX_ID_BYTES + 64
 }

@@ -1,38 +1,39 @@
-//! Batches per shard: one gathers records while another is under way.
+//! Builds batches per shard, filling one batch while the previous one is in flight.
 //!
-//! A shard has one append under way at a time, so its batches are stored in order and its stamps have no gaps. A batch that has
-//! nothing to wait for leaves at once: a slow store makes batches grow, and a slow source waits for nothing.
+//! Each shard has at most one append in flight, so its batches are stored in order and its sequence numbers
+//! have no gaps. A batch is ready as soon as its shard is idle. Batches therefore grow when the store is
+//! slow, and a slow source sees no added latency.
 
 use super::durable_watermark::DurableWatermark;
 use super::encoder::{Batch, Encode, added_len};
 use hstream_store::{NewBatch, ProducerStamp, ShardId};
 use std::collections::{HashMap, VecDeque};
 
-/// The lane of a shard, by its place in [`ShardBatcher`].
+/// Identifies a shard's queue in a [`ShardBatcher`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ShardQueueId(usize);
 
-/// A batch that is to be appended.
+/// A batch that is ready to be appended.
 #[derive(Debug, Clone)]
 pub struct ReadyBatch<S> {
-    /// Its lane, which waits for it.
+    /// The queue to pass to [`ShardBatcher::stored`] after the append.
     pub lane: ShardQueueId,
-    /// What its lane belongs to.
+    /// The owner of the queue, such as its stream.
     pub owner: S,
-    /// Where it goes.
+    /// The target shard.
     pub shard: ShardId,
-    /// What is appended.
+    /// The batch to append.
     pub batch: NewBatch,
 }
 
-/// A record that no batch can take.
+/// The error for a record that exceeds the batch size limit on its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooLarge {
-    /// What a batch with nothing else would take.
+    /// Size of a batch that contains only this record.
     pub bytes: usize,
 }
 
-/// Records of one shard, in the order in which they were read.
+/// Pending records of one shard, in arrival order.
 #[derive(Debug)]
 struct ShardQueue<S> {
     owner: S,
@@ -40,11 +41,11 @@ struct ShardQueue<S> {
     ready: VecDeque<PendingBatch>,
     /// The newest batch, which still takes records.
     open: Option<PendingBatch>,
-    /// First record and bytes of the batch that is under way.
+    /// First record number and size of the batch in flight.
     in_flight: Option<(u64, usize)>,
-    /// Sequence of the next batch that leaves.
+    /// Producer sequence number of the next batch.
     sequence: u64,
-    /// Bytes of the last batch that left: the next one need not grow to it step by step.
+    /// Size of the previous batch, used to preallocate the next one.
     capacity_hint: usize,
 }
 
@@ -55,23 +56,24 @@ struct PendingBatch {
     batch: Batch,
 }
 
-/// All that a run has read and not yet stored.
+/// Buffers records per shard until they are durable.
 #[derive(Debug)]
 pub struct ShardBatcher<S> {
     queues: Vec<ShardQueue<S>>,
     by_shard: HashMap<ShardId, ShardQueueId>,
     watermark: DurableWatermark,
-    /// Lanes with something to append and nothing under way.
+    /// Queues that have a batch to append and none in flight.
     idle: Vec<ShardQueueId>,
     pending_bytes: usize,
-    /// Most bytes of a stored batch.
+    /// Maximum size of a stored batch.
     max_bytes: usize,
-    /// Id and epoch.
+    /// Producer id and epoch.
     producer: Option<(u128, u32)>,
 }
 
 impl<S: Clone> ShardBatcher<S> {
-    /// For batches of at most so many bytes, stamped with the id and epoch of a producer if there is one.
+    /// Creates a batcher for batches of up to `max_bytes`. With a producer id and epoch, it stamps each
+    /// batch.
     pub fn new(max_bytes: usize, producer: Option<(u128, u32)>) -> Self {
         let (queues, by_shard, idle) = (Vec::new(), HashMap::new(), Vec::new());
         ShardBatcher {
@@ -85,7 +87,8 @@ impl<S: Clone> ShardBatcher<S> {
         }
     }
 
-    /// The lane of a shard, which belongs to `owner`, such as its stream.
+    /// Returns the queue of a shard, creating it if necessary. `owner` labels it, for example with its
+    /// stream.
     pub fn queue(&mut self, owner: &S, shard: ShardId) -> ShardQueueId {
         let next = ShardQueueId(self.queues.len());
         let found = *self.by_shard.entry(shard).or_insert(next);
@@ -110,10 +113,10 @@ impl<S: Clone> ShardBatcher<S> {
         self.queue(owner, shard)
     }
 
-    /// Takes a record.
+    /// Adds a record to a queue.
     ///
     /// # Errors
-    /// [`TooLarge`]: the record was not taken.
+    /// Returns [`TooLarge`] if the record does not fit in any batch. The record is not added.
     pub fn push(&mut self, id: ShardQueueId, record: &impl Encode) -> Result<(), TooLarge> {
         let Some(queue) = self.queues.get_mut(id.0) else { return Ok(()) };
         let len = added_len(record);
@@ -139,7 +142,7 @@ impl<S: Clone> ShardBatcher<S> {
         Ok(())
     }
 
-    /// The next batch that has nothing to wait for.
+    /// Returns the next batch whose shard has no append in flight, and marks it as in flight.
     pub fn next_ready(&mut self) -> Option<ReadyBatch<S>> {
         let id = self.idle.pop()?;
         let queue = self.queues.get_mut(id.0)?;
@@ -159,7 +162,7 @@ impl<S: Clone> ShardBatcher<S> {
         self.next_ready()
     }
 
-    /// The batch of this lane that was under way is durable.
+    /// Marks the in-flight batch of a queue as durable.
     pub fn stored(&mut self, id: ShardQueueId) {
         let Some(queue) = self.queues.get_mut(id.0) else { return };
         let Some((first, bytes)) = queue.in_flight.take() else { return };
@@ -170,7 +173,7 @@ impl<S: Clone> ShardBatcher<S> {
         }
     }
 
-    /// Bytes of records that are not durable.
+    /// Returns the size of the records that are not durable yet, in bytes.
     pub fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }
@@ -181,7 +184,7 @@ impl<S: Clone> ShardBatcher<S> {
         self.pending_bytes()
     }
 
-    /// Up to which record everything is durable, and which one was read last.
+    /// Returns the durable watermark, which also has the last record number assigned.
     pub fn watermark(&self) -> &DurableWatermark {
         &self.watermark
     }
@@ -192,7 +195,7 @@ impl<S: Clone> ShardBatcher<S> {
         self.watermark()
     }
 
-    /// The next record has a number above this one.
+    /// Ensures that the next record number is greater than `number`.
     pub fn skip(&mut self, number: u64) {
         self.watermark.skip(number);
     }

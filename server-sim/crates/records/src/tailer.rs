@@ -1,4 +1,4 @@
-//! All shards of a stream, followed side by side.
+//! Tails all shards of a stream in round-robin order.
 
 use super::cursor::{Cursor, Step};
 use futures::future::select_all;
@@ -10,33 +10,33 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-/// How much one read takes from a shard, the first batch aside. No more than that is in memory.
+/// Limits of one bulk read from a shard. They bound memory use, except that the first batch can be larger.
 pub const BULK_READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 1024 * 1024 };
-/// The same for a sample of all shards.
+/// Smaller limits, for sampling records from all shards.
 pub const SAMPLE_READ_LIMITS: ReadLimits = ReadLimits { max_batches: 8, max_bytes: 64 * 1024 };
 
-/// What comes next.
+/// An item that a [`Tailer`] yields.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TailEvent {
     /// A batch.
     Batch {
-        /// The shard it stands in.
+        /// The shard that holds the batch.
         shard: ShardId,
         /// The whole batch.
         batch: StoredBatch,
-        /// How many of its records were read before.
+        /// Number of leading records to skip because they were read earlier.
         skip: u32,
     },
-    /// Records that cannot be read any more: they were lost, or removed before they were read.
+    /// A gap: records that were lost, or trimmed before they were read.
     Missing {
-        /// The shard they stood in.
+        /// The shard that has the gap.
         shard: ShardId,
-        /// Where they stood, and why they are missing.
+        /// The LSN range and cause of the gap.
         gap: Gap,
     },
 }
 
-/// Shards, each from where it was read to. Every shard gets its turn.
+/// Reads several shards in turn, each from its own position.
 pub struct Tailer {
     log: Arc<dyn LogStore>,
     limits: ReadLimits,
@@ -54,18 +54,20 @@ impl fmt::Debug for Tailer {
 #[derive(Debug)]
 struct ShardTailer {
     cursor: Cursor,
-    /// The batch of which some records were read, and how many.
+    /// LSN of the starting batch, and the number of its records to skip.
     begun: (Lsn, u32),
-    /// Nothing was read before: what was removed from its beginning is not missed.
+    /// True until the first batch if there was no start position. Trimmed records are then not reported.
     fresh: bool,
 }
 
 impl Tailer {
-    /// Reads each shard from the batch on that is named with it, without so many of its first records; those without one from their
-    /// beginning.
+    /// Opens a tailer over the given shards.
+    ///
+    /// A shard's position is an LSN and the number of records to skip in that batch. A shard without a
+    /// position is read from its beginning.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub fn open(
         log: Arc<dyn LogStore>,
         shards: impl Iterator<Item = (ShardId, Option<(Lsn, u32)>)>,
@@ -83,24 +85,24 @@ impl Tailer {
         Ok(Tailer { log, limits, shards, turn: 0, found: VecDeque::new() })
     }
 
-    /// What comes next if it is there now.
+    /// Returns the next event, or `None` if all shards are at their tail.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn try_next(&mut self) -> Result<Option<TailEvent>> {
         self.look().await?;
         Ok(self.found.pop_front())
     }
 
-    /// Whether something comes next that was read already.
+    /// Returns whether an event is already buffered.
     pub fn has_found(&self) -> bool {
         !self.found.is_empty()
     }
 
-    /// Waits until something comes next. Cancellation loses nothing.
+    /// Waits until an event is available. This method is cancel safe.
     ///
     /// # Errors
-    /// What the store reports; [`StoreError::ShardNotFound`] once the stream is deleted.
+    /// Returns any store error, including [`StoreError::ShardNotFound`] if the stream is deleted.
     pub async fn ready(&mut self) -> Result<()> {
         loop {
             self.look().await?;
@@ -114,7 +116,7 @@ impl Tailer {
         }
     }
 
-    /// Reads the shards in turn until one of them has something.
+    /// Reads the shards in turn until one yields an event.
     async fn look(&mut self) -> Result<()> {
         for _ in 0..self.shards.len() {
             if !self.found.is_empty() {
@@ -141,7 +143,7 @@ impl ShardTailer {
         let mut tries = Retry::default();
         let step = loop {
             match self.cursor.step(log, limits).await {
-                // A store of several machines chooses a new leader now and then, which is no reason to start anew.
+                // A replicated store is briefly unreachable during leader elections, so retry.
                 Err(StoreError::Unreachable(_)) if tries.again().await => {}
                 step => break step?,
             }

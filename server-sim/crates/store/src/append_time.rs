@@ -1,27 +1,30 @@
-//! Append times, and what they say after a clock was wrong.
+//! Assigns append times and detects those that came from a wrong clock.
 //!
-//! An append time is max(previous time of the shard, clock), so that times ascend although clocks step back a little. A previous
-//! time that is ahead of the clock by more than [`MAX_CLOCK_SKEW_MS`] does not count: a clock was ahead when it was given, and one second of
-//! that must not date a shard for years. So times step back behind such a batch, and whatever searches by time or removes by age
-//! asks [`is_ahead`].
+//! An append time is the maximum of the shard's previous append time and the clock, so times ascend even if
+//! the clock steps back slightly. A previous time more than [`MAX_CLOCK_SKEW_MS`] ahead of the clock is
+//! ignored. Otherwise a clock that was briefly years ahead would affect the shard for years. Times can
+//! therefore decrease after such a batch, and searches by time and retention must check [`is_ahead`].
 //!
-//! A clock that is behind is as likely as one that is ahead. So a low time alone never makes the batches before it old: data would
-//! be removed for it. A time that is ahead of the present one is certainly wrong; only such times are passed over.
+//! A clock is as likely to be behind as ahead. A low time alone therefore never makes earlier batches count
+//! as old, which would delete data. Only times in the future are certainly wrong, and only those are ignored.
 
-/// How far a time may be ahead of a clock and still count, in milliseconds. Clocks are set back by less in normal operation, and
-/// the clocks of a cluster differ by less.
+/// How far a time can be ahead of the clock and still be trusted, in milliseconds.
+///
+/// Normal clock corrections and the skew within a cluster are smaller.
 pub const MAX_CLOCK_SKEW_MS: u64 = 10_000;
 
-/// A clock that tells less was never set: 1 January 2024, in milliseconds since 1970. Machines without a battery start in 1970.
+/// 1 January 2024. An earlier time means that the clock was never set, as on a machine without a battery.
 const MIN_VALID_TIME_MS: u64 = 1_704_067_200_000;
 
-/// Whether `time_ms` was given by a clock that was ahead, as `now_ms` tells. A clock that was never set tells nothing.
+/// Returns whether `time_ms` is too far ahead of `now_ms` to be right. False if the clock was never set.
 pub fn is_ahead(time_ms: u64, now_ms: u64) -> bool {
     now_ms >= MIN_VALID_TIME_MS && time_ms > now_ms.saturating_add(MAX_CLOCK_SKEW_MS)
 }
 
-/// Append time of the batch behind one of `previous_ms`. `latest_ms` is `now_ms`, or what another clock tells if that is more:
-/// `previous_ms` counts unless it is ahead of both.
+/// Returns the append time for the batch that follows one appended at `previous_ms`.
+///
+/// `latest_ms` is the later of `now_ms` and the time of any other known clock. `previous_ms` is ignored if it
+/// is ahead of `latest_ms`.
 pub fn append_time(previous_ms: u64, now_ms: u64, latest_ms: u64) -> u64 {
     if is_ahead(previous_ms, latest_ms) { now_ms } else { previous_ms.max(now_ms) }
 }

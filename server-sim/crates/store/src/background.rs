@@ -1,9 +1,12 @@
-//! Starting tasks, for all crates of the server.
+//! Task spawning for all server crates.
 
 use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 
-/// As [`tokio::spawn`], whose code the compiler copies four times for each type of future. Here there is one type for each output.
+/// Like [`tokio::spawn`], but boxes the future to reduce generated code.
+///
+/// The compiler instantiates tokio's task code four times per future type. Boxing leaves one future type per
+/// output type.
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     let task: BoxFuture<'static, T> = Box::pin(task);
     tokio::spawn(task)

@@ -3,38 +3,38 @@
 use crate::shard::Lsn;
 use bytes::Bytes;
 
-/// A batch on its way into a shard: the `BatchedRecord` message exactly as received.
+/// A batch to append: the `BatchedRecord` message exactly as received.
 #[derive(Debug, Clone)]
 pub struct NewBatch {
     /// Encoded `BatchedRecord`. Never decoded on this path.
     pub bytes: Bytes,
-    /// How many records the batch says it holds, at least 1.
+    /// The record count that the batch declares, at least 1.
     pub records: u32,
     /// Present when the client asked for exactly-once; see [`ProducerStamp`].
     pub producer: Option<ProducerStamp>,
 }
 
-/// Identity and place of a batch among all batches of its producer on one shard.
+/// Identifies a batch by its producer and its position in that producer's sequence on one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// Random identity of the producer, never 0.
+    /// Random producer id, never 0.
     pub id: u128,
     /// A higher epoch fences all lower ones.
     pub epoch: u32,
-    /// Starts at 0 in every epoch and grows by one.
+    /// Starts at 0 in every epoch and increases by one per batch.
     pub sequence: u64,
 }
 
-/// Where an append ended up.
+/// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// LSN of the batch.
     pub lsn: Lsn,
-    /// Records of the stored batch (of the first one, for a repeat).
+    /// Number of records in the stored batch. For a duplicate, this is the count of the original.
     pub records: u32,
-    /// Append time in milliseconds since 1970; max(previous of the shard, clock), unless the previous one is ahead of the clock.
+    /// Append time in milliseconds since the Unix epoch. See [`mod@crate::append_time`].
     pub time_ms: u64,
-    /// True when an earlier call had stored this stamp and nothing was written now.
+    /// True if the batch was a duplicate: an earlier call stored this stamp, and this call wrote nothing.
     pub repeat: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct Appended {
 pub struct StoredBatch {
     /// LSN of the batch.
     pub lsn: Lsn,
-    /// Append time in milliseconds since 1970.
+    /// Append time in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// Records in the batch.
     pub records: u32,
@@ -51,28 +51,28 @@ pub struct StoredBatch {
     pub bytes: Bytes,
 }
 
-/// How much one read may return.
+/// Limits on the result of one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// At most this many batches.
+    /// Maximum number of batches.
     pub max_batches: usize,
-    /// Stop before the batch that would exceed this many bytes; the first batch is returned whatever its size.
+    /// Maximum total size in bytes. The first batch is returned even if it is larger.
     pub max_bytes: usize,
 }
 
-/// Why a range of LSNs has no data.
+/// The cause of a [`Gap`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GapKind {
     /// Removed by a trim or by retention; readers skip it silently.
     Trimmed,
-    /// Acknowledged data that can no longer be read: reported, never served.
+    /// Acknowledged data that can no longer be read. Readers are notified.
     DataLoss,
 }
 
 /// A range of LSNs without data, both ends inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gap {
-    /// Why.
+    /// The cause.
     pub kind: GapKind,
     /// First missing LSN.
     pub from: Lsn,
@@ -83,11 +83,10 @@ pub struct Gap {
 /// Result of one read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadChunk {
-    /// A gap that lies before the first returned batch. A read ends at a gap that follows data, so that the
-    /// next read reports it.
+    /// The gap before the first returned batch. A read stops at any later gap, and the next read reports it.
     pub gap: Option<Gap>,
     /// Batches in LSN order.
     pub batches: Vec<StoredBatch>,
-    /// Where the next read continues; equals `from` when nothing was there.
+    /// The LSN to read next. Equals `from` if the read found nothing.
     pub next: Lsn,
 }

@@ -1,19 +1,19 @@
-//! Tells the log that there is no room for appends.
+//! Rate-limited logging of appends that are rejected because the disk is full.
 
 use super::StoreError;
 use crate::log_throttle::LogThrottle;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Logs refusals for want of room, at most once in ten seconds, and their end.
+/// Logs disk-full rejections at most once every ten seconds, and logs the recovery.
 #[derive(Debug, Default)]
 pub struct DiskFullLog {
     refused: LogThrottle,
-    /// The log was told of a refusal, and not yet that there is room again.
+    /// True if a rejection was logged and the recovery has not been.
     is_full: AtomicBool,
 }
 
 impl DiskFullLog {
-    /// Notes that batches were refused with this error. Errors about something else are not logged.
+    /// Records a rejected append. Errors other than a full disk are ignored.
     pub fn refused(&self, error: &StoreError) {
         if matches!(error, StoreError::DiskFull(_))
             && let Some(times) = self.refused.due()
@@ -23,9 +23,9 @@ impl DiskFullLog {
         }
     }
 
-    /// Notes that batches were stored.
+    /// Records a successful append.
     pub fn stored(&self) {
-        // Mostly it is a look at what no one changes.
+        // Load first, so that the common case does not write to a shared cache line.
         if self.is_full.load(Ordering::Relaxed) && self.is_full.swap(false, Ordering::Relaxed) {
             tracing::info!("appends are stored again: there is room");
         }

@@ -2,23 +2,24 @@
 
 use crate::shard::ShardId;
 
-/// What can go wrong in a store.
+/// An error from a store operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The shard does not exist (any more).
+    /// The shard does not exist or was deleted.
     #[error("shard {0} does not exist")]
     ShardNotFound(ShardId),
     /// The shard exists already.
     #[error("shard {0} exists already")]
     ShardExists(ShardId),
-    /// A producer's stamp was refused; nothing was stored by this call.
+    /// The producer's stamp was rejected. This call stored nothing.
     #[error(transparent)]
     Stamp(#[from] StampError),
-    /// The disk is full (its reserve for trims and checkpoints aside); nothing was stored.
+    /// The disk is full, apart from the reserve for trims and checkpoints. Nothing was stored.
     #[error("the disk is full: {0}")]
     DiskFull(String),
-    /// An earlier write or sync failed; the store takes no writes until it is opened again, because what
-    /// reached the disk is unknown. Whether this call's data was stored is unknown, too.
+    /// A write or sync failed, and the store rejects writes until it is reopened.
+    ///
+    /// The state on disk is unknown, so this call's data may or may not have been stored.
     #[error("the store stopped taking writes: {0}")]
     Poisoned(String),
     /// Stored data does not match its checksum.
@@ -30,7 +31,7 @@ pub enum StoreError {
         /// The key.
         key: String,
     },
-    /// The store did not answer. What was asked of it may have been done all the same, or may yet be.
+    /// The store did not respond. The operation may have been applied, or may still be applied later.
     #[error("the store cannot be reached: {0}")]
     Unreachable(String),
     /// The store is closing.
@@ -41,15 +42,15 @@ pub enum StoreError {
     Io(String),
 }
 
-/// Why a producer's stamp was refused.
+/// The reason a producer's stamp was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StampError {
     /// Batches before this one have not arrived.
     #[error("sequence {got} arrived, {expected} is the next one")]
     Gap {
-        /// The sequence the shard waits for.
+        /// The expected sequence number.
         expected: u64,
-        /// The sequence that came.
+        /// The received sequence number.
         got: u64,
     },
     /// A producer with a higher epoch has written.
@@ -57,21 +58,21 @@ pub enum StampError {
     Fenced {
         /// Highest epoch seen.
         current: u32,
-        /// The epoch that came.
+        /// The received epoch.
         got: u32,
     },
-    /// Stored, but too long ago to know its ids.
+    /// The batch is a duplicate, but too old for its record ids to be known.
     #[error("sequence {got} was stored long ago; the oldest one still known is {oldest}")]
     TooOld {
         /// Oldest sequence whose ids are known.
         oldest: u64,
-        /// The sequence that came.
+        /// The received sequence number.
         got: u64,
     },
     /// The producer is unknown and this is not its first batch.
     #[error("this producer is not known (any more)")]
     Expired,
-    /// No room for another producer.
+    /// The shard's producer table is full.
     #[error("the table of producers is full")]
     TableFull,
 }

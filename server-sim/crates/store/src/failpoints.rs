@@ -1,4 +1,4 @@
-//! Metadata whose calls stop where a test wants them to, so that interleavings are played out and not hoped for.
+//! A [`MetaStore`] wrapper that pauses calls at chosen points, for deterministic tests of interleavings.
 
 use super::{Expect, Guard, MetaFeeds, MetaStore, MetaWatch, Result, StoreError, Versioned, Written};
 use crate::background;
@@ -9,40 +9,40 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A call of [`MetaStore`].
+/// The [`MetaStore`] method at which a failpoint triggers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call {
-    /// One value.
+    /// [`MetaStore::get`].
     Get,
-    /// All values below a prefix.
+    /// [`MetaStore::list`].
     List,
-    /// One value, if it is as expected.
+    /// [`MetaStore::put`].
     Put,
-    /// Several, by the first key.
+    /// [`MetaStore::put_many`], matched by its first key.
     PutMany,
-    /// Removal of one value.
+    /// [`MetaStore::delete`].
     Delete,
-    /// Waiting until watches have everything.
+    /// [`MetaStore::settle`].
     Settle,
 }
 
-/// Where a call stops: before it does anything, or before it says what it did.
+/// The point in a call at which a failpoint triggers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
-    /// Nothing was done.
+    /// Before the operation runs.
     Before,
-    /// All was done.
+    /// After the operation, before it returns.
     After,
 }
 
-/// One node's view of the metadata, with stops.
+/// A [`MetaStore`] wrapper with failpoints, for one node.
 #[derive(Debug)]
 pub struct FailpointStore {
     inner: Arc<dyn MetaStore>,
     stops: Mutex<Vec<ArmedFailpoint>>,
-    /// Whether its watches have everything; if not, whoever must know has to list.
+    /// If false, `settle` returns false, so callers must list instead.
     settles: bool,
-    /// In place of the watches of the engine, if those are to show nothing.
+    /// If set, replaces the engine's watches with ones that never yield.
     silent: Option<MetaFeeds>,
 }
 
@@ -55,14 +55,14 @@ struct ArmedFailpoint {
     turn: oneshot::Receiver<Resume>,
 }
 
-/// How a call goes on that has stopped.
+/// The way a paused call resumes.
 #[derive(Debug)]
 enum Resume {
     On,
-    /// Its caller hears that no answer came.
+    /// The caller gets a timeout error.
     Unanswered,
-    /// What it was to write is written when `land` says so. Its caller hears that no answer came, unless it is written now
-    /// as well.
+    /// The write is applied when `land` fires. With `now` it is also applied immediately. Otherwise the
+    /// caller gets a timeout error.
     DelayedWrite {
         now: bool,
         land: oneshot::Receiver<()>,
@@ -70,14 +70,14 @@ enum Resume {
     },
 }
 
-/// A call that is to stop.
+/// A handle to a call that pauses at a failpoint.
 #[derive(Debug)]
 pub struct Failpoint {
     reached: Option<oneshot::Receiver<()>>,
     turn: oneshot::Sender<Resume>,
 }
 
-/// A write that is under way although its caller has given it up.
+/// A write that is still in flight after its call has returned.
 #[derive(Debug)]
 pub struct DelayedWrite {
     land: oneshot::Sender<()>,
@@ -85,7 +85,7 @@ pub struct DelayedWrite {
 }
 
 impl DelayedWrite {
-    /// Lets it land, and says what became of it.
+    /// Applies the write and returns its result.
     pub async fn land(self) -> Result<Written> {
         self.land.send(()).expect("it is under way");
         self.landed.await.expect("it has landed or was refused")
@@ -93,7 +93,7 @@ impl DelayedWrite {
 }
 
 impl Failpoint {
-    /// Waits until the call is there.
+    /// Waits until the call reaches the failpoint.
     pub async fn reached(&mut self) {
         if let Some(reached) = self.reached.take() {
             let waited = tokio::time::timeout(Duration::from_secs(10), reached).await;
@@ -101,22 +101,22 @@ impl Failpoint {
         }
     }
 
-    /// Lets it go on.
+    /// Resumes the call.
     pub fn go(self) {
         let _ = self.turn.send(Resume::On);
     }
 
-    /// Ends it without an answer; what it did before it stopped stays.
+    /// Fails the call as unanswered. Any effect that it already had remains.
     pub fn lose(self) {
         let _ = self.turn.send(Resume::Unanswered);
     }
 
-    /// The same for a [`Call::PutMany`] that stopped before it wrote: that it does later.
+    /// Fails a [`Call::PutMany`] that paused before writing, and keeps its write to apply later.
     pub fn delay(self) -> DelayedWrite {
         self.late(false)
     }
 
-    /// The same, but it writes now, too: the engine sent it twice and knows one of them.
+    /// Applies a paused [`Call::PutMany`] now, and keeps a duplicate to apply later, as after a retry.
     pub fn repeat(self) -> DelayedWrite {
         self.late(true)
     }
@@ -129,17 +129,17 @@ impl Failpoint {
 }
 
 impl FailpointStore {
-    /// Over an engine whose watches have everything when they say so.
+    /// Wraps an engine without changing its watches.
     pub fn over(inner: Arc<dyn MetaStore>) -> Arc<Self> {
         Arc::new(FailpointStore { inner, stops: Mutex::default(), settles: true, silent: None })
     }
 
-    /// The same for an engine that cannot say whether watches have everything.
+    /// Wraps an engine so that [`MetaStore::settle`] always returns false.
     pub fn unsettled(inner: Arc<dyn MetaStore>) -> Arc<Self> {
         Arc::new(FailpointStore { inner, stops: Mutex::default(), settles: false, silent: None })
     }
 
-    /// The same for an engine whose watches are so slow that nothing comes through them.
+    /// Like [`FailpointStore::unsettled`], with watches that never yield a change.
     pub fn silent(inner: Arc<dyn MetaStore>) -> Arc<Self> {
         Arc::new(FailpointStore {
             inner,
@@ -149,7 +149,7 @@ impl FailpointStore {
         })
     }
 
-    /// Stops the next call of this kind on a key that starts with `prefix`.
+    /// Pauses the next call of this kind on a key that starts with `prefix`.
     pub fn stop(&self, when: When, call: Call, prefix: &str) -> Failpoint {
         let ((reached, was_reached), (turn, its_turn)) = (oneshot::channel(), oneshot::channel());
         let stop = ArmedFailpoint { when, call, prefix: prefix.to_owned(), reached, turn: its_turn };

@@ -1,4 +1,4 @@
-//! The switch between a node and its store.
+//! The switch that a `FaultLink` uses to cut a node off from its store.
 
 use super::error::{Result, StoreError};
 use std::future::Future;
@@ -8,14 +8,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// A switch that calls go through. While it is off, calls wait; those under way when it was turned off lose their
-/// answers.
+/// A switch for calls. While it is closed, calls wait. Closing it drops the responses of calls in flight.
 #[derive(Debug)]
 pub(super) struct Gate {
-    /// What is behind it, as errors call it.
+    /// The name of the guarded store in error messages.
     name: &'static str,
     timeout: Duration,
-    /// Times it was turned: even is open.
+    /// Number of state changes. Even means open.
     turns: AtomicU64,
     turned: watch::Sender<u64>,
 }
@@ -33,7 +32,7 @@ impl Gate {
         open(self.turns.load(Ordering::Acquire))
     }
 
-    /// Opens or cuts; fine if it is so already.
+    /// Opens or closes the gate. Idempotent.
     pub(super) fn turn(&self, to_open: bool) {
         self.turned.send_if_modified(|turns| {
             let turn = open(*turns) != to_open;
@@ -45,10 +44,10 @@ impl Gate {
         });
     }
 
-    /// Makes a call, which is first polled when this is, if the switch is on.
+    /// Runs a call through the gate. If the gate is open, the first poll also polls `call`.
     ///
     /// # Errors
-    /// [`StoreError::Unreachable`] when the timeout is over; what the call answers.
+    /// Returns [`StoreError::Unreachable`] after the timeout, or the call's own error.
     pub(super) async fn through<T>(&self, what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
         let deadline = Instant::now() + self.timeout;
         let mut turned = self.turned.subscribe();
@@ -68,7 +67,7 @@ impl Gate {
         Err(self.unreachable(what, "whether it took effect is not known"))
     }
 
-    /// The same for what has to answer at once.
+    /// Runs a synchronous call, or fails immediately if the gate is closed.
     pub(super) fn through_now<T>(&self, what: &str, call: impl FnOnce() -> Result<T>) -> Result<T> {
         if self.is_open() { call() } else { Err(self.unreachable(what, "nothing of it was sent")) }
     }
@@ -79,12 +78,12 @@ impl Gate {
     }
 }
 
-/// A switch as those see it who watch through it.
+/// Observes a [`Gate`] on behalf of a watch.
 #[derive(Debug)]
 pub(super) struct GateWatch {
     gate: Arc<Gate>,
     turned: watch::Receiver<u64>,
-    /// Turns at the last look.
+    /// Number of state changes at the last [`GateWatch::was_cut`].
     turns: u64,
 }
 
@@ -99,24 +98,24 @@ impl GateWatch {
         self.gate.is_open()
     }
 
-    /// Whether it was turned since the last look.
+    /// Returns whether the gate has changed since the last [`GateWatch::was_cut`].
     pub(super) fn has_turned(&self) -> bool {
         self.gate.turns.load(Ordering::Acquire) != self.turns
     }
 
-    /// Looks: true if it was cut at some time since the last look.
+    /// Returns whether the gate has changed since the last call.
     pub(super) fn was_cut(&mut self) -> bool {
         let now = self.gate.turns.load(Ordering::Acquire);
         std::mem::replace(&mut self.turns, now) != now
     }
 
-    /// Waits until it is open. Cancellation loses nothing.
+    /// Waits until the gate is open. This method is cancel safe.
     pub(super) async fn opened(&mut self) {
         // The sender is in `gate`.
         let _ = self.turned.wait_for(|turns| open(*turns)).await;
     }
 
-    /// Waits until it is turned after the last look. Cancellation loses nothing.
+    /// Waits until the gate has changed since the last [`GateWatch::was_cut`]. This method is cancel safe.
     pub(super) async fn turned(&mut self) {
         let last = self.turns;
         let _ = self.turned.wait_for(|turns| *turns != last).await;

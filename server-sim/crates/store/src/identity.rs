@@ -1,23 +1,24 @@
-//! Which store this is.
+//! The persistent identity of a store.
 
 use super::{Expect, MetaStore, Result, StoreError};
 use bytes::Bytes;
 use std::fmt;
 
 const KEY: &str = "store-id";
-/// The identity of a copy that runs beside its original: 32 hexadecimal digits, a space, the name of the copy.
+/// Holds the identity of a store that runs as a copy: 32 hexadecimal digits, a space and the copy's name.
 const COPY_KEY: &str = "store-copy";
 
-/// Identity of a store, made by chance when it is first used and never changed. Nodes over different stores are no
-/// cluster, whatever their names are.
+/// A random id that a store gets on first use and keeps for ever.
+///
+/// Nodes with different store ids never form a cluster, even if their cluster names match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StoreId(pub u128);
 
 impl StoreId {
-    /// The identity of this store. Whoever comes first writes it; all others read the same one.
+    /// Returns the store's id, creating it on first use. Concurrent callers get the same id.
     ///
     /// # Errors
-    /// What the store reports; [`StoreError::Corrupt`] for one that cannot be read.
+    /// Returns any store error, or [`StoreError::Corrupt`] if the stored id is malformed.
     pub async fn of(meta: &dyn MetaStore) -> Result<StoreId> {
         loop {
             if let Some(found) = meta.get(KEY).await? {
@@ -26,17 +27,18 @@ impl StoreId {
             let new = StoreId(rand::random());
             match meta.put(KEY, Bytes::from(new.to_string()), Expect::Absent).await {
                 Ok(_) => return Ok(new),
-                // Somebody else was first.
+                // Another node created it first.
                 Err(StoreError::Conflict { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// The identity by which clients know the cluster on this store. It is that of the store, unless the store was started once
-    /// as a copy: the name that the copy was given then stands for an identity of its own.
+    /// Returns the id by which clients identify the cluster.
     ///
-    /// `copy` is the name that this node was given. All nodes on the store get the same answer, also those without a name.
+    /// This is the store's id, unless the store was ever started as a named copy. A copy has its own id.
+    /// `copy` is the name configured on this node. All nodes on the store get the same id, including those
+    /// without a name.
     ///
     /// # Errors
     /// As [`StoreId::of`].
@@ -70,7 +72,7 @@ impl StoreId {
     }
 }
 
-/// Identity and name of a copy.
+/// Parses the id and name of a copy.
 fn parse_copy(value: &[u8]) -> Result<(StoreId, &str)> {
     let parts = std::str::from_utf8(value).ok().and_then(|text| text.split_once(' '));
     let (id, name) = parts.ok_or_else(|| StoreError::Corrupt(format!("{COPY_KEY:?} names no copy")))?;

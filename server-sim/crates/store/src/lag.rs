@@ -1,25 +1,25 @@
-//! What is still to come behind a place in a shard.
+//! The lag of a reader in a shard.
 
 use std::iter::Sum;
 use std::time::Duration;
 
-/// Records behind a place, as many as can still be read.
+/// The readable records after a position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// How many there are.
+    /// Number of records.
     pub records: u64,
-    /// Append time of the first of them in milliseconds since 1970; `None` if there is none.
+    /// Append time of the first record in milliseconds since the Unix epoch, or `None` if there is none.
     pub oldest_ms: Option<u64>,
 }
 
 impl Lag {
-    /// How long the first of them has been waiting at `now_ms`; zero if there is none.
+    /// Returns the age of the first record at `now_ms`, or zero if there is none.
     pub fn age(&self, now_ms: u64) -> Duration {
         self.oldest_ms.map_or(Duration::ZERO, |oldest| Duration::from_millis(now_ms.saturating_sub(oldest)))
     }
 }
 
-/// Over several shards: all records, and the time of the oldest.
+/// Adds up the records of several shards and keeps the oldest time.
 impl Sum for Lag {
     fn sum<I: Iterator<Item = Lag>>(lags: I) -> Lag {
         lags.fold(Lag::default(), |all, one| Lag {

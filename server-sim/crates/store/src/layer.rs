@@ -1,4 +1,4 @@
-//! A log that stands on another one and does some of its calls in its own way.
+//! Decorators for a [`LogStore`].
 
 use super::{
     Appended, Lag, LogStats, LogStore, Lsn, MissingReplicas, NewBatch, ReadChunk, ReadLimits, Result,
@@ -8,12 +8,12 @@ use async_trait::async_trait;
 use std::fmt;
 use std::sync::Arc;
 
-/// What is done in another way than by the log below.
+/// A [`LogStore`] decorator. Methods that are not overridden delegate to the inner log.
 pub trait Layer: Send + Sync + fmt::Debug + 'static {
-    /// The log below.
+    /// Returns the inner log.
     fn log(&self) -> &Arc<dyn LogStore>;
 
-    /// Makes a call to the log below that is neither an append nor a read.
+    /// Wraps calls to the inner log that are async and fallible, other than appends and reads.
     fn call<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T>> + Send + 'static,
@@ -37,7 +37,7 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
     }
 }
 
-/// The log with the layer over it.
+/// Adapts a [`Layer`] to [`LogStore`].
 #[derive(Debug)]
 pub struct Layered<L>(pub L);
 

@@ -1,8 +1,8 @@
-//! Where data lives: the traits the domain stands on, and the engines that implement them.
+//! The server's storage traits and the embedded storage engine.
 //!
-//! [`LogStore`] keeps the records of every shard, [`MetaStore`] everything else (streams, subscriptions,
-//! checkpoints, readers). `embedded` implements both on local disk through an injected `Disk`; an engine on a
-//! replicated store implements the same two traits and nothing else changes. [`contract`] is what every engine's log has to promise, as tests.
+//! [`LogStore`] stores the records of every shard. [`MetaStore`] stores the metadata: streams, subscriptions,
+//! checkpoints and readers. The `embedded` module implements both on a local disk. Another engine only has to
+//! implement these two traits, and its log must pass the tests in [`mod@contract`].
 #![warn(missing_docs)]
 
 pub mod append_time;

@@ -1,14 +1,14 @@
-//! A log line that peers can provoke must not fill the log.
+//! Rate limiting for log messages that peers can trigger.
 
 use parking_lot::Mutex;
 use std::fmt;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// At most one line in this time.
+/// Minimum interval between two messages.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Tells whether a line that may come often is due.
+/// Limits a log message to one every ten seconds.
 #[derive(Debug, Default)]
 pub struct LogThrottle {
     state: Mutex<State>,
@@ -20,8 +20,9 @@ struct State {
     suppressed: u64,
 }
 
-/// How many times something happened since the last line, this time included. Shown as the end of the line, if it was more
-/// than once.
+/// The number of events since the last message, including the current one.
+///
+/// Displays as a suffix for the message, or as nothing for a single event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Occurrences(u64);
 
@@ -35,7 +36,7 @@ impl fmt::Display for Occurrences {
 }
 
 impl LogThrottle {
-    /// Notes that it happened; how often since the last line if one is due.
+    /// Counts an event. Returns the count since the last message if a message is due.
     pub fn due(&self) -> Option<Occurrences> {
         let mut state = self.state.lock();
         state.suppressed += 1;

@@ -6,55 +6,55 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use std::fmt;
 
-/// A value and the version a compare-and-set names.
+/// A value with its version, for compare-and-set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versioned {
     /// The value.
     pub value: Bytes,
-    /// Grows with every change of the key.
+    /// Increases with every change of the key.
     pub version: u64,
 }
 
-/// What a write expects to find.
+/// The precondition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expect {
-    /// Anything, also nothing.
+    /// No precondition.
     Any,
-    /// No value.
+    /// The key must not exist.
     Absent,
-    /// This version.
+    /// The key must have this version.
     Version(u64),
 }
 
-/// What must still be so when a write lands: this key has this version.
+/// A precondition on another key, checked when a write is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guard {
-    /// The key that is looked at; it is not written.
+    /// The key to check. It is not written.
     pub key: String,
     /// The version it must have.
     pub version: u64,
 }
 
-/// How values were written.
+/// The outcome of a successful [`MetaStore::put_many`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Written {
-    /// For good.
+    /// The write was applied once, and no duplicate is in flight.
     Once,
-    /// A copy of the write may still be on its way, and would undo a later one of the same keys. It is shut out as soon as
-    /// the guard has another version.
+    /// A duplicate of the write may still be in flight, and would overwrite later writes to the same keys.
+    /// Changing the guard's version fences it.
     PerhapsAgain,
 }
 
-/// Small, important state: streams, subscriptions, checkpoints, readers, leases.
+/// A versioned key-value store for streams, subscriptions, checkpoints, readers and leases.
 ///
-/// Keys are `/`-separated text. Every change is durable when its future resolves. Only single keys are atomic;
-/// what spans keys must be written in an order that survives a stop between any two of them.
+/// Keys are `/`-separated text. Every change is durable when its future resolves. Only single-key writes are
+/// atomic, so order multi-key updates to survive a crash between any two writes.
 #[async_trait]
 pub trait MetaStore: Send + Sync + fmt::Debug + 'static {
-    /// One value.
+    /// Returns the value of a key.
     async fn get(&self, key: &str) -> Result<Option<Versioned>>;
 
-    /// All values whose key starts with `prefix`, in key order.
+    /// Returns all values whose key starts with `prefix`, in key order.
     async fn list(&self, prefix: &str) -> Result<Vec<(String, Versioned)>>;
 
     /// Writes a value if the expectation holds and returns its new version.
@@ -63,9 +63,10 @@ pub trait MetaStore: Send + Sync + fmt::Debug + 'static {
     /// [`StoreError::Conflict`](crate::StoreError::Conflict) if it does not hold; nothing was written.
     async fn put(&self, key: &str, value: Bytes, expect: Expect) -> Result<u64>;
 
-    /// Writes many values with one sync; a stop in between may leave some of them written. With a `guard` each of
-    /// them is written only if the guard's key has the guard's version at that moment; [`Written::PerhapsAgain`] is only
-    /// said under a guard.
+    /// Writes several values with one sync. A crash may leave only some of them written.
+    ///
+    /// With a `guard`, each value is written only if the guard holds at that moment. Only guarded writes
+    /// return [`Written::PerhapsAgain`].
     ///
     /// # Errors
     /// [`StoreError::Conflict`](crate::StoreError::Conflict) naming the guard's key if it has another version.
@@ -74,14 +75,15 @@ pub trait MetaStore: Send + Sync + fmt::Debug + 'static {
     /// Removes a value if the expectation holds; removing what is absent is fine under [`Expect::Any`].
     async fn delete(&self, key: &str, expect: Expect) -> Result<()>;
 
-    /// Changes of the keys that start with `prefix`, beginning with those made after this call.
+    /// Watches the keys that start with `prefix` for changes made after this call.
     ///
-    /// Whoever keeps a copy in memory calls this first and [`MetaStore::list`] then, and takes a change only if its
-    /// version is above the one it has of that key.
+    /// To maintain a cache, call this before [`MetaStore::list`], and apply a change only if its version is
+    /// newer than the cached one.
     fn watch(&self, prefix: &str) -> MetaWatch;
 
-    /// Waits until everything that was written before this call, by whomever, is in the watches; false from an engine
-    /// that cannot tell: whoever has to know lists the prefix.
+    /// Waits until the watches have every write that any node completed before this call.
+    ///
+    /// Returns false if the engine cannot guarantee that. The caller must then list the prefix.
     async fn settle(&self) -> Result<bool> {
         Ok(false)
     }

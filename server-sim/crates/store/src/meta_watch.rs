@@ -1,7 +1,7 @@
-//! Following what others write into the metadata.
+//! Watches for metadata changes.
 //!
-//! An engine keeps one [`MetaFeeds`]; whoever follows a prefix has a [`MetaWatch`]. To keep a copy of a prefix in memory
-//! use a [`MetaMirror`](super::MetaMirror), which knows what to do when changes were missed.
+//! An engine publishes changes through one [`MetaFeeds`], and each subscriber holds a [`MetaWatch`]. To cache
+//! a prefix in memory, use a [`MetaMirror`](super::MetaMirror), which recovers from missed changes.
 
 use super::gate::GateWatch;
 use bytes::Bytes;
@@ -10,30 +10,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
 
-/// Changes a watch may be behind before it has to list again.
+/// Number of changes that a watch can fall behind before it misses some.
 pub(super) const MAX_WATCH_BACKLOG: usize = 1024;
 
-/// One key that was written or removed.
+/// A write or removal of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetaChange {
     /// The key.
     pub key: String,
-    /// What it holds now; `None` when it was removed.
+    /// The new value, or `None` for a removal.
     pub value: Option<Bytes>,
-    /// Version of this change, also of a removal; a key's later changes have higher ones.
+    /// The version of this write or removal. Later changes of the key have higher versions.
     pub version: u64,
 }
 
-/// What a [`MetaWatch`] shows.
+/// An event from a [`MetaWatch`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchEvent {
-    /// A change, in the order in which they were made.
+    /// A change. Changes arrive in commit order.
     Change(MetaChange),
     /// Some changes were missed: list the prefix again.
     Missed,
 }
 
-/// The watches of an engine, by prefix: who follows one pays for its changes only.
+/// Distributes an engine's changes to watches. Each prefix has its own channel.
 #[derive(Debug)]
 pub struct MetaFeeds {
     /// `None` once closed.
@@ -44,7 +44,7 @@ pub struct MetaFeeds {
 struct Feed {
     prefix: String,
     changes: broadcast::Sender<MetaChange>,
-    /// Grows before and after changes are sent.
+    /// Incremented before and after changes are sent.
     sent: Arc<AtomicU64>,
 }
 
@@ -55,7 +55,7 @@ impl Default for MetaFeeds {
 }
 
 impl MetaFeeds {
-    /// Changes of the keys that start with `prefix`, beginning with those told after this call.
+    /// Watches the keys that start with `prefix` for changes published after this call.
     pub fn watch(&self, prefix: &str) -> MetaWatch {
         let mut feeds = self.feeds.lock();
         let Some(feeds) = &mut *feeds else {
@@ -70,7 +70,7 @@ impl MetaFeeds {
         MetaWatch::new(receiver, sent)
     }
 
-    /// Shows changes to those who watch. An engine calls this before it answers the write that made them.
+    /// Sends changes to the matching watches. An engine calls this before it acknowledges the write.
     pub fn publish(&self, changes: &[MetaChange]) {
         let mut feeds = self.feeds.lock();
         let Some(feeds) = &mut *feeds else { return };
@@ -80,10 +80,11 @@ impl MetaFeeds {
             if news.peek().is_none() {
                 continue;
             }
-            // Counted twice: who was woken by a change finds it counted, and who has looked in between looks again.
+            // The first increment is for a receiver that a change wakes. The second makes a receiver that
+            // checked in between check again.
             feed.sent.fetch_add(1, Ordering::Release);
             for change in news {
-                // Fails when the last one who watched has just left.
+                // Fails only if the last receiver was just dropped.
                 let _ = feed.changes.send(change.clone());
             }
             feed.sent.fetch_add(1, Ordering::Release);
@@ -102,31 +103,31 @@ impl MetaFeeds {
     }
 }
 
-/// Changes of the keys of one prefix.
+/// A subscription to the changes under one key prefix.
 ///
-/// On the embedded engine a change is in every watch before the write that made it is answered; whoever takes all that
-/// is there before it reads its copy therefore reads what every finished write left.
+/// On the embedded engine, a change reaches every watch before its write returns. A cache that drains the
+/// watch before each read therefore reflects all completed writes.
 #[derive(Debug)]
 pub struct MetaWatch {
     changes: broadcast::Receiver<MetaChange>,
     sent: Arc<AtomicU64>,
-    /// What `sent` was when everything had been taken.
+    /// The value of `sent` when the channel was last empty.
     taken: u64,
     gate: Option<GateWatch>,
 }
 
 impl MetaWatch {
     fn new(changes: broadcast::Receiver<MetaChange>, sent: Arc<AtomicU64>) -> Self {
-        // A change that is sent meanwhile may be counted already: to look once too often costs nothing.
+        // Start as pending, because a concurrent change may already be counted.
         MetaWatch { changes, sent, taken: u64::MAX, gate: None }
     }
 
-    /// The same watch behind a switch: it shows nothing while that is off, and [`WatchEvent::Missed`] afterwards.
+    /// Puts the watch behind a gate. It yields nothing while the gate is closed, then [`WatchEvent::Missed`].
     pub(super) fn behind(self, gate: GateWatch) -> Self {
         MetaWatch { gate: Some(gate), ..self }
     }
 
-    /// Waits for the next one; `None` once the store is closed. Cancellation loses nothing.
+    /// Waits for the next event. Returns `None` once the store is closed. This method is cancel safe.
     pub async fn next(&mut self) -> Option<WatchEvent> {
         let Some(gate) = &mut self.gate else { return next_of(&mut self.changes).await };
         loop {
@@ -143,7 +144,7 @@ impl MetaWatch {
         }
     }
 
-    /// The next one if it is there already.
+    /// Returns the next event without waiting.
     pub fn try_next(&mut self) -> Option<WatchEvent> {
         if let Some(gate) = &mut self.gate {
             if !gate.is_open() {
@@ -165,7 +166,7 @@ impl MetaWatch {
         }
     }
 
-    /// Whether [`MetaWatch::try_next`] may have something; costs a load or two.
+    /// Returns whether [`MetaWatch::try_next`] may return an event. This costs only a few atomic loads.
     pub fn has_pending(&self) -> bool {
         match &self.gate {
             Some(gate) if !gate.is_open() => false,
@@ -180,7 +181,7 @@ impl MetaWatch {
         self.has_pending()
     }
 
-    /// Whether everything that was written comes through.
+    /// Returns whether the watch is connected and has not been cut since it was last polled.
     pub(super) fn is_open(&self) -> bool {
         self.gate.as_ref().is_none_or(|gate| gate.is_open() && !gate.has_turned())
     }

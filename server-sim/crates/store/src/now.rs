@@ -1,8 +1,8 @@
-//! The time of this machine.
+//! The system's wall-clock time.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970; 0 before.
+/// Returns the milliseconds since the Unix epoch, or 0 if the clock is earlier.
 pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

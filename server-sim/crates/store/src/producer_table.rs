@@ -1,8 +1,7 @@
-//! Who has written what: the memory that makes a repeated batch answer with its first ids.
+//! The per-shard producer table, which detects duplicate batches and returns their original ids.
 //!
-//! Pure state of one shard. The rules are those of the metadata keys in `hstreamdb_proto::metadata` and of
-//! [`StampError`]. Nobody is forgotten silently: a producer that made room for another one leaves its identity
-//! behind and gets [`StampError::Expired`] if it comes back.
+//! The table does no I/O. The metadata keys in `hstreamdb_proto::metadata` and [`StampError`] document its
+//! rules. An evicted producer leaves a tombstone, and gets [`StampError::Expired`] if it appends again.
 
 use super::append_time::is_ahead;
 use super::{Lsn, ProducerStamp, StampError, varint};
@@ -10,16 +9,19 @@ use hstreamdb_proto::metadata::PRODUCER_WINDOW;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-/// Bounds of a [`ProducerTable`].
+/// Limits of a [`ProducerTable`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerLimits {
-    /// Producers remembered with their window. Default 4,096.
+    /// Maximum number of producers, each with its recent batches. Default 4,096.
     pub producers: usize,
-    /// Identities remembered of those that made room; the oldest goes first. Default 16,384: as many as can make room in 160
-    /// seconds, and a client repeats a batch for 120 by default.
+    /// Maximum number of tombstones for evicted producers. The oldest is dropped first. Default 16,384.
+    ///
+    /// The default covers 160 seconds of evictions. A client retries a batch for 120 seconds by default.
     pub forgotten: usize,
-    /// A producer that wrote less than this many milliseconds ago is never forgotten. Default 40,000, which lets 102 new ones in
-    /// per second, for ever. What a producer repeats after it made room is refused, not stored twice.
+    /// Minimum idle time in milliseconds before a producer can be evicted. Default 40,000.
+    ///
+    /// The defaults sustain 102 new producers per second. A retry after eviction is rejected, not stored
+    /// twice.
     pub retention_ms: u64,
 }
 
@@ -32,37 +34,37 @@ impl Default for ProducerLimits {
 /// A stored batch of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KnownBatch {
-    /// Its sequence.
+    /// Producer sequence number.
     pub sequence: u64,
-    /// Where it is.
+    /// LSN of the batch.
     pub lsn: Lsn,
-    /// Records in it.
+    /// Number of records.
     pub records: u32,
-    /// Its append time in milliseconds.
+    /// Append time in milliseconds.
     pub time_ms: u64,
 }
 
-/// What to do with a batch whose stamp is in order.
+/// The action for a batch with a valid stamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StampOutcome {
     /// Store it, then [`ProducerTable::record`] it.
     Store,
-    /// It was stored before; answer with this.
+    /// The batch is a duplicate. Reply with this original.
     Repeat(KnownBatch),
 }
 
-/// All producers of one shard. A clone shares what neither changes.
+/// The producers of one shard. Clones share their data, copy-on-write.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerTable {
     producers: HashMap<u128, Arc<Producer>>,
     forgotten: Arc<Forgotten>,
 }
 
-/// Identities of producers that made room, with their epochs.
+/// Tombstones of evicted producers, with their epochs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Forgotten {
     epochs: HashMap<u128, u32>,
-    /// Order in which they were forgotten.
+    /// Eviction order.
     order: VecDeque<u128>,
 }
 
@@ -97,17 +99,19 @@ struct Producer {
 }
 
 impl Producer {
-    /// Whether it may make room for others. So may one whose last time is ahead of the clock: it would stay for years.
+    /// Returns whether the producer can be evicted. A future time counts as idle, or it could stay for years.
     fn is_idle(&self, limits: &ProducerLimits, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.last_ms) >= limits.retention_ms || is_ahead(self.last_ms, now_ms)
     }
 }
 
 impl ProducerTable {
-    /// Judges a stamp. A new producer is let in if there is room, or [`ProducerTable::shrink`] can make some.
+    /// Validates a stamp.
+    ///
+    /// A new producer is accepted if the table has space, or [`ProducerTable::shrink`] can evict another.
     ///
     /// # Errors
-    /// The [`StampError`] to answer with.
+    /// Returns the [`StampError`] to send to the producer.
     pub fn check(
         &self,
         stamp: &ProducerStamp,
@@ -155,8 +159,7 @@ impl ProducerTable {
         Ok(StampOutcome::Store)
     }
 
-    /// Forgets producers above the limit that have been silent long enough, those first that have been longest. To be called
-    /// after [`ProducerTable::record`].
+    /// Evicts idle producers above the limit, longest idle first. Call this after [`ProducerTable::record`].
     pub fn shrink(&mut self, limits: &ProducerLimits, now_ms: u64) {
         let excess = self.producers.len().saturating_sub(limits.producers);
         if excess == 0 {
@@ -169,7 +172,7 @@ impl ProducerTable {
             idle.truncate(excess);
         }
         if idle.is_empty() {
-            // Not even looked at: whoever shares it would make it a copy.
+            // Return before `make_mut`, which would clone shared tombstones.
             return;
         }
         idle.sort_unstable();
@@ -182,7 +185,7 @@ impl ProducerTable {
         forgotten.keep(limits.forgotten);
     }
 
-    /// Remembers a stored batch. Never refuses: what was stored is a fact, also when the log is read again.
+    /// Records a stored batch. This never fails, so recovery can use it to replay the log.
     pub fn record(&mut self, stamp: &ProducerStamp, lsn: Lsn, records: u32, time_ms: u64) {
         if self.forgotten.epochs.contains_key(&stamp.id) {
             Arc::make_mut(&mut self.forgotten).remove(stamp.id);
@@ -198,7 +201,7 @@ impl ProducerTable {
         }
         producer.next = stamp.sequence.saturating_add(1);
         producer.last_ms = time_ms;
-        // After a loss sequences may be missing, so the window is cut by distance, not by count.
+        // Data loss can leave gaps in the sequence, so limit the window by distance, not by count.
         let window = &mut producer.window;
         while window
             .front()
@@ -207,25 +210,24 @@ impl ProducerTable {
             window.pop_front();
         }
         if window.len() == window.capacity() {
-            // Twice as much would be room that is never used.
+            // Doubling the capacity would exceed the maximum window size.
             let most = PRODUCER_WINDOW as usize + 1;
             window.reserve_exact(window.len().clamp(2, most.saturating_sub(window.len()).max(2)));
         }
         window.push_back(KnownBatch { sequence: stamp.sequence, lsn, records, time_ms });
     }
 
-    /// Producers remembered with their window.
+    /// Returns the number of producers, excluding evicted ones.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// True if nobody ever wrote.
+    /// Returns whether the table has no producers and no tombstones.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.forgotten.order.is_empty()
     }
 
-    /// Appends the table to `out`, in an order that depends on its content only. A batch in a window takes about
-    /// five bytes.
+    /// Appends a deterministic encoding of the table to `out`. Each remembered batch takes about five bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut ids: Vec<_> = self.producers.iter().collect();
         ids.sort_by_key(|(id, _)| **id);
@@ -252,7 +254,8 @@ impl ProducerTable {
         }
     }
 
-    /// Reads what [`ProducerTable::encode`] wrote and moves `input` behind it; `None` if it is not that.
+    /// Decodes the output of [`ProducerTable::encode`] and advances `input`. Returns `None` if it is
+    /// malformed.
     pub fn decode(input: &mut &[u8]) -> Option<ProducerTable> {
         let mut table = ProducerTable::default();
         for _ in 0..varint::take(input)? {
@@ -277,7 +280,7 @@ impl ProducerTable {
         Some(table)
     }
 
-    /// Reads a table as format 1 of the store wrote it.
+    /// Decodes a table in store format 1.
     pub fn decode_v1(input: &mut &[u8]) -> Option<ProducerTable> {
         let mut table = ProducerTable::default();
         for _ in 0..u32::from_le_bytes(take(input)?) {
@@ -305,14 +308,14 @@ impl ProducerTable {
         Some(table)
     }
 
-    /// Length of the table as format 1 of the store wrote it.
+    /// Returns the encoded length of the table in store format 1.
     pub fn len_v1(&self) -> usize {
         let producers = self.producers.values().map(|producer| 37 + 28 * producer.window.len());
         8 + producers.sum::<usize>() + 20 * self.forgotten.order.len()
     }
 }
 
-/// From an LSN of a window to the one before it and back: the newest stands for itself, the others as steps.
+/// Encodes or decodes an LSN as a delta from the next newer one. The newest LSN is stored as it is.
 fn lsn_step(newer: Lsn, value: Lsn) -> Lsn {
     if newer == 0 { value } else { newer.wrapping_sub(value) }
 }
@@ -369,7 +372,7 @@ mod tests {
         let mut table = ProducerTable::default();
         offer(&mut table, stamp(1, 1, 0), 0).unwrap();
         assert_eq!(offer(&mut table, stamp(1, 2, 1), 0), Err(StampError::Gap { expected: 0, got: 1 }));
-        // The refused batch fenced nobody.
+        // The rejected batch did not fence the old epoch.
         assert_eq!(offer(&mut table, stamp(1, 1, 1), 0), Ok(StampOutcome::Store));
         assert_eq!(offer(&mut table, stamp(1, 2, 0), 0), Ok(StampOutcome::Store));
         assert_eq!(offer(&mut table, stamp(1, 1, 2), 0), Err(StampError::Fenced { current: 2, got: 1 }));
@@ -462,7 +465,7 @@ mod tests {
     proptest! {
         #![proptest_config(hstream_testkit::sample::seeded())]
 
-        /// Five producers, of which two have room, append, repeat, skip, take new epochs and pause, and the server restarts.
+        /// Five producers share two slots. They append, retry, skip, raise epochs and idle, across restarts.
         #[test]
         fn no_batch_is_stored_twice_and_a_live_producer_always_gets_on(
             steps in proptest::collection::vec((0..5_u128, 0..3_u32, 0..6_u64, 0..60_u64, any::<bool>()), 0..150),

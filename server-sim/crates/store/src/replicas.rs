@@ -1,16 +1,16 @@
-//! Copies of records that are missing.
+//! Reports of under-replicated shards.
 
 use crate::shard::ShardId;
 
-/// Shards that lie on the same servers, and lack copies of their records.
+/// A group of under-replicated shards that are stored on the same servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingReplicas {
     /// The shards.
     pub shards: Vec<ShardId>,
-    /// How many copies they should have.
+    /// The configured number of replicas.
     pub wanted: u32,
-    /// Whether their records can be read, and new ones appended, all the same.
+    /// Whether the shards can still be read and appended to.
     pub is_reachable: bool,
-    /// Servers that do not answer or are behind, in the order of their names, as far as they are known.
+    /// The servers that are known to be unresponsive or lagging, sorted by name.
     pub servers: Vec<String>,
 }

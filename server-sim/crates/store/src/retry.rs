@@ -1,16 +1,16 @@
-//! How long a call of a store that fails is made again.
+//! The retry policy for failed store calls.
 
 use crate::Backoff;
 use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// From the first failure on. The task stands still meanwhile; after it the run ends and a later one goes on.
+/// Total retry time, from the first failure. The task is blocked meanwhile. After that, its run fails.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const MAX_DELAY: Duration = Duration::from_secs(5);
 
-/// The tries of one call.
+/// Retries one call for up to a minute, with exponential back-off and jitter.
 #[derive(Debug)]
 pub struct Retry {
     first_failure: Option<Instant>,
@@ -24,7 +24,7 @@ impl Default for Retry {
 }
 
 impl Retry {
-    /// To be called after a failure: waits for the next try, or says that there is none.
+    /// Waits for the next attempt after a failure. Returns false if the time is used up.
     pub async fn again(&mut self) -> bool {
         let first = *self.first_failure.get_or_insert_with(Instant::now);
         let wait = self.backoff.next_delay();

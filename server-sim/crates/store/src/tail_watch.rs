@@ -1,10 +1,10 @@
-//! Following the tail of a shard.
+//! Watches the tail of a shard.
 
 use super::gate::GateWatch;
 use super::shard::Lsn;
 use tokio::sync::watch;
 
-/// The tail of a shard as it moves.
+/// A subscription to the tail LSN of a shard.
 #[derive(Debug)]
 pub struct TailWatch {
     tail: watch::Receiver<Lsn>,
@@ -12,7 +12,7 @@ pub struct TailWatch {
     gate: Option<GateWatch>,
 }
 
-/// The shard is gone, or its store is closed: the tail will not move any more.
+/// The error for a tail that can no longer move, because the shard was deleted or the store closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TailClosed;
 
@@ -24,12 +24,12 @@ impl From<watch::Receiver<Lsn>> for TailWatch {
 }
 
 impl TailWatch {
-    /// The same watch behind a switch: the tail stands still while that is off.
+    /// Puts the watch behind a gate. The tail does not advance while the gate is closed.
     pub(super) fn behind(self, gate: GateWatch) -> Self {
         TailWatch { gate: Some(gate), ..self }
     }
 
-    /// The tail as it is now.
+    /// Returns the current tail and marks it as seen.
     pub fn latest(&mut self) -> Lsn {
         if self.gate.as_ref().is_none_or(GateWatch::is_open) {
             self.seen = *self.tail.borrow_and_update();
@@ -37,16 +37,16 @@ impl TailWatch {
         self.seen
     }
 
-    /// Waits until the tail has moved since [`TailWatch::latest`]. Cancellation loses nothing.
+    /// Waits until the tail has moved since [`TailWatch::latest`]. This method is cancel safe.
     ///
     /// # Errors
-    /// [`TailClosed`].
+    /// Returns [`TailClosed`] if the shard was deleted or the store closed.
     pub async fn moved(&mut self) -> Result<(), TailClosed> {
         let Some(gate) = &mut self.gate else { return self.tail.changed().await.map_err(|_| TailClosed) };
         loop {
             gate.opened().await;
             gate.was_cut();
-            // It may have moved, and been told so, at a moment at which nobody could see it.
+            // The notification may have been consumed while the gate was closed.
             if *self.tail.borrow() != self.seen {
                 return Ok(());
             }

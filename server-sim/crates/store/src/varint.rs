@@ -1,4 +1,4 @@
-//! Numbers in as few bytes as they need, seven bits to a byte, the lowest first.
+//! Variable-length integers (unsigned LEB128), as used in protobuf.
 
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 
@@ -7,7 +7,7 @@ pub fn put(out: &mut Vec<u8>, value: u64) {
     encode_varint(value, out);
 }
 
-/// Reads a number and moves `input` behind it; `None` if there is none or it is longer than it needs to be.
+/// Decodes a number and advances `input`. Returns `None` for a truncated or non-minimal encoding.
 pub fn take(input: &mut &[u8]) -> Option<u64> {
     let before = input.len();
     let value = decode_varint(input).ok()?;

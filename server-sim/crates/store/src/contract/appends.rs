@@ -1,11 +1,11 @@
-//! Appending.
+//! Contract tests for appends.
 
 use super::*;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use std::collections::HashSet;
 
-/// Nearly what a message of a NATS server holds unless it is told otherwise.
+/// Just below the default maximum message size of a NATS server.
 const LARGE_BATCH_BYTES: usize = (1 << 20) - 4096;
 
 pub async fn batches_come_back_as_they_were_stored_and_in_order(subject: Subject) {
@@ -62,7 +62,7 @@ pub async fn futures_that_are_polled_first_are_stored_first(subject: Subject) {
 
 pub async fn a_dropped_future_does_not_take_the_batch_back(subject: Subject) {
     let log = with_shard(&subject).await;
-    // Once it was polled it is in line; on a busy machine it may even be answered by then.
+    // One poll queues the append. On a busy machine it may even complete.
     let _ = log.append(1, batch("dropped")).now_or_never();
     log.append(1, batch("kept")).await.unwrap();
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["dropped", "kept"]);

@@ -1,16 +1,16 @@
-//! Clocks that are wrong for a moment.
+//! Contract tests for clocks that are temporarily wrong.
 
 use super::*;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const DAY: u64 = 86_400_000;
 
-/// The right time. An engine may compare ours with that of its servers.
+/// Returns the real time. An engine may compare it with the time of its servers.
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is set").as_millis() as u64
 }
 
-/// The right time, later than everything before.
+/// Returns a real time that is later than all earlier ones.
 async fn later() -> u64 {
     let before = now();
     while now() == before {
@@ -19,7 +19,7 @@ async fn later() -> u64 {
     now()
 }
 
-/// Appends by a right clock.
+/// Appends with the clock set to the real time.
 async fn append_now(subject: &Subject, text: &'static str) -> Appended {
     subject.at(later().await);
     subject.log.append(1, batch(text)).await.expect("appends")

@@ -1,6 +1,7 @@
-//! What every [`LogStore`](super::LogStore) promises, as functions that run over any engine.
+//! Contract tests that every [`LogStore`](super::LogStore) implementation must pass.
 //!
-//! An engine's tests call [`contract!`] with a function that opens a fresh log under a clock; each promise is a test then.
+//! An engine's tests invoke [`contract!`] with a function that opens an empty log with a controllable clock.
+//! The macro generates one test per guarantee.
 
 #![allow(missing_docs, reason = "a promise is what its function is called")]
 
@@ -20,12 +21,12 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A log without shards, and the clock that its append times come from.
+/// An empty log under test, and the clock that supplies its append times.
 #[derive(Debug)]
 pub struct Subject {
     pub log: Arc<dyn LogStore>,
     pub clock: Arc<AtomicU64>,
-    /// What has to live as long.
+    /// Resources that must live as long as the log.
     pub _keep: Box<dyn std::any::Any + Send + Sync>,
 }
 
@@ -35,7 +36,7 @@ impl Subject {
     }
 }
 
-/// Tests that an engine keeps every promise.
+/// Generates the contract tests for an engine.
 #[macro_export]
 macro_rules! contract {
     ($open:path) => {
@@ -78,7 +79,7 @@ macro_rules! contract {
         )*
     };
 }
-/// As much as there is.
+/// Limits large enough for any test to read everything at once.
 pub const ALL: ReadLimits = ReadLimits { max_batches: 1000, max_bytes: 64 << 20 };
 
 pub fn spec(shard: ShardId) -> ShardSpec {
@@ -93,7 +94,7 @@ pub fn stamped(text: impl Into<Vec<u8>>, id: u128, epoch: u32, sequence: u64) ->
     NewBatch { producer: Some(ProducerStamp { id, epoch, sequence }), records: 2, ..batch(text) }
 }
 
-/// Everything in a shard: gaps and batches.
+/// Reads all gaps and batches of a shard.
 pub async fn read_all(log: &dyn LogStore, shard: ShardId) -> (Vec<Gap>, Vec<StoredBatch>) {
     read_from(log, shard, FIRST_LSN, ALL).await
 }
@@ -126,7 +127,7 @@ async fn with_shard(subject: &Subject) -> Arc<dyn LogStore> {
     Arc::clone(&subject.log)
 }
 
-/// Appends one after the other.
+/// Appends the texts sequentially.
 async fn append_all(log: &Arc<dyn LogStore>, texts: impl IntoIterator<Item = &'static str>) -> Vec<Appended> {
     let mut appended = Vec::new();
     for text in texts {

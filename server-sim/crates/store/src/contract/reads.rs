@@ -1,4 +1,4 @@
-//! Reading, trimming, looking up.
+//! Contract tests for reads, trims and lookups.
 
 use super::super::GapKind;
 use super::*;
@@ -29,7 +29,7 @@ pub async fn reads_keep_to_their_limits(subject: Subject) {
 pub async fn a_read_can_begin_and_end_anywhere(subject: Subject) {
     let log = with_shard(&subject).await;
     let names = ["a", "b", "c", "d", "e"];
-    // Some together, some alone.
+    // Append some batches concurrently and some sequentially.
     let together = futures::future::join_all(names[..3].iter().map(|name| log.append(1, batch(*name)))).await;
     let mut lsns: Vec<Lsn> = together.into_iter().map(|appended| appended.unwrap().lsn).collect();
     for name in &names[3..] {
@@ -80,7 +80,7 @@ pub async fn the_tail_is_told_as_it_moves(subject: Subject) {
 pub async fn trims_remove_what_they_name_and_never_move_back(subject: Subject) {
     let log = with_shard(&subject).await;
     let appended = append_all(&log, ["a", "b", "c", "d"]).await;
-    // Unused numbers before the first batch, if there are some.
+    // Trim any unused LSNs before the first batch.
     log.trim(1, (FIRST_LSN + 5).min(appended[0].lsn - 1)).await.unwrap();
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["a", "b", "c", "d"]);
     log.trim(1, appended[1].lsn).await.unwrap();

@@ -1,4 +1,4 @@
-//! Creating and deleting.
+//! Contract tests for creating and deleting shards.
 
 use super::*;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Exactly once.
+//! Contract tests for exactly-once appends and fencing.
 
 use super::super::StampError;
 use super::*;
@@ -88,10 +88,10 @@ pub async fn an_epoch_that_was_taken_shuts_lower_ones_out_and_is_seen_by_no_read
     );
     let taken = log.fence(1, 5, 2).await;
     assert_eq!(taken, Err(StoreError::Stamp(StampError::Fenced { current: 4, got: 2 })));
-    // The others go on, and the new epoch begins.
+    // Other producers are unaffected, and the new epoch can append.
     log.append(1, stamped("d", 6, 0, 1)).await.unwrap();
     log.append(1, stamped("e", 5, 4, 0)).await.unwrap();
-    // Also in a shard in which nothing is left.
+    // Fencing also works in a fully trimmed shard.
     log.trim(1, u64::MAX).await.unwrap();
     log.fence(1, 5, 5).await.unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Which users of the machine can read a directory of data: its owner, and a group that the operator chose.
+//! Restricts a data directory to its owner and, optionally, a group chosen by the operator.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
@@ -7,10 +7,10 @@ use std::path::Path;
 
 const OTHERS_BITS: u32 = 0o007;
 const GROUP_BITS: u32 = 0o070;
-/// What is created in such a directory belongs to the directory's group. Kubernetes sets it on volumes (`fsGroup`).
+/// New files inherit the group of a setgid directory. Kubernetes sets this bit on volumes with `fsGroup`.
 const SETGID_BIT: u32 = 0o2000;
 
-/// Creates a directory that only its owner can enter, if it is missing. Missing ones above it are created as the umask says.
+/// Creates the directory with mode 0700 if it is missing. Missing parents get their mode from the umask.
 pub(super) fn create(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -24,15 +24,15 @@ pub(super) fn create(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The mode of a new file: its owner may use it, and the group as far as it may use the directory.
+/// Returns the mode for a new file: read and write for the owner, plus the directory's group permissions.
 pub(super) fn of_new_file(directory: &File) -> u32 {
     0o600 | directory.metadata().map_or(0, |found| found.mode() & GROUP_BITS & 0o666)
 }
 
-/// Takes the rights of other users away from a directory of data, and says so in the log.
+/// Removes the permissions of other users from a data directory, and logs a warning.
 ///
-/// The group loses its rights, too, unless they were given on purpose: a directory that all may read has mostly got its mode from
-/// a umask. A mode without rights for others is left as it is.
+/// The group also loses its permissions unless they look deliberate, because a world-readable directory
+/// usually got its mode from the umask. A directory without permissions for others is not changed.
 pub(super) fn deny_others(path: &Path, directory: &File) {
     let Ok(mode) = directory.metadata().map(|found| found.mode() & 0o7777) else { return };
     if mode & OTHERS_BITS == 0 {
@@ -47,7 +47,7 @@ pub(super) fn deny_others(path: &Path, directory: &File) {
         );
         return;
     };
-    // The root of a Kubernetes volume belongs to root, and what the server has created in it does not.
+    // The root of a Kubernetes volume belongs to root, but the server owns the files in it.
     match restrict_files(path) {
         Ok(()) if mode & SETGID_BIT != 0 => {}
         _ => tracing::warn!(
@@ -61,7 +61,7 @@ fn is_group_chosen(directory: &File, mode: u32) -> bool {
     mode & SETGID_BIT != 0 || has_access_list(directory)
 }
 
-/// Whether single users or groups have rights of their own. They have them only as long as the group has.
+/// Returns whether the directory has an ACL. The group bits are its mask, so clearing them would disable it.
 #[cfg(target_os = "linux")]
 fn has_access_list(directory: &File) -> bool {
     rustix::fs::fgetxattr_query(directory, "system.posix_acl_access").is_ok()
@@ -94,7 +94,8 @@ mod tests {
         fs::metadata(path).unwrap().mode() & 0o7777
     }
 
-    /// A store whose directory had this mode before it was opened again; the modes of the directory and of a new file.
+    /// Reopens a store whose directory has mode `before`. Returns the modes of the directory and of a new
+    /// file.
     fn reopened(before: u32, prepare: impl FnOnce(&Path)) -> (u32, u32) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
@@ -129,12 +130,12 @@ mod tests {
             (0o777, 0o700, 0o600),
             (0o701, 0o700, 0o600),
             (0o750, 0o750, 0o640),
-            // As a kubelet leaves a volume with `fsGroup`, and as earlier releases created a directory in one.
+            // The mode of a volume with `fsGroup`, and of a directory that earlier releases created in one.
             (0o2770, 0o2770, 0o640),
             (0o2755, 0o2750, 0o640),
         ] {
             let (directory, new) = reopened(before, |_| {});
-            // What is left of the group's right to write depends on the umask.
+            // The group's write permission depends on the umask.
             assert_eq!((directory, new & !0o020), (after, file), "{before:o}");
         }
     }
@@ -142,7 +143,7 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn an_access_list_goes_on_to_work() {
-        // Version 2; then tag, rights and number of: the owner, user 12345, the group, the mask, others.
+        // Version 2, then tag, permissions and id for the owner, user 12345, the group, the mask and others.
         let entries =
             [(1, 7, u32::MAX), (2, 5, 12345), (4, 5, u32::MAX), (16, 5, u32::MAX), (32, 5, u32::MAX)];
         let mut list = 2_u32.to_le_bytes().to_vec();
@@ -171,7 +172,7 @@ mod tests {
         fs::create_dir(&path).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o2777)).unwrap();
         let modes = std::thread::spawn(move || {
-            // Of this thread only.
+            // Affects only this thread.
             rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(NOBODY)).unwrap();
             let old = path.join("old");
             let disk = LocalDisk::open(&path).unwrap();

@@ -1,4 +1,4 @@
-//! A disk in memory that fails on command, for tests.
+//! An in-memory disk with fault injection, for tests.
 
 use super::{Disk, DiskFile};
 use parking_lot::{Condvar, Mutex};
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// A disk in memory that forgets what was not synced when it crashes, and fails when told to.
+/// An in-memory disk that loses unsynced data in a simulated crash and fails on demand.
 ///
-/// Clones are the same disk. After a crash every call on the old disk fails, like those of a process that is
-/// gone; the disk that was left behind is a new one.
+/// Clones share the same disk. A crash returns a new disk with the surviving data, and every call on the old
+/// disk then fails.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct FaultDisk {
@@ -36,7 +36,7 @@ struct State {
     waiting_syncs: usize,
     syncs: u64,
     fail_sync: Option<u64>,
-    /// Whether what a failed sync should have written counts as written from then on.
+    /// If true, a failed sync marks its pending writes as clean without persisting them.
     forgets: bool,
     writes: u64,
     fail_write: Option<(u64, usize, io::ErrorKind)>,
@@ -80,7 +80,7 @@ impl State {
         if self.crashed { Err(io::Error::other("this disk has crashed")) } else { Ok(()) }
     }
 
-    /// Like [`State::alive`], for what changes the disk.
+    /// Like [`State::alive`], but also counts a modification.
     fn change(&mut self) -> io::Result<()> {
         self.alive()?;
         if self.cut_at.is_some_and(|cut| self.changes >= cut) {
@@ -105,30 +105,30 @@ impl State {
 }
 
 impl FaultDisk {
-    /// An empty disk without limits or faults.
+    /// Creates an empty disk without limits or faults.
     pub fn new() -> FaultDisk {
         FaultDisk::default()
     }
 
-    /// Power loss: returns the disk with only what was synced; this one is dead.
+    /// Simulates a power loss and returns a disk with only the synced data.
     pub fn crash(&self) -> FaultDisk {
         self.crash_keeping(|_, _| Some(0))
     }
 
-    /// Power loss before the `n`-th change from now (0 is the next): it and all calls after it fail. What is
-    /// left is what [`FaultDisk::crash`] and its like return.
+    /// Schedules a power loss before the `n`-th modification from now (0 is the next).
+    ///
+    /// That call and all later ones fail. [`FaultDisk::crash`] and its variants return the surviving data.
     pub fn cut_at(&self, n: u64) {
         let mut state = self.shared.state.lock();
         state.cut_at = Some(state.changes + n);
     }
 
-    /// True once [`FaultDisk::cut_at`] has happened, or any other crash.
+    /// Returns whether the disk has crashed, including through [`FaultDisk::cut_at`].
     pub fn has_crashed(&self) -> bool {
         self.shared.state.lock().crashed
     }
 
-    /// Power loss after which files have the names the running process saw, synced or not, and with them
-    /// everything that was written or only what was synced.
+    /// Simulates a power loss that preserves unsynced file names, and unsynced writes if `writes` is true.
     pub fn crash_keeping_names(&self, writes: bool) -> FaultDisk {
         {
             let mut state = self.shared.state.lock();
@@ -137,8 +137,10 @@ impl FaultDisk {
         self.crash_keeping(|_, len| Some(if writes { len } else { 0 }))
     }
 
-    /// Power loss that spares some unsynced writes. `kept` is asked for each (number, length) in the order in
-    /// which they were made and answers how many bytes reached the disk; `None` means all of them.
+    /// Simulates a power loss that preserves some unsynced writes.
+    ///
+    /// `kept` receives the number and length of each write, in order, and returns how many bytes reached the
+    /// disk. `None` means all of them.
     pub fn crash_keeping(&self, mut kept: impl FnMut(usize, usize) -> Option<usize>) -> FaultDisk {
         let mut state = self.shared.state.lock();
         state.crashed = true;
@@ -169,7 +171,7 @@ impl FaultDisk {
         FaultDisk { shared: Arc::new(Shared { state: Mutex::new(after), changed: Condvar::new() }) }
     }
 
-    /// A copy of what the running process sees, as if everything had been synced.
+    /// Returns an independent copy of the disk, as if everything had been synced.
     pub fn copy(&self) -> FaultDisk {
         let state = self.shared.state.lock();
         let mut copy = State::default();
@@ -182,21 +184,20 @@ impl FaultDisk {
         FaultDisk { shared: Arc::new(Shared { state: Mutex::new(copy), changed: Condvar::new() }) }
     }
 
-    /// Lets the `n`-th sync of file content from now fail (0 is the next); what it should have synced stays
-    /// unsynced.
+    /// Makes the `n`-th data sync from now fail (0 is the next). Its pending writes stay unsynced.
     pub fn fail_sync(&self, n: u64) {
         let mut state = self.shared.state.lock();
         state.fail_sync = Some(state.syncs + n);
     }
 
-    /// Like [`FaultDisk::fail_sync`], as Linux does it: what should have been synced can be read as long as the machine runs,
-    /// and no later sync writes it.
+    /// Like [`FaultDisk::fail_sync`], with Linux semantics: the pending writes stay readable until a crash,
+    /// but no later sync persists them.
     pub fn fail_sync_and_forget(&self, n: u64) {
         self.fail_sync(n);
         self.shared.state.lock().forgets = true;
     }
 
-    /// Lets the `n`-th write from now fail (0 is the next) after its first `bytes` bytes.
+    /// Makes the `n`-th write from now fail (0 is the next) after its first `bytes` bytes.
     pub fn fail_write(&self, n: u64, bytes: usize) {
         let mut state = self.shared.state.lock();
         state.fail_write = Some((state.writes + n, bytes, io::ErrorKind::Other));
@@ -208,27 +209,27 @@ impl FaultDisk {
         state.fail_write = Some((state.writes + n, bytes, io::ErrorKind::StorageFull));
     }
 
-    /// Limits the bytes in all files; `None` lifts the limit.
+    /// Limits the total size of all files. `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.shared.state.lock().capacity = bytes;
     }
 
-    /// Whether no file can be created or opened, as in a process that has too many open.
+    /// Simulates running out of file descriptors: creating or opening a file fails.
     pub fn set_out_of_files(&self, out_of_files: bool) {
         self.shared.state.lock().out_of_files = out_of_files;
     }
 
-    /// Bytes in all files.
+    /// Returns the total size of all files.
     pub fn used(&self) -> u64 {
         self.shared.state.lock().used()
     }
 
-    /// Syncs of file content that returned or are being held.
+    /// Returns the number of data syncs, including blocked ones.
     pub fn syncs(&self) -> u64 {
         self.shared.state.lock().syncs
     }
 
-    /// Keeps every sync of file content from returning until [`FaultDisk::release_syncs`] or a crash.
+    /// Blocks all data syncs until [`FaultDisk::release_syncs`] or a crash.
     pub fn hold_syncs(&self) {
         self.shared.state.lock().hold_syncs = true;
     }
@@ -239,7 +240,7 @@ impl FaultDisk {
         self.shared.changed.notify_all();
     }
 
-    /// Keeps every removal of a file from returning until [`FaultDisk::release_removals`] or a crash.
+    /// Blocks all file removals until [`FaultDisk::release_removals`] or a crash.
     pub fn hold_removals(&self) {
         self.shared.state.lock().hold_removals = true;
     }
@@ -250,19 +251,19 @@ impl FaultDisk {
         self.shared.changed.notify_all();
     }
 
-    /// Syncs being held.
+    /// Returns the number of blocked syncs.
     pub fn waiting_syncs(&self) -> usize {
         self.shared.state.lock().waiting_syncs
     }
 
-    /// Content of a file as the running process sees it.
+    /// Returns the content of a file, including unsynced writes.
     pub fn content(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.shared.state.lock();
         let inode = state.inode(name).ok()?;
         state.files.get(inode).map(|file| file.current.clone())
     }
 
-    /// Replaces the content of an existing file, durably: decay of the medium.
+    /// Durably replaces the content of an existing file, to simulate media corruption.
     pub fn replace(&self, name: &str, content: Vec<u8>) {
         let mut state = self.shared.state.lock();
         if let Ok(inode) = state.inode(name)
@@ -405,7 +406,7 @@ impl DiskFile for FaultFile {
         state.change()?;
         let number = state.syncs;
         state.syncs += 1;
-        // What is synced is what was written before the call.
+        // A sync covers only the writes made before the call.
         let pending = state.files[self.inode].unsynced.len();
         state.waiting_syncs += 1;
         while state.hold_syncs && !state.crashed {

@@ -1,4 +1,4 @@
-//! A directory of this machine.
+//! A [`Disk`] backed by a local directory.
 
 use super::{Disk, DiskFile, access};
 use crate::{Result, StoreError};
@@ -12,45 +12,48 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[cfg(target_os = "linux")]
 use {rustix::io::ReadWriteFlags, std::io::IoSliceMut};
 
-/// Names the layout of the directory. Whoever changes the layout so that an older version would misread it raises
-/// the number. 1: segments only, all read at start. 2: compacted segments, indexes, snapshots in varints, many
-/// trims in one frame.
+/// The file that records the directory's format version.
+///
+/// Increase the version whenever an older release would misread the layout. Format 1 has only segments, all
+/// read at startup. Format 2 adds compacted segments, indexes, varint snapshots and multi-trim frames.
 const FORMAT_FILE: &str = "format";
 const FORMAT_TEMPORARY: &str = "format.tmp";
 const FORMAT_PREFIX: &str = "hstream-server store format ";
 const FORMAT_NUMBER: u32 = 2;
-/// Older formats are read; the directory has the current one as soon as something is changed in it.
+/// The oldest readable format. A directory is upgraded before its first modification.
 const OLDEST_FORMAT: u32 = 1;
 const LOCK_FILE: &str = "lock";
-/// Systems take so many parts of a write at once.
+/// The operating system's limit on buffers per vectored write.
 const MAX_IO_SLICES: usize = 1024;
 
-/// A directory used by this process alone.
+/// A local directory that this process has locked for exclusive use.
 #[derive(Debug)]
 pub struct LocalDisk {
     path: PathBuf,
-    /// The directory itself. Open all the time: whoever is out of file descriptors must still be able to sync it.
+    /// Kept open so that the directory can be synced even when the process is out of file descriptors.
     directory: File,
     lock: Mutex<Option<File>>,
-    /// The format file names an older format than what is written from now on.
+    /// True while the format file names an older format than the current one.
     outdated: AtomicBool,
-    /// Whether syncs are done.
+    /// False if syncs are skipped.
     syncs: bool,
 }
 
 impl LocalDisk {
-    /// Opens the directory, creating it if it is missing, and locks it until [`Disk::close`] or drop. Users of the machine other than
-    /// its owner, and a group that was let in on purpose, cannot read it from then on.
+    /// Opens or creates the directory, and locks it until [`Disk::close`] or drop.
+    ///
+    /// Also restricts access to the owner and any group that was granted access deliberately.
     ///
     /// # Errors
-    /// [`StoreError::Io`] with one sentence that says what to do: the directory is in use by another process,
-    /// cannot be written, was written by a newer version, or holds files that are not ours. Nothing in it is
-    /// changed then.
+    /// Returns [`StoreError::Io`] if the directory is in use by another process, is not writable, was written
+    /// by a newer version, or contains unrelated files. The message says what to do. The directory is
+    /// unchanged.
     pub fn open(path: impl AsRef<Path>) -> Result<LocalDisk> {
         LocalDisk::open_with(path.as_ref(), true)
     }
 
-    /// The same without any sync, for tests: what is written survives the end of this process, but no power loss.
+    /// Like [`LocalDisk::open`], but skips all syncs, for tests. Data survives a process exit, not a power
+    /// loss.
     ///
     /// # Errors
     /// As [`LocalDisk::open`].
@@ -116,8 +119,10 @@ impl LocalDisk {
         Ok(disk)
     }
 
-    /// Gives the directory back. Closing the file alone does not if this process is starting a program right now: until that
-    /// runs it holds a copy of every open file, and the lock with it.
+    /// Unlocks the directory explicitly.
+    ///
+    /// Closing the file is not enough while this process spawns a child: until `exec`, the child holds a
+    /// duplicate of the descriptor, and with it the lock.
     fn release_lock(&self) {
         if let Some(lock) = self.lock.lock().take()
             && let Err(error) = lock.unlock()
@@ -126,7 +131,7 @@ impl LocalDisk {
         }
     }
 
-    /// How a file is opened that may have to be created.
+    /// Returns the options for opening a file that may have to be created.
     fn new_file(&self) -> OpenOptions {
         let mut options = OpenOptions::new();
         options.read(true).write(true).mode(access::of_new_file(&self.directory));
@@ -149,20 +154,20 @@ impl LocalDisk {
         let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         match File::open(parent.unwrap_or(Path::new("."))) {
             Ok(parent) => parent.sync_all(),
-            // It may be entered, but not read.
+            // The parent is searchable but not readable.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => self.sync_everything(),
             Err(error) => Err(error),
         }
     }
 
-    /// Syncs the whole file system, for want of the one directory that matters.
+    /// Syncs the whole file system, as a fallback when the parent directory cannot be opened.
     fn sync_everything(&self) -> io::Result<()> {
         #[cfg(target_os = "linux")]
         rustix::fs::syncfs(&self.directory)?;
         #[cfg(not(target_os = "linux"))]
         {
             rustix::fs::sync();
-            // That leaves the data in the drive's cache, which this flushes.
+            // `sync` leaves data in the drive's cache. This flushes it.
             self.directory.sync_all()?;
         }
         Ok(())
@@ -272,7 +277,7 @@ impl DiskFile for LocalFile {
     }
 
     fn write_parts_at(&self, mut offset: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
-        // Empty ones are left behind as soon as they are first.
+        // Skip leading empty slices.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
             let at_once = parts.get(..MAX_IO_SLICES).unwrap_or(parts);
@@ -312,7 +317,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = LocalDisk::open(dir.path()).unwrap();
         let file = disk.create("parts").unwrap();
-        // More than the system takes at once, some of them empty.
+        // More slices than one system call accepts, some of them empty.
         let parts: Vec<Vec<u8>> = (0..3 * 1024 + 5).map(|number| vec![number as u8; number % 4]).collect();
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         file.write_parts_at(7, &mut slices).unwrap();
@@ -332,7 +337,7 @@ mod tests {
         let file = LocalDisk::open(dir.path()).unwrap().create("cached").unwrap();
         file.write_at(0, b"0123456789").unwrap();
         let mut found = [0; 4];
-        // Not every file system can tell.
+        // Not every file system supports non-blocking reads.
         if file.read_cached_at(3, &mut found) {
             assert_eq!(&found, b"3456");
         }
@@ -353,7 +358,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for close in [true, false] {
             let disk = LocalDisk::open(dir.path()).unwrap();
-            // As a program has it that this process starts, until it runs.
+            // A spawned child holds such a duplicate until `exec`.
             let _inherited = disk.lock.lock().as_ref().unwrap().try_clone().unwrap();
             if close {
                 disk.close();
@@ -410,7 +415,7 @@ mod tests {
             chown(&path, Some(NOBODY), None).unwrap();
         }
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o311)).unwrap();
-        // Nothing is forbidden to root, so a thread gives that up.
+        // Root bypasses permission checks, so use a thread that drops its privileges.
         let opened = std::thread::spawn(move || {
             if is_root {
                 rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(NOBODY)).unwrap();

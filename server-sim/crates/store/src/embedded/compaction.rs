@@ -1,15 +1,15 @@
-//! Giving space back: segments of which little can still be read are copied into one that holds only that.
+//! Compaction: reclaims space by copying the live batches of sparse segments into one new segment.
 //!
-//! All shards share segments, so a batch that is kept for ever would keep everything that was written beside it.
-//! A compaction takes neighbours in the log and writes what is left of them, in the same order, into one file
-//! that takes their place. The log stays ordered, LSNs and append times stay as they are.
+//! All shards share segments, so one long-lived batch would otherwise keep a whole segment on disk.
+//! Compaction copies the live batches of adjacent segments, in order, into one file that replaces them. Log
+//! order, LSNs and append times do not change.
 //!
-//! It can be cut anywhere. The copy is written and synced under another name; the rename is the moment at which it
-//! counts. From then on the files it was made from are superfluous, and a start that finds them removes them. The
-//! copy begins with the state that the next segment begins with, so it depends on no frame that was left behind.
+//! A crash at any point is safe. The output is written and synced under a temporary name, and the rename
+//! commits it. Recovery removes any input segments that remain after that. The output starts with the
+//! snapshot of the following segment, so it does not depend on any dropped frame.
 //!
-//! What is copied is compared with its checksums first. If anything does not match nothing is moved: a damaged
-//! segment stays as it is, for whoever wants to rescue more, until nothing in it is wanted.
+//! Checksums are verified before copying, and a mismatch aborts the compaction. A damaged segment stays on
+//! disk for manual recovery until none of its batches is needed.
 
 use super::entry::Entry;
 use super::frame::{HEADER_LEN, Header};
@@ -27,30 +27,32 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Frames are copied in pieces of about this size; between two of them the store can be closed.
+/// Approximate size of one copy step. The store can close between steps.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// Written bytes are synced this often, so that the sync of an append never waits for many of them.
+/// The output is synced after this many bytes, so that an append's sync never waits for much of it.
 const SYNC_BYTES: u64 = 8 << 20;
-/// Segments are worth copying if this times fewer bytes are left of them.
+/// Segments are compacted if that shrinks them by at least this factor.
 const MIN_SHRINK_FACTOR: u64 = 2;
-/// So many neighbours that fit into one segment are made one even if that frees nothing: files cost, too.
+/// This many adjacent segments are merged even if that frees little space, to reduce the number of files.
 const MERGE_THRESHOLD: usize = 8;
-/// At most so many segments at once.
+/// Maximum number of input segments in one compaction.
 const MAX_INPUT_SEGMENTS: usize = 256;
 
-/// What to do next.
+/// The segments chosen for a compaction.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Neighbours in log order.
+    /// Adjacent input segments in log order.
     sources: Vec<SegmentUse>,
-    /// The segment behind them.
+    /// The segment that follows the inputs.
     next: SegmentUse,
-    /// About how long the outcome will be.
+    /// Estimated size of the output.
     bytes: u64,
 }
 
-/// Picks the neighbours whose copy frees most for each byte that is written. `start` is the length of the state
-/// that a segment begins with, `full` the length of a segment, `room` how long the outcome may be.
+/// Picks the adjacent segments that free the most space per byte written.
+///
+/// `start` is the size of a segment's initial snapshots, `full` the size of a full segment, and `room` the
+/// maximum size of the output.
 pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option<Plan> {
     let mut best: Option<(u64, u64, std::ops::RangeInclusive<usize>)> = None;
     for from in 0..segments.len() {
@@ -62,7 +64,7 @@ pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option
             if !segment.sealed || segment.damaged || !fits || bytes > room {
                 break;
             }
-            // The one behind is needed for the state it begins with.
+            // The following segment supplies the snapshot.
             if segments.get(to + 1).is_none_or(|next| next.damaged) {
                 break;
             }
@@ -85,20 +87,20 @@ pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option
     Some(Plan { sources: segments.get(range)?.to_vec(), next, bytes })
 }
 
-/// Why a compaction ended early. The log is as it was, or the outcome is in place.
+/// The reason a compaction ended early. Either the log is unchanged or the output is in place.
 #[derive(Debug)]
 pub enum AbortReason {
     /// The store is closing.
     Closed,
-    /// There is no room for the copy now, or no file can be opened; nothing is in an unknown state.
+    /// A temporary lack of disk space or file descriptors. The state on disk is known.
     NotNow(String),
-    /// Something did not match its checksum; the segment is marked and nothing was moved.
+    /// A checksum did not match. The segment is marked as damaged and nothing was moved.
     Damaged,
-    /// What is on the disk now is not known: nothing is compacted any more until the next start.
+    /// The state on disk is unknown. Compaction is disabled until the next start.
     Broken(String),
 }
 
-/// Carries out a plan; returns the bytes that were written.
+/// Executes a plan and returns the number of bytes written.
 pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -> Result<u64, AbortReason> {
     let copy = step(shared, move |shared| Compaction::begin(shared, plan)).await?;
     let Some(mut copy) = copy else { return Ok(0) };
@@ -118,7 +120,7 @@ pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -
     Ok(written)
 }
 
-/// Runs what blocks while the store cannot be closed.
+/// Runs blocking work, and keeps the store from closing meanwhile.
 async fn step<T: Send + 'static>(
     shared: &Arc<Shared>,
     work: impl FnOnce(&Shared) -> Result<T, AbortReason> + Send + 'static,
@@ -131,7 +133,7 @@ async fn step<T: Send + 'static>(
     result.await.unwrap_or_else(|error: StoreError| Err(AbortReason::Broken(error.to_string())))
 }
 
-/// A compaction under way. Dropped before its end it removes what it wrote.
+/// A compaction in progress. Dropping it early removes its output.
 #[derive(Debug)]
 struct Compaction {
     id: SegmentId,
@@ -139,16 +141,16 @@ struct Compaction {
     /// Bytes written.
     len: u64,
     synced: u64,
-    /// What is to be copied, in log order, and how much of it was.
+    /// The batches to copy, in log order.
     batches: Vec<(ShardId, Entry)>,
     copied: usize,
-    /// Each batch's place in the copy, in the same order.
+    /// The offset of each copied batch in the output.
     offsets: Vec<u32>,
     sources: HashMap<u32, Segment>,
     unfinished: TempFile,
 }
 
-/// A file under another name, removed unless it gets its own.
+/// A temporary file that is removed on drop unless it was renamed.
 #[derive(Debug)]
 struct TempFile {
     disk: Arc<dyn crate::disk::Disk>,
@@ -158,14 +160,14 @@ struct TempFile {
 impl Drop for TempFile {
     fn drop(&mut self) {
         if !self.name.is_empty() {
-            // Left behind, it is removed at the next start.
+            // If this fails, the next start removes the file.
             let _ = self.disk.remove(&self.name);
         }
     }
 }
 
 impl Compaction {
-    /// Collects what is to be copied and writes the start of the new segment.
+    /// Collects the live batches and writes the initial snapshots of the new segment.
     fn begin(shared: &Shared, plan: Plan) -> Result<Option<Compaction>, AbortReason> {
         let (Some(first), Some(last)) = (plan.sources.first(), plan.sources.last()) else { return Ok(None) };
         let numbers = first.id.number..=last.id.number;
@@ -177,11 +179,11 @@ impl Compaction {
         for source in &plan.sources {
             let found =
                 shared.segments.get(&*shared.disk, source.slot).map_err(cannot_now("open a segment"))?;
-            // One that is gone has nothing to copy.
+            // A segment that was already removed has nothing to copy.
             sources.extend(found.map(|segment| (source.slot, segment)));
         }
         let Some(mut state) = start_of(shared, &plan.next)? else { return Ok(None) };
-        // What is not copied was trimmed, perhaps later than the next segment knows.
+        // Batches that are not copied were trimmed, possibly after the snapshot was taken.
         for snapshot in &mut state {
             if let Some(trimmed) = shared.find(snapshot.spec.shard).and_then(|shard| shard.trimmed().ok()) {
                 snapshot.trimmed = snapshot.trimmed.max(trimmed);
@@ -205,7 +207,7 @@ impl Compaction {
         Ok(Some(Compaction { id, file, len, synced: 0, batches, copied: 0, offsets, sources, unfinished }))
     }
 
-    /// Copies a piece; true once everything is copied.
+    /// Copies one chunk. Returns true once everything is copied.
     fn piece(mut self, shared: &Shared) -> Result<(Compaction, bool), AbortReason> {
         let until = self.len + CHUNK_BYTES;
         while self.copied < self.batches.len() && self.len < until {
@@ -219,7 +221,7 @@ impl Compaction {
     }
 
     fn sync(&mut self) -> Result<(), AbortReason> {
-        // After a failed sync nobody knows what is on the disk; this file is given up, and so is compaction.
+        // After a failed sync the state on disk is unknown. Abandon this file and disable compaction.
         self.file
             .sync_data()
             .map_err(|error| AbortReason::Broken(format!("cannot sync a segment: {error}")))?;
@@ -227,7 +229,7 @@ impl Compaction {
         Ok(())
     }
 
-    /// Copies frames that lie side by side.
+    /// Copies a run of contiguous frames.
     fn copy_run(&mut self, shared: &Shared) -> Result<(), AbortReason> {
         let rest = self.batches.get(self.copied..).unwrap_or_default();
         let Some((_, first)) = rest.first() else { return Ok(()) };
@@ -241,7 +243,7 @@ impl Compaction {
         };
         let run = rest.get(..1 + rest.windows(2).take_while(follows).count()).unwrap_or_default();
         let Some(source) = self.sources.get(&first.segment) else {
-            // Its file is gone although something in it is wanted: a read will say so.
+            // The file is missing although it has live batches. A read will report the loss.
             shared.segments.mark_damaged(first.segment);
             return Err(AbortReason::Damaged);
         };
@@ -272,7 +274,7 @@ impl Compaction {
             })?;
             let position =
                 super::frame::FramePosition { segment: self.id.number, salt: self.id.salt, offset };
-            // All before it is durable when the copy gets its name.
+            // All preceding bytes are durable by the time the output is renamed.
             let header = Header { group_start: offset, ..header };
             if let Some(space) = frame.get_mut(..HEADER_LEN) {
                 space.copy_from_slice(&header.encode(position));
@@ -287,13 +289,13 @@ impl Compaction {
         Ok(())
     }
 
-    /// Puts the copy in the place of its sources.
+    /// Replaces the input segments with the output.
     fn finish(mut self, shared: &Shared) -> Result<(), AbortReason> {
         self.sync()?;
         let name = self.id.name();
         let disk = &*shared.disk;
         let put = disk.rename(&self.unfinished.name, &name).and_then(|()| disk.sync_dir());
-        // From here on it may be there after a crash. It may stay: it says what the files it was made from say.
+        // The output may now survive a crash. That is safe, because it is equivalent to its inputs.
         self.unfinished.name.clear();
         put.map_err(|error| AbortReason::Broken(format!("cannot put a segment in place: {error}")))?;
 
@@ -303,7 +305,7 @@ impl Compaction {
             let to = Entry { segment: slot, offset: *offset, ..*from };
             moves.entry(*shard).or_default().push((*from, to));
         }
-        // Counted before it can be seen, so that a trim never counts it down first.
+        // Count the batches before they become visible, so that a trim cannot release them first.
         shared.segments.hold(moves.values().flatten().map(|(_, to)| to));
         shared.segments.seal(slot, self.len);
         shared.segments.mark_verified(slot);
@@ -333,7 +335,7 @@ impl Compaction {
     }
 }
 
-/// The state that a segment begins with; `None` if both copies of it are damaged.
+/// Reads a segment's initial snapshot. Returns `None` if both copies are damaged.
 fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapshot>>, AbortReason> {
     let found = shared.segments.get(&*shared.disk, next.slot).map_err(cannot_now("open a segment"))?;
     let Some(segment) = found else { return Ok(None) };
@@ -382,7 +384,7 @@ fn cannot(what: &'static str) -> impl Fn(io::Error) -> AbortReason {
 mod tests {
     use super::*;
 
-    /// Segments by (length, live bytes); the last one is still written.
+    /// Builds segments from (length, live bytes). The last one is active.
     fn segments(of: &[(u64, u64)]) -> Vec<SegmentUse> {
         let number = |at: usize| u32::try_from(at).unwrap() + 1;
         let mut segments: Vec<SegmentUse> = of
@@ -403,7 +405,7 @@ mod tests {
         segments
     }
 
-    /// Numbers of the segments that are picked, for a start of 10 bytes and segments of 1000.
+    /// Returns the numbers of the chosen segments, with 10 bytes of snapshots and 1000-byte segments.
     fn picked(segments: &[SegmentUse], room: u64) -> Vec<u32> {
         let plan = plan(segments, 10, 1000, room);
         plan.map_or(vec![], |plan| plan.sources.iter().map(|source| source.id.number).collect())
@@ -418,7 +420,7 @@ mod tests {
     #[test]
     fn what_frees_most_for_least_is_taken_first() {
         assert_eq!(picked(&segments(&[(1000, 400), (1000, 990), (1000, 100), (500, 0)]), u64::MAX), [3]);
-        // Together they share one start.
+        // The merged segments share one snapshot.
         assert_eq!(picked(&segments(&[(1000, 5), (1000, 5), (1000, 5), (500, 0)]), u64::MAX), [1, 2, 3]);
     }
 
@@ -442,7 +444,7 @@ mod tests {
     fn damaged_and_unfinished_segments_are_never_touched() {
         let mut damaged = segments(&[(1000, 10), (1000, 10), (1000, 10), (500, 0)]);
         damaged[1].damaged = true;
-        // Nor what needs the state that a damaged one begins with.
+        // A segment is also skipped if it needs the snapshot of a damaged one.
         assert_eq!(picked(&damaged, u64::MAX), [3]);
         damaged[2].damaged = true;
         assert_eq!(picked(&damaged, u64::MAX), [0; 0]);

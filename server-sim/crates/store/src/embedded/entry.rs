@@ -1,4 +1,4 @@
-//! Where a durable batch is.
+//! The index entry that locates a durable batch on disk.
 
 use crate::Lsn;
 

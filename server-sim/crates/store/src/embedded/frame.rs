@@ -1,4 +1,4 @@
-//! The unit of the log: a header with its own checksum, then a body with another one.
+//! The frame format of the log: a header and a body, each with its own checksum.
 //!
 //! ```text
 //!  0 magic      4 header crc   8 body crc   12 body length   16 segment   20 offset   24 group start
@@ -6,10 +6,11 @@
 //! 56 time      64 producer id (16)          80 sequence      88 body ...
 //! ```
 //!
-//! Numbers are little-endian. The header crc covers the segment's salt and everything behind it, so that bytes
-//! a user stored can never pass for a frame, and a frame is valid only where it was written. `group start` is
-//! the offset of the first frame of the same write: all bytes before it were durable when this frame was
-//! written, which tells decay from a write that a crash cut short.
+//! Numbers are little-endian. The header CRC covers the segment's salt and the rest of the header. User data
+//! can therefore never pass for a frame, and a frame is valid only at its original position.
+//!
+//! `group start` is the offset of the first frame of the same write. All bytes before that offset were
+//! durable when this frame was written, which lets recovery tell corruption from a torn write.
 
 use crate::{Lsn, ProducerStamp, ShardId};
 use std::ops::Range;
@@ -19,7 +20,7 @@ pub const HEADER_LEN: usize = 88;
 const MAGIC: [u8; 4] = *b"hsfr";
 const FLAG_PRODUCER: u8 = 1;
 
-/// What a frame is about.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A batch; body: as received.
@@ -30,9 +31,9 @@ pub enum Kind {
     Delete,
     /// Everything of `shard` up to and including `lsn` is removed.
     Trim,
-    /// The state of all shards as format 1 wrote it; read, never written.
+    /// A snapshot of all shards in format 1. It is read but no longer written.
     SnapshotV1,
-    /// The state of all shards; see `snapshot`.
+    /// A snapshot of all shards. The `snapshot` module has the encoding.
     Snapshot,
     /// Many trims at once; body: id and last removed LSN of each.
     Trims,
@@ -58,13 +59,13 @@ impl Kind {
             .find(|kind| kind.code() == code)
     }
 
-    /// True for the state of all shards, in whatever encoding.
+    /// Returns whether this is a snapshot in either format.
     pub fn is_snapshot(self) -> bool {
         matches!(self, Kind::Snapshot | Kind::SnapshotV1)
     }
 }
 
-/// Where in the log a frame is, and what its checksum is salted with.
+/// The position of a frame in the log, and the salt of its checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FramePosition {
     /// Segment number.
@@ -78,7 +79,7 @@ pub struct FramePosition {
 /// The decoded header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// What the frame is about.
+    /// The frame type.
     pub kind: Kind,
     /// Offset of the first frame of the same write.
     pub group_start: u32,
@@ -88,7 +89,7 @@ pub struct Header {
     pub body_crc: u32,
     /// Records in the batch, else 0.
     pub records: u32,
-    /// The shard, if it is about one.
+    /// The shard, if the frame refers to one.
     pub shard: ShardId,
     /// The LSN, if there is one.
     pub lsn: Lsn,
@@ -99,7 +100,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// The header of a frame about no shard in particular.
+    /// Creates the header of a control frame that refers to no single shard.
     pub fn control(kind: Kind, group_start: u32, body: &[u8]) -> Header {
         Header {
             kind,
@@ -114,7 +115,7 @@ impl Header {
         }
     }
 
-    /// The bytes of the header as they stand at `place`.
+    /// Encodes the header for `position`.
     pub fn encode(&self, position: FramePosition) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
         let mut put = |range: Range<usize>, value: &[u8]| bytes[range].copy_from_slice(value);
@@ -140,7 +141,7 @@ impl Header {
         bytes
     }
 
-    /// Reads a header that is supposed to stand at `place`; `None` if it is not one or not from there.
+    /// Decodes a header. Returns `None` if it is invalid or was not written at `position`.
     pub fn decode(bytes: &[u8], position: FramePosition) -> Option<Header> {
         let bytes: &[u8; HEADER_LEN] = bytes.first_chunk()?;
         if bytes[0..4] != MAGIC || u32_at(bytes, 4) != header_crc(bytes, position.salt) {
@@ -167,14 +168,14 @@ impl Header {
         })
     }
 
-    /// The header of a whole frame at `place`, if that is the intact batch it is supposed to be.
+    /// Returns the header of `frame` if the frame is intact and holds the expected batch.
     pub fn of_batch(frame: &[u8], position: FramePosition, shard: ShardId, lsn: Lsn) -> Option<Header> {
         let header = Header::decode(frame, position)?;
         let wanted = header.kind == Kind::Batch && header.shard == shard && header.lsn == lsn;
         (wanted && header.body_is_intact(frame.get(HEADER_LEN..)?)).then_some(header)
     }
 
-    /// True if `body` is what was written.
+    /// Returns whether `body` matches the length and checksum in the header.
     pub fn body_is_intact(&self, body: &[u8]) -> bool {
         body.len() == self.body_len as usize && crc32c::crc32c(body) == self.body_crc
     }
@@ -196,7 +197,7 @@ fn u64_at(bytes: &[u8; HEADER_LEN], at: usize) -> u64 {
     u64::from_le_bytes(value)
 }
 
-/// The next offset at or after `from` where a valid header stands.
+/// Finds the first valid header at or after `from`.
 pub fn find_header(segment: &[u8], from: usize, position: FramePosition) -> Option<(u32, Header)> {
     let mut at = from;
     while let Some(rest) = segment.get(at..) {

@@ -1,5 +1,6 @@
-//! What is done in the background: removing dead segments, writing missing indexes, compacting, comparing
-//! checksums. One thing at a time, in pieces; nothing of it is needed for what was acknowledged to be safe.
+//! Background maintenance: removes dead segments, writes missing indexes, compacts and scrubs.
+//!
+//! The jobs run one at a time, in small steps. Durability does not depend on any of them.
 
 use super::compaction::{self, AbortReason};
 use super::log::SegmentLog;
@@ -12,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Starts housekeeping for as long as the log is there.
+/// Starts the housekeeping task, which runs until the log is dropped.
 pub fn start(log: &Arc<SegmentLog>, interval: Duration) {
     let shared = Arc::clone(&log.shared);
     background::spawn(run_housekeeping(Arc::downgrade(log), shared, interval));
@@ -41,8 +42,10 @@ struct Housekeeper {
 }
 
 impl Housekeeper {
-    /// Does what there is to do, of scrubbing a piece only; returns when to do more: `None` never, `Some(None)`
-    /// when something happens.
+    /// Runs all pending jobs, but only one chunk of scrubbing.
+    ///
+    /// Returns the delay until the next round, `Some(None)` if no work remains, or `None` if the store is
+    /// closed.
     async fn round(&mut self) -> Option<Option<Duration>> {
         self.work(|shared| shared.remove_dead()).await?;
         self.write_indexes().await?;
@@ -50,7 +53,7 @@ impl Housekeeper {
         self.scrub().await
     }
 
-    /// Runs what blocks, unless the store is closed.
+    /// Runs blocking work, unless the store is closed.
     async fn work<T: Send + 'static>(&self, work: impl FnOnce(&Shared) -> T + Send + 'static) -> Option<T> {
         let shared = Arc::clone(&self.shared);
         blocking(move || shared.open().map(|_open| work(&shared))).await.ok().flatten()
@@ -63,7 +66,7 @@ impl Housekeeper {
         Some(())
     }
 
-    /// One compaction, if one is worth it; false if nothing was done.
+    /// Runs one compaction if it is worthwhile. Returns false if nothing was done.
     async fn compact(&mut self) -> Option<bool> {
         let options = &self.shared.options;
         if options.compaction_bytes_per_sec == 0 {
@@ -71,12 +74,12 @@ impl Housekeeper {
         }
         let (plan, short) = self.work(plan).await?;
         let Some(plan) = plan else { return Some(false) };
-        // Appends that are refused wait for this.
+        // Do not throttle when the disk is nearly full, because appends depend on the freed space.
         let rate = (!short).then_some(options.compaction_bytes_per_sec);
         match compaction::run(&self.shared, plan, rate).await {
             Ok(bytes) => Some(bytes > 0),
             Err(AbortReason::Closed) => None,
-            // The plan looks different with what was learned.
+            // Plan again, now that the damage is known.
             Err(AbortReason::Damaged) => Some(true),
             Err(AbortReason::NotNow(why)) => {
                 tracing::warn!("segments could not be compacted: {why}; it will be tried again");
@@ -90,7 +93,7 @@ impl Housekeeper {
         }
     }
 
-    /// Compares a piece of what was not read when the log was opened; returns when the next one is due.
+    /// Verifies one chunk of the segments that were not read at startup. Returns the delay until the next.
     async fn scrub(&mut self) -> Option<Option<Duration>> {
         let rate = self.shared.options.scrub_bytes_per_sec;
         if rate == 0 {
@@ -103,7 +106,7 @@ impl Housekeeper {
     }
 }
 
-/// What to compact, and whether the disk is so short of space that it is urgent.
+/// Returns the next compaction, and whether low disk space makes it urgent.
 fn plan(shared: &Shared) -> (Option<compaction::Plan>, bool) {
     let segments = shared.segments.in_order();
     let full = u64::from(shared.options.segment_bytes);
@@ -111,7 +114,7 @@ fn plan(shared: &Shared) -> (Option<compaction::Plan>, bool) {
     let free = shared.disk.free_space().unwrap_or(u64::MAX);
     let room = free.saturating_sub(shared.options.reserve_bytes / 2);
     let short = free < shared.options.reserve_bytes.saturating_add(full);
-    // Cheap first: most of the time there is nothing to do.
+    // Fast path: usually there is nothing to compact.
     if compaction::plan(&segments, 0, full, room).is_none() {
         return (None, short);
     }
@@ -120,13 +123,13 @@ fn plan(shared: &Shared) -> (Option<compaction::Plan>, bool) {
 }
 
 pub fn write_index(shared: &Shared, segment: &SegmentUse) {
-    // A trim may have removed it since it was listed; an index without a segment would stay until the next start.
+    // A trim may have removed the segment. An orphaned index would stay until the next start.
     if !shared.segments.has(segment) {
         return;
     }
     let number = segment.id.number;
     let mut batches = shared.entries_in(number..=number);
-    // By shard; sorting keeps the order within one.
+    // The sort is stable, so each shard's batches stay in LSN order.
     batches.sort_by_key(|(shard, _)| *shard);
     let shards: Vec<ShardEntries> = batches
         .chunk_by(|(one, _), (other, _)| one == other)
@@ -151,7 +154,7 @@ fn scrub_piece(shared: &Shared, current: Option<Scrub>) -> (Option<Scrub>, u64) 
     let next = || shared.segments.unverified().first().map(|segment| Scrub::new(shared, segment));
     let Some(mut scrub) = current.or_else(next) else { return (None, 0) };
     match scrub.piece(shared) {
-        // The end of a segment: look for another one at once.
+        // The segment is finished. Continue with the next one immediately.
         Ok(0) => (None, 1),
         Ok(bytes) => (Some(scrub), bytes),
         Err(error) => {

@@ -1,4 +1,4 @@
-//! [`LogStore`] on the segment log.
+//! The [`LogStore`] implementation of the embedded store.
 
 use super::entry::Entry;
 use super::frame::{HEADER_LEN, Header};
@@ -18,16 +18,16 @@ use std::sync::atomic::Ordering;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
 
-/// Longest batch in bytes: offsets in a segment have 32 bits.
+/// Maximum batch size. Offsets in a segment have 32 bits.
 const MAX_BATCH_BYTES: usize = 512 << 20;
-/// Trims of one write. Each is a short visit to its shard, between which nothing is written.
+/// Maximum number of trims per write. Applying them blocks other writes.
 const MAX_TRIMS_PER_WRITE: usize = 4096;
-/// Frames that lie side by side are read at once up to this many bytes.
+/// Contiguous frames are read in one call, up to this size.
 const MAX_COALESCED_READ_BYTES: u64 = 1 << 20;
-/// So little is read without a thread for it if the system has it in memory: the way to another thread takes longer.
+/// Reads up to this size are served inline from the page cache, which is faster than a thread switch.
 const MAX_INLINE_READ_BYTES: u64 = 64 << 10;
 
-/// The log as its users see it. The writer ends when the last handle is dropped.
+/// A handle to the log. The writer thread ends when the last handle is dropped.
 #[derive(Debug)]
 pub struct SegmentLog {
     pub(super) shared: Arc<Shared>,
@@ -49,9 +49,9 @@ impl SegmentLog {
         self.shared.find(id).ok_or(StoreError::ShardNotFound(id))
     }
 
-    /// Waits for room in the queue.
+    /// Waits for capacity in the write queue.
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
-        // What is larger than the queue gets all of it.
+        // An item larger than the queue takes its whole capacity.
         let wanted = bytes.saturating_add(HEADER_LEN).min(self.shared.options.queue_bytes);
         let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
         let room = Arc::clone(&self.shared.room).acquire_many_owned(wanted).await;
@@ -88,7 +88,7 @@ impl SegmentLog {
         Ok(reply)
     }
 
-    /// Trims what is older than its shard's retention: all shards together, a few thousand to a write.
+    /// Trims the batches that are older than their shard's retention, grouping many shards per write.
     pub(super) async fn enforce_retention(&self, now_ms: u64) -> Result<()> {
         let mut trims = Vec::new();
         for shard in self.shared.sorted_shards() {
@@ -100,17 +100,17 @@ impl SegmentLog {
         if trims.is_empty() { Ok(()) } else { self.remove_dead().await }
     }
 
-    /// Removes the files that no shard needs. After a trim or a deletion the space is free, unless that takes long.
+    /// Removes the segments that no shard needs, waiting at most [`RECLAIM_TIMEOUT`].
     async fn remove_dead(&self) -> Result<()> {
         let shared = Arc::clone(&self.shared);
         let removal = blocking(move || {
             if let Some(_open) = shared.open() {
                 shared.remove_dead();
             }
-            // What is left may be worth a compaction.
+            // The remaining segments may now be worth compacting.
             shared.housekeeping.notify_one();
         });
-        // It goes on, also if it is not waited for.
+        // The removal continues after the timeout.
         timeout(RECLAIM_TIMEOUT, removal).await.unwrap_or(Ok(()))
     }
 }
@@ -141,8 +141,8 @@ impl LogStore for SegmentLog {
             return Ok(());
         }
         let room = self.room(doomed.len() * 8).await?;
-        // From here to the queue nothing waits: no batch gets behind the deletion, and nobody can drop this
-        // future between the mark and the queue.
+        // There must be no await between marking and queueing. That keeps batches from following the
+        // deletion, and the future from being dropped in between.
         doomed.iter().for_each(|shard| shard.state().deleting = true);
         let reply = self.submit(Control::Delete(doomed), Some(exclusive), room)?;
         self.reply(reply).await?;
@@ -161,7 +161,7 @@ impl LogStore for SegmentLog {
                 batch.bytes.len()
             )));
         }
-        // Whoever polls first is first in line, also if the scheduler's budget is used up.
+        // Appends queue in the order of their first poll, even if tokio's cooperative budget is used up.
         let turn = match shard.turn.try_lock() {
             Ok(turn) => turn,
             Err(_) => tokio::task::unconstrained(shard.turn.lock()).await,
@@ -194,7 +194,7 @@ impl LogStore for SegmentLog {
         }
     }
 
-    /// Not written down: no batch that is under way outlives the process.
+    /// Fences are not persisted, because no in-flight batch outlives the process.
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
         self.shard(shard)?.fence(producer, epoch)
     }
@@ -217,7 +217,7 @@ impl LogStore for SegmentLog {
                 }
             };
             if chunk.batches.len() < wanted {
-                // The rest went away while we read: trimmed, or found damaged.
+                // The remaining batches were trimmed, moved or found damaged during the read.
                 if chunk.batches.is_empty() && chunk.gap.is_none() {
                     continue;
                 }
@@ -267,7 +267,7 @@ impl LogStore for SegmentLog {
         let options = &shared.options;
         let queued = options.queue_bytes.saturating_sub(shared.room.available_permits());
         LogStats {
-            // Of the one that is written only its batches are counted.
+            // For the active segment, only live batches are counted.
             bytes: segments.iter().map(|segment| segment.len.max(segment.live)).sum(),
             live_bytes: segments.iter().map(|segment| segment.live).sum(),
             segments: segments.len() as u64,
@@ -299,8 +299,9 @@ impl LogStore for SegmentLog {
     }
 }
 
-/// Reads batches from disk. Ends early at one that is gone or somewhere else by now; fewer than asked for means
-/// look again.
+/// Reads batches from disk, stopping at the first one that is gone or has moved.
+///
+/// If fewer batches than requested are returned, the caller must plan the read again.
 fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredBatch>> {
     let mut batches = Vec::with_capacity(entries.len());
     let mut rest = entries;
@@ -309,7 +310,7 @@ fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredB
         let found = shared.segments.get(&*shared.disk, first.segment);
         let found = found.map_err(|error| StoreError::Io(format!("opening a segment failed: {error}")))?;
         let Some(segment) = found else {
-            // Removed because it was trimmed, deleted or copied elsewhere; the next plan knows.
+            // The batch may have been trimmed, deleted or compacted. The next plan will show that.
             shared.lose(shard, first, "its segment is missing");
             return Ok(batches);
         };
@@ -318,7 +319,7 @@ fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredB
         let mut bytes = vec![0; usize::try_from(len).map_err(|error| StoreError::Io(error.to_string()))?];
         match segment.file.read_at(u64::from(first.offset), &mut bytes) {
             Ok(()) => {}
-            // The file was cut behind our back; find out which of the frames is affected.
+            // The file was truncated externally. Find the first affected frame.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 if together.len() == 1 {
                     shared.lose(shard, first, "the file ends before it");
@@ -341,8 +342,9 @@ fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredB
     Ok(batches)
 }
 
-/// Reads a few batches that the system has in memory. `None` if that would take a wait, or any of them is not as it should be:
-/// [`load`] finds out.
+/// Reads a few batches from the page cache without blocking.
+///
+/// Returns `None` if that would block or a batch is damaged. The caller then falls back to [`load`].
 fn load_cached(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Option<Vec<StoredBatch>> {
     if entries.iter().map(frame_len).sum::<u64>() > MAX_INLINE_READ_BYTES {
         return None;
@@ -362,7 +364,7 @@ fn load_cached(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Option<Vec<
     Some(batches)
 }
 
-/// Takes batches out of their frames, which lie side by side in `bytes`, or says which one is damaged.
+/// Extracts batches from the contiguous frames in `bytes`. Fails with the first damaged entry.
 fn unframe<'a>(
     segment: &Segment,
     shard: &Shard,
@@ -373,7 +375,7 @@ fn unframe<'a>(
     for entry in entries {
         let frame = bytes.split_to((frame_len(entry) as usize).min(bytes.len()));
         let position = segment.position(entry.offset);
-        // All of it from the frame: an index beside the segment only says where to look.
+        // Take all fields from the frame. The index file is trusted only for the position.
         let header = Header::of_batch(&frame, position, shard.spec.shard, entry.lsn).ok_or(entry)?;
         let Header { lsn, time_ms, records, .. } = header;
         batches.push(StoredBatch { lsn, time_ms, records, bytes: frame.slice(HEADER_LEN..) });
@@ -381,12 +383,12 @@ fn unframe<'a>(
     Ok(())
 }
 
-/// Where the frame of a batch ends.
+/// Returns the end offset of a batch's frame.
 pub(super) fn end_of(entry: &Entry) -> u64 {
     u64::from(entry.offset) + frame_len(entry)
 }
 
-/// How many of `entries`, at least one, follow each other without a gap and are not too much at once.
+/// Returns how many leading `entries` are contiguous and fit in one read. The result is at least 1.
 fn contiguous_len(entries: &[Entry]) -> usize {
     let start = entries.first().map_or(0, |entry| u64::from(entry.offset));
     let follows = |pair: &&[Entry]| match pair {

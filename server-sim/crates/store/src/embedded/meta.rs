@@ -1,7 +1,7 @@
-//! [`MetaStore`] on redb.
+//! The [`MetaStore`] implementation of the embedded store, backed by redb.
 //!
-//! One thread commits: what has gathered while it was busy goes into one transaction and one sync. Values
-//! carry a checksum of our own, because redb checks its pages only when it repairs a file.
+//! One thread commits all changes. It groups the queued changes into one transaction and one sync. Each value
+//! has its own checksum, because redb verifies pages only when it repairs a file.
 
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::{
@@ -23,19 +23,19 @@ const FILE: &str = "meta.redb";
 const FILE_TEMPORARY: &str = "meta.redb.new";
 const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");
 const COUNTERS: TableDefinition<'_, &str, u64> = TableDefinition::new("counters");
-/// One counter gives all versions, so that a key that was deleted never shows an old version again.
+/// One counter supplies all versions, so a re-created key never reuses a version.
 const LAST_VERSION: &str = "last-version";
-/// Changes waiting for the disk; who comes then waits.
+/// Capacity of the commit queue. Writers wait when it is full.
 const QUEUE_LEN: usize = 256;
 /// Bytes of changes in one transaction, unless one change alone is larger.
 const GROUP_BYTES: usize = 4 << 20;
 
-/// Metadata in one file.
+/// A metadata store in one redb file.
 #[derive(Debug)]
 pub struct RedbMeta {
-    /// Gone once closed.
+    /// `None` once closed.
     open: Mutex<Option<Open>>,
-    /// What was committed, for those who watch.
+    /// Publishes committed changes to watches.
     feeds: Arc<MetaFeeds>,
 }
 
@@ -46,8 +46,8 @@ struct Open {
     committer: JoinHandle<()>,
 }
 
-/// The file as redb has it. Once a write failed redb does nothing with a file any more; if all that was missing is room, it is
-/// opened again.
+/// The redb database. redb rejects all operations after a failed write, so it is reopened if the cause was a
+/// full disk.
 #[derive(Debug)]
 struct MetaFile {
     file: Arc<dyn DiskFile>,
@@ -58,7 +58,7 @@ struct MetaFile {
 #[derive(Debug)]
 struct Opened {
     database: Arc<Database>,
-    /// A write found no room.
+    /// True if a write failed because the disk was full.
     lacked_room: Arc<AtomicBool>,
 }
 
@@ -87,7 +87,7 @@ impl MetaFile {
             if Arc::ptr_eq(&now, &database) {
                 return answer;
             }
-            // A write that found no room came in between.
+            // A disk-full write caused a reopen during the read. Retry.
             database = now;
         }
     }
@@ -116,7 +116,7 @@ impl RedbMeta {
             disk.remove(FILE_TEMPORARY).map_err(io)?;
         }
         if !names.iter().any(|name| name == FILE) {
-            // Made aside, so that a crash leaves a whole file or none.
+            // Create it under a temporary name, so that a crash leaves a complete file or none.
             drop(MetaFile::open(disk.create(FILE_TEMPORARY).map_err(io)?, cache_bytes)?);
             disk.rename(FILE_TEMPORARY, FILE).and_then(|()| disk.sync_dir()).map_err(io)?;
         }
@@ -135,7 +135,7 @@ impl RedbMeta {
         Ok(RedbMeta { open: Mutex::new(Some(Open { file, changes, committer })), feeds })
     }
 
-    /// Ends after all changes accepted so far are durable.
+    /// Closes the store after all accepted changes are durable.
     pub async fn close(&self) {
         let open = self.open.lock().take();
         let Some(Open { file, changes, committer }) = open else { return };
@@ -224,12 +224,12 @@ impl MetaStore for RedbMeta {
     }
 
     async fn settle(&self) -> Result<bool> {
-        // Watches know of a change before whoever made it does.
+        // Changes reach the watches before the write returns.
         self.file().map(|_| true)
     }
 }
 
-/// Commits changes until nobody can send any.
+/// Commits changes until all senders are dropped.
 fn commit_all(file: &MetaFile, mut queue: mpsc::Receiver<Change>, feeds: &MetaFeeds) {
     let mut poison: Option<StoreError> = None;
     while let Some(first) = queue.blocking_recv() {
@@ -253,7 +253,7 @@ fn commit_all(file: &MetaFile, mut queue: mpsc::Receiver<Change>, feeds: &MetaFe
         }
         match (result, &poison) {
             (Ok((answers, changes)), _) => {
-                // Before anybody is answered: who has an answer may rely on what watchers know.
+                // Publish before replying, so that a completed write is always visible to watches.
                 feeds.publish(&changes);
                 for (change, answer) in group.into_iter().zip(answers) {
                     let _ = change.done.send(answer);
@@ -269,7 +269,7 @@ fn commit_all(file: &MetaFile, mut queue: mpsc::Receiver<Change>, feeds: &MetaFe
     }
 }
 
-/// Writes a group in one transaction; each change gets its own answer, an error is everybody's.
+/// Commits a group in one transaction. Returns a result per change, or an error for the whole group.
 fn commit(file: &MetaFile, group: &[Change]) -> Result<(Vec<Result<u64>>, Vec<MetaChange>)> {
     let transaction = file.database()?.begin_write().map_err(failed)?;
     let mut answers = Vec::with_capacity(group.len());
@@ -288,7 +288,7 @@ fn commit(file: &MetaFile, group: &[Change]) -> Result<(Vec<Result<u64>>, Vec<Me
         last
     };
     match transaction.commit().map_err(failed) {
-        // There may have been room for all that counts: then opening the file again has made it durable.
+        // The commit may have been written anyway. If so, reopening the file has made it durable.
         Err(StoreError::DiskFull(_)) if file.read(last_version)? == version => {}
         committed => committed?,
     }
@@ -364,7 +364,7 @@ impl ChangeKind {
     }
 }
 
-/// crc32c of key, version and value; version; value.
+/// Encodes a value as the CRC32C of key, version and value, followed by the version and the value.
 fn encode(key: &str, version: u64, value: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(12 + value.len());
     bytes.extend([0; 4]);
@@ -390,7 +390,7 @@ fn decode(key: &str, bytes: &[u8]) -> Result<Versioned> {
     Ok(Versioned { value: Bytes::copy_from_slice(value), version: u64::from_le_bytes(*version) })
 }
 
-/// Whether the process that had the file last did not close it. Nothing is changed.
+/// Returns whether the previous process exited without closing the file. Does not modify it.
 fn was_left_open(file: &Arc<dyn DiskFile>) -> Result<bool> {
     guarded(|| {
         let was_left = Arc::new(AtomicBool::new(false));
@@ -406,9 +406,11 @@ fn was_left_open(file: &Arc<dyn DiskFile>) -> Result<bool> {
     })
 }
 
-/// Writes the file over itself. After a sync that failed the system shows what should have been written and never writes it:
-/// a commit would build on pages that the disk does not have. They are those of one commit, so whatever a power loss leaves
-/// of this is what it may leave of that commit.
+/// Rewrites the file in place and syncs it.
+///
+/// After a failed sync, the page cache can hold data that never reaches the disk, and the next commit would
+/// build on it. Those pages belong to a single commit, so a power loss during the rewrite is equivalent to
+/// one during that commit.
 fn write_again(file: &dyn DiskFile) -> io::Result<()> {
     let len = file.len()?;
     let mut buffer = vec![0; 1 << 20];
@@ -430,8 +432,8 @@ fn open_database(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Opened> 
         let mut builder = Database::builder();
         builder.set_cache_size(cache_bytes);
         let database = Arc::new(builder.create_with_backend(backend).map_err(failed)?);
-        // Both tables exist from the start, so that reading needs no special case. A file that has them is not
-        // written: it must open on a full disk, too.
+        // Create both tables up front, so that reads need no special case. Skip the write if they exist,
+        // because the file must also open on a full disk.
         let reading = database.begin_read().map_err(failed)?;
         if reading.open_table(VALUES).is_ok() && reading.open_table(COUNTERS).is_ok() {
             drop(reading);
@@ -457,7 +459,7 @@ fn failed(error: impl Into<redb::Error>) -> StoreError {
     }
 }
 
-/// A damaged file may lead redb to a page that makes no sense; that must not take the process down.
+/// Converts a panic to an error. redb can panic on a corrupt page, which must not stop the process.
 fn guarded<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         Err(StoreError::Corrupt(format!("{FILE} is malformed: {}", message_of(&*panic))))
@@ -472,7 +474,7 @@ fn message_of(panic: &(dyn Any + Send)) -> &str {
         .unwrap_or("unknown reason")
 }
 
-/// Our disk as redb sees it.
+/// Adapts a [`DiskFile`] to redb's storage interface.
 #[derive(Debug)]
 struct Backend {
     file: Arc<dyn DiskFile>,
@@ -480,7 +482,7 @@ struct Backend {
 }
 
 impl Backend {
-    /// The file, until something found no room: from then on it may be opened a second time.
+    /// Returns the file, unless the disk was full. After that, a reopened database may own the file.
     fn file(&self) -> io::Result<&dyn DiskFile> {
         if self.lacked_room.load(Ordering::Acquire) {
             return Err(io::ErrorKind::StorageFull.into());
@@ -510,7 +512,7 @@ impl StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> Result<(), io::Error> {
-        // Whatever the reason, nobody knows what a failed sync has left: opening the file again would not mend it.
+        // Hide the error kind: the state after a failed sync is unknown, and reopening would not repair it.
         self.file()?.sync_data().map_err(io::Error::other)
     }
 

@@ -1,19 +1,24 @@
-//! The store of one machine: a segment log for records and a redb file for metadata, on one [`Disk`].
+//! The embedded store: a segment log for records and a redb file for metadata, on one [`Disk`].
 //!
-//! Where to look: `frame` is the format, `shard` the memory of one shard, `entry` where a batch of it is, `queue` and `writer` the way to the
-//! disk, `recovery` the start, `segment_index` what makes that short, `compaction` and `scrub` what
-//! `housekeeping` does in the background, `log` and `meta` the two traits.
+//! | module | purpose |
+//! | --- | --- |
+//! | `log`, `meta` | implement [`LogStore`] and [`MetaStore`] |
+//! | `frame` | on-disk format |
+//! | `shard`, `entry` | in-memory state and index of a shard |
+//! | `queue`, `writer` | write path |
+//! | `recovery`, `segment_index` | startup, and the index files that speed it up |
+//! | `housekeeping`, `compaction`, `scrub` | background maintenance |
 //!
-//! In the directory:
+//! Files in the directory:
 //!
 //! | name | content |
 //! | --- | --- |
-//! | `NUMBER-SALT.log` | a segment: frames in the order in which they were appended; the one with the highest number is written |
-//! | `NUMBER-SALT-FIRST-GENERATION.log` | a compacted segment: what was left of the segments FIRST to NUMBER |
-//! | the same, ending in `.idx` | what stands where in that segment; can be removed at any time |
-//! | the same, ending in `.tmp` | a compaction under way |
+//! | `NUMBER-SALT.log` | a segment: frames in append order; the highest number is the active segment |
+//! | `NUMBER-SALT-FIRST-GENERATION.log` | a compacted segment: the live batches of segments FIRST to NUMBER |
+//! | segment name with `.idx` | the segment's index; safe to delete at any time |
+//! | segment name with `.tmp` | the output of a compaction in progress |
 //! | `meta.redb` | streams, subscriptions, checkpoints |
-//! | `format`, `lock` | what wrote the directory, who uses it |
+//! | `format`, `lock` | the format version and the process lock |
 
 mod compaction;
 mod entry;
@@ -57,7 +62,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 
-/// Both halves of the store, opened together.
+/// The record log and metadata store of one data directory.
 #[derive(Debug)]
 pub struct EmbeddedStore {
     log: Arc<SegmentLog>,
@@ -67,35 +72,36 @@ pub struct EmbeddedStore {
 }
 
 impl EmbeddedStore {
-    /// Opens or creates the store on `disk` and recovers what a crash left. Needs a tokio runtime.
+    /// Opens or creates the store on `disk`, recovering from any crash. Requires a tokio runtime.
     ///
     /// # Errors
-    /// [`StoreError::Io`] if the disk cannot be read or written, [`StoreError::Corrupt`] if so much is damaged
-    /// that what is left cannot be served.
+    /// Returns [`StoreError::Io`] if the disk cannot be read or written, and [`StoreError::Corrupt`] if the
+    /// data is too damaged to serve.
     pub async fn open(disk: Arc<dyn Disk>, options: EmbeddedOptions) -> Result<EmbeddedStore> {
         let (on, cache) = (Arc::clone(&disk), options.meta_cache_bytes);
         let (log, writer) = open_log(Arc::clone(&disk), options).await?;
-        // If this fails the log ends with its last handle.
+        // On failure, dropping the log stops its writer.
         let meta = blocking(move || RedbMeta::open(&*on, cache)).await??;
         Ok(EmbeddedStore { log, meta: Arc::new(meta), disk, writer: tokio::sync::Mutex::new(Some(writer)) })
     }
 
-    /// The records of every shard.
+    /// Returns the record log.
     pub fn log(&self) -> Arc<dyn LogStore> {
         Arc::clone(&self.log) as Arc<dyn LogStore>
     }
 
-    /// Everything else.
+    /// Returns the metadata store.
     pub fn meta(&self) -> Arc<dyn MetaStore> {
         Arc::clone(&self.meta) as Arc<dyn MetaStore>
     }
 
-    /// Makes everything accepted so far durable and gives the directory back. Later calls answer
-    /// [`StoreError::Closed`]; closing twice is fine.
+    /// Makes all accepted writes durable and unlocks the directory.
+    ///
+    /// Later operations fail with [`StoreError::Closed`]. Closing is idempotent.
     pub async fn close(&self) {
         self.log.shared.queue.close();
         if let Some(thread) = self.writer.lock().await.take() {
-            // A writer that panicked has said so and ended the queue.
+            // A writer that panicked has already reported it and stopped the queue.
             let _ = blocking(move || thread.join().is_ok()).await;
         }
         let shared = Arc::clone(&self.log.shared);
@@ -140,7 +146,7 @@ async fn open_log(
     Ok((log, thread))
 }
 
-/// Trims by age until the log is gone or closed.
+/// Spawns the task that enforces retention until the log is dropped or closed.
 fn spawn_retention(log: &Arc<SegmentLog>, interval: Duration) {
     let wall_clock = Arc::clone(&log.shared.options.clock);
     let log = Arc::downgrade(log);

@@ -6,42 +6,46 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Tells the time in milliseconds since 1970.
+/// Returns the time in milliseconds since the Unix epoch.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// How an [`EmbeddedStore`](super::EmbeddedStore) behaves; [`Default`] is right for a server.
+/// Options of an [`EmbeddedStore`](super::EmbeddedStore). The defaults suit a production server.
 #[derive(Clone)]
 pub struct EmbeddedOptions {
-    /// A segment is closed once it is this long, in bytes; at most 1 GiB. Default 64 MiB.
+    /// Size in bytes at which a segment is sealed, at most 1 GiB. Default 64 MiB.
     pub segment_bytes: u32,
-    /// Batches waiting for the disk may hold this many bytes; who comes then waits. Default 64 MiB.
+    /// Capacity of the write queue in bytes. Appends wait when it is full. Default 64 MiB.
     pub queue_bytes: usize,
     /// At most this many bytes are written between two syncs, unless one batch alone is larger. Default 8 MiB.
     pub group_bytes: usize,
     /// Appends are refused when they would leave less than this many bytes on the disk. Default 64 MiB.
     pub reserve_bytes: u64,
-    /// Bounds of the memory of producers, per shard.
+    /// Limits of each shard's producer table.
     pub producers: ProducerLimits,
-    /// How often batches older than their shard's retention are looked for. Default one minute.
+    /// Interval between retention checks. Default one minute.
     pub retention_interval: Duration,
     /// Memory for pages of the metadata file, in bytes. Default 16 MiB.
     pub meta_cache_bytes: usize,
-    /// Whether a log with damage in what was once durable is opened. If so, readers are told which batches are
-    /// lost; if not, opening is refused and nothing is changed. Default true.
+    /// Whether to open a log in which durable data is damaged. Default true.
     ///
-    /// This covers what opening looks at: the newest segment, the indexes of the others, and that no LSN is
-    /// missing; everything with `verify_log`. Damage found later is logged and reported to readers.
+    /// If true, readers are told which batches are lost. If false, opening fails and changes nothing.
+    ///
+    /// Opening checks the newest segment, the indexes of the others, and that no LSN is missing. With
+    /// `verify_log` it checks everything. Damage found later is logged and reported to readers.
     pub serve_damaged: bool,
-    /// Whether opening reads the whole log and compares every checksum. Default false: older segments are then
-    /// compared in the background, see `scrub_bytes_per_sec`, and whenever something is read.
+    /// Whether opening reads the whole log and verifies every checksum. Default false.
+    ///
+    /// If false, older segments are verified on every read and in the background (see `scrub_bytes_per_sec`).
     pub verify_log: bool,
-    /// How fast what is left of mostly dead segments is copied to free them, in bytes per second; 0 never copies.
-    /// A full disk lifts the limit. Default 64 MiB.
+    /// Compaction rate limit in bytes per second. 0 disables compaction. Default 64 MiB.
+    ///
+    /// The limit is lifted while the disk is nearly full.
     pub compaction_bytes_per_sec: u64,
-    /// How fast segments that were not read when the store was opened are compared with their checksums, once,
-    /// in bytes per second; 0 never does. Default 16 MiB.
+    /// Scrub rate limit in bytes per second. 0 disables scrubbing. Default 16 MiB.
+    ///
+    /// Scrubbing verifies, once, the checksums of the segments that were not read at startup.
     pub scrub_bytes_per_sec: u64,
-    /// Where append times come from. Default the system's clock.
+    /// The source of append times. Defaults to the system clock.
     pub clock: Clock,
 }
 

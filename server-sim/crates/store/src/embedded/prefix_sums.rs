@@ -1,4 +1,4 @@
-//! How many records stand behind a place of a shard, without going through all of its batches.
+//! Sparse prefix sums that count the records after an LSN without scanning the whole index.
 
 use super::entry::Entry;
 use crate::{Lag, Lsn};
@@ -18,14 +18,14 @@ pub struct PrefixSums {
 }
 
 impl PrefixSums {
-    /// The sums of an index.
+    /// Builds the sums for an index.
     pub fn of(index: &VecDeque<Entry>) -> Self {
         let mut sums = PrefixSums::default();
         index.iter().for_each(|entry| sums.push(entry));
         sums
     }
 
-    /// A batch comes to the end of the index.
+    /// Accounts for a batch appended to the index.
     pub fn push(&mut self, entry: &Entry) {
         if self.since == STRIDE {
             self.marks.push_back((entry.lsn, self.total));
@@ -35,14 +35,14 @@ impl PrefixSums {
         self.total += u64::from(entry.records);
     }
 
-    /// The index begins behind `up_to` from now on.
+    /// Accounts for a trim up to and including `up_to`.
     pub fn trim(&mut self, up_to: Lsn) {
         let gone = self.marks.partition_point(|(lsn, _)| *lsn <= up_to);
         self.marks.drain(..gone);
         self.marks.shrink_to(2 * self.marks.len());
     }
 
-    /// A batch goes out of the middle of the index.
+    /// Accounts for a batch removed from the middle of the index.
     pub fn remove(&mut self, entry: &Entry) {
         let records = u64::from(entry.records);
         self.total -= records;
@@ -50,7 +50,7 @@ impl PrefixSums {
         self.marks.range_mut(behind..).for_each(|(_, before)| *before -= records);
     }
 
-    /// What stands in the index behind `after`.
+    /// Returns the lag of a reader that has read up to and including `after`.
     pub fn behind(&self, after: Lsn, index: &VecDeque<Entry>) -> Lag {
         let first = index.partition_point(|entry| entry.lsn <= after);
         let Some(oldest) = index.get(first) else { return Lag::default() };

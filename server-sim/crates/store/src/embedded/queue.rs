@@ -1,4 +1,4 @@
-//! The way from the callers to the writer.
+//! The queue from the log's callers to its writer thread.
 
 use super::shard::Shard;
 use crate::{Lsn, ProducerStamp, Result, ShardId, ShardSpec, StoreError};
@@ -8,16 +8,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, oneshot};
 
-/// One thing to write.
+/// A queued write.
 #[derive(Debug)]
 pub enum Item {
-    /// A batch; its waiters are with the shard.
+    /// A batch. The shard holds its waiters.
     Batch(BatchItem),
-    /// A change of the shards themselves.
+    /// A creation, deletion or trim of shards.
     Control(ControlItem),
 }
 
-/// A batch that has its place.
+/// A batch that has been assigned an LSN.
 #[derive(Debug)]
 pub struct BatchItem {
     pub shard: Arc<Shard>,
@@ -28,21 +28,21 @@ pub struct BatchItem {
     pub producer: Option<ProducerStamp>,
     pub bytes: Bytes,
     pub body_crc: u32,
-    /// Room in the queue, given back when the batch is durable or refused.
+    /// Queue capacity, released when the batch is durable or rejected.
     pub _room: OwnedSemaphorePermit,
 }
 
-/// A change of the shards.
+/// A queued control operation.
 #[derive(Debug)]
 pub struct ControlItem {
     pub control: Control,
     pub done: oneshot::Sender<Result<()>>,
     pub _room: OwnedSemaphorePermit,
-    /// Keeps other creations and deletions out, also if the caller is gone.
+    /// Excludes other creations and deletions, even if the caller is cancelled.
     pub _exclusive: Option<OwnedMutexGuard<()>>,
 }
 
-/// Which change.
+/// A control operation.
 #[derive(Debug)]
 pub enum Control {
     Create(Vec<ShardSpec>),
@@ -52,7 +52,7 @@ pub enum Control {
 }
 
 impl Item {
-    /// Bytes it occupies on disk, about.
+    /// Returns the approximate size on disk.
     pub fn bytes(&self) -> usize {
         super::frame::HEADER_LEN
             + match self {
@@ -66,7 +66,7 @@ impl Item {
     }
 }
 
-/// A queue that ends. Its length is bounded by the room its items hold.
+/// A closable queue. The permits that its items hold bound its size.
 #[derive(Debug, Default)]
 pub struct Queue {
     state: Mutex<QueueState>,
@@ -95,26 +95,27 @@ impl Queue {
         Ok(())
     }
 
-    /// Why nothing is taken any more, if so.
+    /// Returns the error that stopped the queue, if any.
     pub fn stopped(&self) -> Option<StoreError> {
         self.state.lock().stopped.clone()
     }
 
-    /// Takes nothing new; what is in the queue is still written.
+    /// Rejects new items. Queued items are still written.
     pub fn close(&self) {
         self.state.lock().closing = true;
         self.wake.notify_all();
     }
 
-    /// Ends the queue at once; the first reason stays. Returns what was in it.
+    /// Stops the queue immediately and returns its items. The first error is kept.
     pub fn stop(&self, error: StoreError) -> VecDeque<Item> {
         let mut state = self.state.lock();
         state.stopped.get_or_insert(error);
         std::mem::take(&mut state.items)
     }
 
-    /// Waits for items and takes some, at most `max_bytes` unless the first one alone is larger; `None` when
-    /// closed and empty.
+    /// Waits for items and takes up to `max_bytes` of them, but at least one.
+    ///
+    /// Returns `None` when the queue is closed and empty.
     pub fn take(&self, max_bytes: usize) -> Option<Vec<Item>> {
         let mut state = self.state.lock();
         while state.items.is_empty() {
@@ -136,7 +137,7 @@ impl Queue {
     }
 }
 
-/// Answers everybody in `items` with `error`, and returns it.
+/// Fails all `items` with `error`, and returns the error.
 pub fn fail(items: impl IntoIterator<Item = Item>, error: StoreError) -> StoreError {
     for item in items {
         match item {

@@ -1,31 +1,31 @@
-//! The time by which old batches are removed.
+//! The clock for retention, which distrusts sudden forward jumps.
 //!
-//! What is removed is gone for good, so a clock that suddenly is ahead must not decide alone: it may be corrected in a minute.
-//! It is believed once it has been ahead for an hour; until then time passes as it did before.
+//! Deletion is irreversible, and a wall clock that jumps ahead may soon be corrected. A jump is accepted only
+//! after it has lasted an hour. Until then, time advances by the monotonic clock.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A step ahead up to this is nothing to be wary of: batches go so much earlier.
+/// Jumps up to this size are accepted immediately. Batches then expire that much earlier.
 const MAX_TRUSTED_JUMP: Duration = Duration::from_secs(300);
-/// A clock that has been ahead for so long is right.
+/// A larger jump is accepted after it has lasted this long.
 const JUMP_CONFIRMATION_TIME: Duration = Duration::from_secs(3600);
 
-/// A clock that takes its time to follow another one ahead.
+/// A clock that follows forward jumps of the wall clock with a delay.
 #[derive(Debug)]
 pub struct RetentionClock {
-    /// What was believed last, and when.
+    /// The last accepted wall time, and when it was read.
     believed: (u64, Instant),
     ahead_since: Option<Instant>,
 }
 
 impl RetentionClock {
-    /// Begins with what the other clock says.
+    /// Creates a clock that starts at the given wall time.
     pub fn new(told_ms: u64) -> RetentionClock {
         RetentionClock { believed: (told_ms, Instant::now()), ahead_since: None }
     }
 
-    /// The time in milliseconds, given what the other clock says now.
+    /// Returns the time for retention in milliseconds, given the current wall time.
     pub fn time_ms(&mut self, told_ms: u64) -> u64 {
         let (believed_ms, at) = self.believed;
         let expected_ms = believed_ms.saturating_add(millis(at.elapsed()));

@@ -1,7 +1,7 @@
-//! Comparing what lies on the disk with its checksums before somebody wants to read it.
+//! Scrubbing: verifies the checksums of stored batches in the background.
 //!
-//! Opening the log does not read older segments; this does, once and slowly. What does not match is a gap from
-//! then on and is logged as an error, while a backup may still have it.
+//! Recovery does not read older segments, so the scrubber reads them once, at a limited rate. A damaged batch
+//! becomes a gap and is logged as an error, ideally while a backup still has it.
 
 use super::entry::Entry;
 use super::frame::Header;
@@ -11,10 +11,10 @@ use super::shared::Shared;
 use crate::ShardId;
 use std::io;
 
-/// Bytes compared at a time, unless one batch alone is larger.
+/// Bytes verified per step, unless a single batch is larger.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// One segment being compared.
+/// The progress of scrubbing one segment.
 #[derive(Debug)]
 pub struct Scrub {
     slot: u32,
@@ -23,19 +23,19 @@ pub struct Scrub {
 }
 
 impl Scrub {
-    /// Begins with a segment.
+    /// Starts scrubbing a segment.
     pub fn new(shared: &Shared, segment: &SegmentUse) -> Scrub {
         let number = segment.id.number;
         Scrub { slot: segment.slot, batches: shared.entries_in(number..=number), done: 0 }
     }
 
-    /// Compares a piece; returns its bytes, 0 at the end of the segment.
+    /// Verifies one chunk and returns its size, or 0 at the end of the segment.
     ///
     /// # Errors
-    /// The disk cannot be read at the moment; that says nothing about what is on it.
+    /// Fails if the disk cannot be read. This does not mean that the data is damaged.
     pub fn piece(&mut self, shared: &Shared) -> io::Result<u64> {
         let Some(segment) = shared.segments.get(&*shared.disk, self.slot)? else {
-            // If something in it was wanted, a read will say that it is gone.
+            // If the segment had live batches, a read will report the loss.
             shared.segments.mark_verified(self.slot);
             return Ok(0);
         };

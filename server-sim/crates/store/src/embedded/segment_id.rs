@@ -1,21 +1,20 @@
-//! What segment files are called, and what their names say.
+//! Segment identifiers and their file names.
 
-/// What the name of a segment says. Everything that decides what a file is stands in the name, so that no
-/// damaged byte inside can make it something else.
+/// The identity of a segment. It is stored only in the file name, so corrupt content cannot change it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentId {
-    /// Place in the log.
+    /// Position in the log.
     pub number: u32,
-    /// A compacted segment stands for the segments from this number to its own; else the number itself.
+    /// For a compacted segment, the first segment number that it replaces. Otherwise equal to `number`.
     pub first: u32,
-    /// 0 for a segment as it was appended; a compacted one has more than each of those it stands for.
+    /// 0 for an appended segment. A compacted segment has a higher generation than each of its inputs.
     pub generation: u32,
     /// Part of the checksum of every header in it.
     pub salt: u64,
 }
 
 impl SegmentId {
-    /// A new segment for appends.
+    /// Creates the id of a new active segment.
     pub fn appended(number: u32) -> SegmentId {
         SegmentId { number, first: number, generation: 0, salt: rand::random() }
     }
@@ -30,14 +29,14 @@ impl SegmentId {
         }
     }
 
-    /// Name of the index beside it.
+    /// Returns the name of the segment's index file.
     pub fn index_name(&self) -> String {
         let mut name = self.name();
         name.truncate(name.len() - ".log".len());
         name + ".idx"
     }
 
-    /// Reads a name.
+    /// Parses a segment file name.
     pub fn parse(name: &str) -> Option<SegmentId> {
         let mut parts = name.strip_suffix(".log")?.split('-');
         let number = parts.next()?.parse().ok()?;
@@ -50,17 +49,18 @@ impl SegmentId {
         (id.name() == name && first <= number).then_some(id)
     }
 
-    /// Reads the name of an index.
+    /// Parses an index file name.
     pub fn parse_index(name: &str) -> Option<SegmentId> {
         SegmentId::parse(&format!("{}.log", name.strip_suffix(".idx")?))
     }
 
-    /// True for the outcome of a compaction. It was durable before it got its name and is never continued.
+    /// Returns whether this is the output of a compaction, which is synced before its rename and never
+    /// appended to.
     pub fn is_compacted(&self) -> bool {
         self.generation > 0
     }
 
-    /// True if the compaction that made this one has made `other` superfluous.
+    /// Returns whether this compacted segment makes `other` obsolete.
     pub fn replaces(&self, other: &SegmentId) -> bool {
         self.generation > other.generation && self.first <= other.first && other.number <= self.number
     }

@@ -1,15 +1,16 @@
-//! What stands where in a sealed segment, in a small file beside it, so that opening need not read the segment.
+//! Index files, which list the batches of a sealed segment so that recovery need not read it.
 //!
 //! ```text
 //!  0 magic      4 crc        8 version     12 segment    16 first     20 generation
 //! 24 salt      32 length of the segment   40 shards ...
-//! each shard: id, batches, then for each batch: lsn, time and offset (as steps from the one before),
+//! each shard: id, batches, then for each batch: lsn, time and offset (as deltas from the previous one),
 //! length of the body, records
 //! ```
 //!
-//! Fixed fields are little-endian, the others varints. The crc covers everything behind it. The file is a
-//! cache: it holds no more than the segment does, is never synced, and one that is missing, cut, altered or of
-//! another segment is not believed; the segment is read instead and the file written again.
+//! Fixed fields are little-endian and the others are varints. The CRC covers everything after it.
+//!
+//! The file is only a cache and is never synced. If it is missing, truncated, corrupt or belongs to another
+//! segment, the segment is read instead and the index is rewritten.
 
 use super::entry::Entry;
 use super::frame::HEADER_LEN;
@@ -26,7 +27,7 @@ const FIXED_LEN: usize = 40;
 /// Batches of one shard in a segment, by LSN.
 pub type ShardEntries = (ShardId, Vec<Entry>);
 
-/// The file beside `segment`.
+/// Encodes the index of `segment`.
 pub fn encode(segment: &SegmentId, segment_len: u64, shards: &[ShardEntries]) -> Vec<u8> {
     let mut out = Vec::with_capacity(
         FIXED_LEN + shards.iter().map(|(_, batches)| 12 + 12 * batches.len()).sum::<usize>(),
@@ -57,8 +58,9 @@ pub fn encode(segment: &SegmentId, segment_len: u64, shards: &[ShardEntries]) ->
     out
 }
 
-/// The batches of `segment`, which is `segment_len` bytes long, as entries in `slot`; `None` if `bytes` is not
-/// the whole, unaltered file beside exactly this segment.
+/// Decodes an index into entries for `slot`.
+///
+/// Returns `None` unless `bytes` is the complete, intact index of this segment at length `segment_len`.
 pub fn decode(bytes: &[u8], segment: &SegmentId, segment_len: u64, slot: u32) -> Option<Vec<ShardEntries>> {
     let mut input = bytes;
     let magic: [u8; 4] = take(&mut input)?;
@@ -79,7 +81,7 @@ pub fn decode(bytes: &[u8], segment: &SegmentId, segment_len: u64, slot: u32) ->
     while !input.is_empty() {
         let shard = varint::take(&mut input)?;
         let count = usize::try_from(varint::take(&mut input)?).ok()?;
-        // Five bytes are the least a batch takes.
+        // An entry takes at least five bytes.
         let mut batches = Vec::with_capacity(count.min(input.len() / 5));
         let (mut lsn, mut time_ms, mut offset): (Lsn, u64, u32) = (0, 0, 0);
         for _ in 0..count {
@@ -99,11 +101,11 @@ pub fn decode(bytes: &[u8], segment: &SegmentId, segment_len: u64, slot: u32) ->
     Some(shards)
 }
 
-/// Reads the file beside a segment; `None` if there is none that can be believed.
+/// Reads a segment's index file. Returns `None` if it is missing or invalid.
 pub fn read(disk: &dyn Disk, segment: &SegmentId, segment_len: u64, slot: u32) -> Option<Vec<ShardEntries>> {
     let file = disk.open(&segment.index_name()).ok()?;
     let len = usize::try_from(file.len().ok()?).ok()?;
-    // More than this no segment can need: a header takes longer than what is said here of a batch.
+    // An entry is shorter than a frame header, so a valid index is never this large.
     if len as u64 > FIXED_LEN as u64 + segment_len {
         return None;
     }
@@ -112,7 +114,7 @@ pub fn read(disk: &dyn Disk, segment: &SegmentId, segment_len: u64, slot: u32) -
     decode(&bytes, segment, segment_len, slot)
 }
 
-/// Writes the file beside a segment, replacing what is there.
+/// Writes a segment's index file, replacing any existing one.
 pub fn write(
     disk: &dyn Disk,
     segment: &SegmentId,
@@ -127,7 +129,7 @@ pub fn write(
     })
 }
 
-/// Removes the file beside a segment, if there is one.
+/// Removes a segment's index file, if it exists.
 pub fn remove(disk: &dyn Disk, segment: &SegmentId) -> io::Result<()> {
     match disk.remove(&segment.index_name()) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,4 +1,4 @@
-//! The files of the log.
+//! The table of segment files, with their live bytes and cached file handles.
 
 use super::entry::Entry;
 use super::frame::{FramePosition, HEADER_LEN};
@@ -11,26 +11,26 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
 
-/// Ending of a file that is not whole yet; what a crash leaves of it is removed at the next start.
+/// Suffix of incomplete files. Recovery removes them.
 pub const TEMP_SUFFIX: &str = ".tmp";
 
 /// A segment file.
 #[derive(Debug, Clone)]
 pub struct Segment {
-    /// What entries call it. Counts up while the process runs and means nothing on disk.
+    /// The in-memory id by which index entries refer to the segment. It is not stored.
     pub slot: u32,
     pub id: SegmentId,
     pub file: Arc<dyn DiskFile>,
 }
 
 impl Segment {
-    /// The place of a frame in this segment.
+    /// Returns the position of a frame in this segment.
     pub fn position(&self, offset: u32) -> FramePosition {
         FramePosition { segment: self.id.number, salt: self.id.salt, offset }
     }
 }
 
-/// What is known of a segment without opening it.
+/// The size, usage and status of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentUse {
     pub slot: u32,
@@ -39,13 +39,13 @@ pub struct SegmentUse {
     pub len: u64,
     /// Bytes of the frames that can still be read.
     pub live: u64,
-    /// Nothing is appended any more.
+    /// True if the segment takes no more appends.
     pub sealed: bool,
-    /// What is in it cannot all be read; it is not compacted.
+    /// True if part of the segment is unreadable. Damaged segments are not compacted.
     pub damaged: bool,
 }
 
-/// Files kept open for reading; the rest is opened again when it is read.
+/// Maximum number of cached file handles. Other segments are reopened on demand.
 const MAX_OPEN_FILES: usize = 128;
 
 /// All segments and how much of each can still be read.
@@ -59,7 +59,7 @@ struct SegmentTable {
     segments: BTreeMap<u32, TrackedSegment>,
     next_slot: u32,
     open: usize,
-    /// Counts uses, to tell which was used last.
+    /// A logical clock for least-recently-used eviction.
     uses: u64,
 }
 
@@ -70,8 +70,7 @@ struct TrackedSegment {
     len: u64,
     batches: u64,
     live: u64,
-    /// Batches that were wanted when it turned out that they cannot be read; of those lost before the start the last of each
-    /// shard.
+    /// Live batches that were found unreadable. For losses found at startup, only the last of each shard.
     lost: Vec<(ShardId, Lsn)>,
     sealed: bool,
     damaged: bool,
@@ -92,13 +91,13 @@ impl TrackedSegment {
     }
 }
 
-/// Bytes a batch takes in its segment.
+/// Returns the size of a batch's frame.
 pub fn frame_len(entry: &Entry) -> u64 {
     HEADER_LEN as u64 + u64::from(entry.body_len)
 }
 
 impl SegmentTable {
-    /// Closes the file that was not used for the longest time.
+    /// Closes the least recently used file.
     fn close_one(&mut self) {
         let open = self.segments.values_mut().filter(|segment| segment.file.is_some());
         if let Some(idlest) = open.min_by_key(|segment| segment.last_use) {
@@ -128,7 +127,7 @@ impl Segments {
         }
     }
 
-    /// Adds a segment holding nothing yet. The file is closed until it is read, if it is not given.
+    /// Adds a segment without live batches and returns its slot. Without `file`, it is opened on first read.
     pub fn add(&self, id: SegmentId, file: Option<Arc<dyn DiskFile>>, len: u64) -> u32 {
         let mut held = self.held.lock();
         let slot = held.next_slot;
@@ -153,7 +152,7 @@ impl Segments {
         slot
     }
 
-    /// A segment, unless it has been removed.
+    /// Returns a segment, opening its file if necessary, or `None` if it was removed.
     pub fn get(&self, disk: &dyn Disk, slot: u32) -> io::Result<Option<Segment>> {
         let mut held = self.held.lock();
         let Some(found) = held.segments.get(&slot) else { return Ok(None) };
@@ -170,7 +169,7 @@ impl Segments {
         Ok(Some(Segment { slot, id, file }))
     }
 
-    /// A segment whose file is open.
+    /// Returns a segment only if its file is already open.
     pub fn get_open(&self, slot: u32) -> Option<Segment> {
         let mut held = self.held.lock();
         held.uses += 1;
@@ -181,7 +180,7 @@ impl Segments {
         Some(Segment { slot, id: found.id, file })
     }
 
-    /// Counts batches that can be read.
+    /// Counts batches as live.
     pub fn hold<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) {
         let mut held = self.held.lock();
         for entry in entries {
@@ -191,7 +190,7 @@ impl Segments {
         }
     }
 
-    /// Counts batches that are not wanted any more.
+    /// Stops counting batches as live.
     pub fn release<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) {
         let mut held = self.held.lock();
         for entry in entries {
@@ -201,12 +200,13 @@ impl Segments {
         }
     }
 
-    /// Nothing will be appended to the segment; it ends at `len`.
+    /// Seals a segment at length `len`.
     pub fn seal(&self, slot: u32, len: u64) {
         self.with(slot, |segment| (segment.sealed, segment.len) = (true, len));
     }
 
-    /// A batch cannot be read. The file stays for whoever can, until the batch is not wanted any more.
+    /// Records an unreadable batch. The file is kept for manual recovery until the batch is trimmed or
+    /// deleted.
     pub fn lose(&self, shard: ShardId, entry: &Entry) {
         self.with(entry.segment, |segment| {
             segment.damaged = true;
@@ -215,22 +215,22 @@ impl Segments {
         });
     }
 
-    /// The file stays until this batch, of which something may be in it, is not wanted any more.
+    /// Keeps the file, which may hold part of this batch, until the batch is trimmed or deleted.
     pub fn keep_for(&self, slot: u32, shard: ShardId, lsn: Lsn) {
         self.with(slot, |segment| segment.lost.push((shard, lsn)));
     }
 
-    /// Something in the segment cannot be read.
+    /// Marks a segment as partly unreadable.
     pub fn mark_damaged(&self, slot: u32) {
         self.with(slot, |segment| segment.damaged = true);
     }
 
-    /// The file beside the segment is there.
+    /// Records that the segment's index file exists.
     pub fn mark_indexed(&self, slot: u32) {
         self.with(slot, |segment| segment.indexed = true);
     }
 
-    /// Every byte of the segment that matters was compared with its checksum.
+    /// Records that the checksums of all live batches in the segment were verified.
     pub fn mark_verified(&self, slot: u32) {
         self.with(slot, |segment| segment.verified = true);
     }
@@ -240,7 +240,7 @@ impl Segments {
         self.ordered(|_| true)
     }
 
-    /// Sealed segments without an index beside them.
+    /// Returns the sealed segments that have no index file.
     pub fn without_index(&self) -> Vec<SegmentUse> {
         self.ordered(|segment| segment.sealed && !segment.indexed)
     }
@@ -250,7 +250,7 @@ impl Segments {
         self.held.lock().segments.get(&segment.slot).is_some_and(|held| held.id == segment.id)
     }
 
-    /// Sealed segments of which nobody has compared all checksums since the start.
+    /// Returns the sealed segments that have not been verified since startup.
     pub fn unverified(&self) -> Vec<SegmentUse> {
         self.ordered(|segment| segment.sealed && !segment.verified && !segment.damaged)
     }
@@ -279,13 +279,15 @@ impl Segments {
         self.held.lock().segments.iter().map(|(&slot, segment)| (slot, segment.id.number)).collect()
     }
 
-    /// True if nothing in the segment can be read any more.
+    /// Returns whether the segment has no live batches.
     pub fn is_dead(&self, slot: u32) -> bool {
         self.held.lock().segments.get(&slot).is_none_or(|segment| segment.batches == 0)
     }
 
-    /// Removes the files of sealed segments without batches that are wanted; `wanted` tells that of lost ones.
-    /// What a crash brings back is removed again at the next occasion, and so is what is left once it no longer `goes_on`.
+    /// Removes sealed segments that have no live batches, and no lost batch for which `wanted` is true.
+    ///
+    /// Stops when `goes_on` returns false. A later call removes the rest, and any file that reappears after a
+    /// crash.
     pub fn remove_dead(
         &self,
         disk: &dyn Disk,

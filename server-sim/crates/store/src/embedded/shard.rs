@@ -1,4 +1,4 @@
-//! One shard in memory: where its batches are, who wrote them, what is on its way to the disk.
+//! The in-memory state of a shard: its batch index, producer table and pending appends.
 
 use super::entry::Entry;
 use super::prefix_sums::PrefixSums;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-/// Room a shard keeps although it does not need it at the moment, in batches.
+/// Spare capacity that a shard keeps, in batches.
 const SPARE_ENTRIES: usize = 64;
 
 /// A batch that has an LSN but is not durable yet.
@@ -37,54 +37,54 @@ struct Waiter {
 #[derive(Debug)]
 pub struct Shard {
     pub spec: ShardSpec,
-    /// Taken by an append on its first poll and kept until it is in the queue: first polled, first stored.
+    /// Held by an append from its first poll until it is queued, so that appends are stored in poll order.
     pub turn: tokio::sync::Mutex<()>,
     state: Mutex<ShardState>,
 }
 
-/// What changes about a shard.
+/// The mutable state of a shard.
 ///
-/// `accepted_*` runs ahead of what is durable by what is pending; if pending batches fail it falls back.
+/// The `accepted_*` fields include pending batches. They roll back to the durable state if those fail.
 #[derive(Debug)]
 pub struct ShardState {
     accepted_lsn: Lsn,
     accepted_time_ms: u64,
-    /// `None` while it says no more than `producers`.
+    /// `None` while it equals `producers`.
     accepted_producers: Option<ProducerTable>,
     pending: VecDeque<Pending>,
-    /// Grows when pending batches fail; those of an older generation must not be written any more.
+    /// Incremented when pending batches fail. Batches of an older generation must not be written.
     generation: u64,
-    /// Set while a deletion is on its way: nothing may follow it in the log.
+    /// Set while a deletion is queued. No batch may follow the deletion in the log.
     pub deleting: bool,
     deleted: bool,
     tail: Lsn,
     time_ms: u64,
     trimmed: Lsn,
     producers: ProducerTable,
-    /// Epochs that producers have taken before they appended.
+    /// Epochs that producers have claimed with [`Shard::fence`].
     fences: BTreeMap<u128, u32>,
-    /// By LSN, which is log order, too; what is missing between `trimmed` and `tail` is lost.
+    /// Sorted by LSN, which is also log order. LSNs missing between `trimmed` and `tail` are lost.
     index: VecDeque<Entry>,
-    /// Of the index.
+    /// Record counts over `index`.
     records: PrefixSums,
     times: TimeIndex,
-    /// Up to this LSN everything was there at that moment, whatever times the batches have.
+    /// All batches up to this LSN existed at this instant, whatever their append times are.
     there_since: (Lsn, Instant),
     watch: Option<watch::Sender<Lsn>>,
 }
 
-/// What [`Shard::accept`] decided.
+/// The outcome of [`Shard::accept`].
 #[derive(Debug)]
 pub enum Accepted {
-    /// Write it; the reply comes through the receiver.
+    /// The batch is queued. The receiver gets the result.
     Write(oneshot::Receiver<Result<Appended>>),
-    /// The first copy is still on its way.
+    /// The batch is a duplicate of one that is still pending.
     Wait(oneshot::Receiver<Result<Appended>>),
-    /// Stored before.
+    /// The batch is a duplicate of a durable one.
     Known(Appended),
 }
 
-/// What a read will find.
+/// The gap and batches that a read will return.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReadPlan {
     pub gap: Option<Gap>,
@@ -94,7 +94,7 @@ pub struct ReadPlan {
 }
 
 impl Shard {
-    /// A shard with what was found on disk.
+    /// Creates a shard from its recovered state.
     pub fn new(snapshot: ShardSnapshot, index: VecDeque<Entry>) -> Shard {
         let ShardSnapshot { spec, trimmed, tail, time_ms, producers } = snapshot;
         Shard {
@@ -136,13 +136,15 @@ impl Shard {
         StoreError::ShardNotFound(self.spec.shard)
     }
 
-    /// The state. Held for memory operations only.
+    /// Locks the state. Do not hold the lock during I/O.
     pub fn state(&self) -> MutexGuard<'_, ShardState> {
         self.state.lock()
     }
 
-    /// Gives a batch its place, or says that it has one. `enqueue` is called under the shard's lock, so that
-    /// the order of LSNs is the order in the queue; if it fails nothing happened.
+    /// Assigns an LSN to a batch, or detects that it is a duplicate.
+    ///
+    /// `enqueue` runs under the shard's lock, so queue order matches LSN order. If it fails, the shard is
+    /// unchanged.
     pub fn accept(
         &self,
         records: u32,
@@ -188,7 +190,7 @@ impl Shard {
         Ok(Accepted::Write(reply))
     }
 
-    /// Takes an epoch for a producer.
+    /// Claims an epoch for a producer, which fences its lower epochs.
     pub fn fence(&self, producer: u128, epoch: u32) -> Result<()> {
         let mut state = self.state();
         if state.deleting || state.deleted {
@@ -199,7 +201,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Takes in a batch that is durable now and answers whoever waits for it. False if the shard is gone.
+    /// Indexes a durable batch and replies to its waiters. Returns false if the shard was deleted.
     pub fn complete(&self, entry: Entry, stamp: Option<&ProducerStamp>, limits: &ProducerLimits) -> bool {
         let mut state = self.state();
         if state.deleted {
@@ -220,7 +222,7 @@ impl Shard {
         while state.pending.front().is_some_and(|pending| pending.appended.lsn <= entry.lsn) {
             if let Some(pending) = state.pending.pop_front() {
                 for waiter in pending.waiters {
-                    // Nobody may be waiting any more.
+                    // The caller may have been cancelled.
                     let _ = waiter.reply.send(Ok(Appended { repeat: waiter.repeat, ..pending.appended }));
                 }
             }
@@ -231,14 +233,13 @@ impl Shard {
         true
     }
 
-    /// Fails everything pending and goes back to what is durable.
+    /// Fails all pending batches and rolls back to the durable state.
     pub fn fail_pending(&self, error: &StoreError) {
         let mut state = self.state();
         state.fail_pending(error);
     }
 
-    /// Like [`Shard::fail_pending`], unless a batch accepted in `generation` has failed already: what is
-    /// pending by now came after that.
+    /// Like [`Shard::fail_pending`], but does nothing if `generation` has already failed.
     pub fn fail_generation(&self, generation: u64, error: &StoreError) {
         let mut state = self.state();
         if state.generation == generation {
@@ -252,7 +253,7 @@ impl Shard {
         !state.deleted && state.generation == generation
     }
 
-    /// Ends the shard; returns where its batches were.
+    /// Marks the shard as deleted and returns its index entries.
     pub fn delete(&self) -> VecDeque<Entry> {
         let mut state = self.state();
         state.deleted = true;
@@ -262,7 +263,7 @@ impl Shard {
         std::mem::take(&mut state.index)
     }
 
-    /// Removes batches up to and including `up_to`; returns where they were.
+    /// Removes batches up to and including `up_to`, and returns their entries.
     pub fn trim(&self, up_to: Lsn) -> Vec<Entry> {
         let mut state = self.state();
         let up_to = up_to.min(state.tail);
@@ -271,7 +272,7 @@ impl Shard {
         let gone = state.index.drain(..dead).collect();
         state.records.trim(up_to);
         state.times.trim(up_to);
-        // A shard that was busy once does not keep the memory of that for ever.
+        // Release the capacity left over from a burst.
         if state.index.capacity() > 2 * state.index.len() + SPARE_ENTRIES {
             let len = state.index.len();
             state.index.shrink_to(len + SPARE_ENTRIES / 2);
@@ -279,8 +280,9 @@ impl Shard {
         gone
     }
 
-    /// Takes a batch out of the index because it cannot be read; from now on it is a gap. False if it was
-    /// gone already, or is somewhere else by now.
+    /// Removes an unreadable batch from the index, which makes it a gap.
+    ///
+    /// Returns false if the batch was already removed or has moved.
     pub fn lose(&self, lost: &Entry) -> bool {
         let mut state = self.state();
         match state.find(lost.lsn) {
@@ -292,7 +294,7 @@ impl Shard {
         }
     }
 
-    /// Batches in segments whose number, as `number` tells it by slot, is in the range.
+    /// Returns the batches in a range of segment numbers. `number` maps a slot to its segment number.
     pub fn entries_in(&self, segments: RangeInclusive<u32>, number: impl Fn(u32) -> u32) -> Vec<Entry> {
         let state = self.state();
         let from = state.index.partition_point(|entry| number(entry.segment) < *segments.start());
@@ -300,9 +302,10 @@ impl Shard {
         state.index.range(from..).take_while(within).copied().collect()
     }
 
-    /// Batches that were copied are read from their new place from now on. `moves` pairs what was copied with
-    /// its copy, by LSN. Returns the places nobody refers to any more: the old one of each batch, or the copy of
-    /// one that went away meanwhile.
+    /// Points the index at compacted batches. `moves` pairs each old entry with its new one, in LSN order.
+    ///
+    /// Returns the entries that are no longer referenced: the old entry of each batch, or the new one if the
+    /// batch was removed in the meantime.
     pub fn relocate(&self, moves: &[(Entry, Entry)]) -> Vec<Entry> {
         let mut state = self.state();
         let mut free = Vec::with_capacity(moves.len());
@@ -323,7 +326,7 @@ impl Shard {
         free
     }
 
-    /// Goes on behind `lsn`; what is missing up to there is lost.
+    /// Advances the tail to `lsn`. Missing batches up to that LSN count as lost.
     pub fn outgrow(&self, lsn: Lsn) {
         let mut state = self.state();
         state.tail = state.tail.max(lsn);
@@ -345,13 +348,14 @@ impl Shard {
         if state.deleted { Err(self.not_found()) } else { Ok(state.trimmed) }
     }
 
-    /// The tail as it moves.
+    /// Subscribes to changes of the tail.
     pub fn watch(&self) -> Result<watch::Receiver<Lsn>> {
         let state = self.state();
         state.watch.as_ref().map(watch::Sender::subscribe).ok_or_else(|| self.not_found())
     }
 
-    /// First batch with an append time of at least `time_ms`, as far as can be told at `now_ms`.
+    /// Returns the LSN of the first batch appended at or after `time_ms`, distrusting times ahead of
+    /// `now_ms`.
     pub fn find_time(&self, time_ms: u64, now_ms: u64) -> Result<Lsn> {
         let state = self.state();
         if state.deleted {
@@ -361,10 +365,10 @@ impl Shard {
         Ok(state.index.get(at).map_or(state.tail + 1, |entry| entry.lsn))
     }
 
-    /// First batch that a trim before `time_ms` leaves.
+    /// Returns the LSN of the first batch that survives a trim before `time_ms`.
     ///
-    /// If that time is ahead of the clock, the clock may be behind, and the times of batches that are ahead of it may be right. Then all
-    /// count as they are written.
+    /// If `time_ms` is ahead of the clock, the clock itself may be behind. All append times are then taken as
+    /// stored.
     pub fn find_kept(&self, time_ms: u64, now_ms: u64) -> Result<Lsn> {
         if !is_ahead(time_ms, now_ms) {
             return self.find_time(time_ms, now_ms);
@@ -377,10 +381,10 @@ impl Shard {
         Ok(state.index.get(at).map_or(state.tail + 1, |entry| entry.lsn))
     }
 
-    /// Last LSN that is older than this shard keeps its batches; `None` if there is nothing to remove.
+    /// Returns the last LSN that has exceeded the shard's retention, or `None` if there is nothing to remove.
     ///
-    /// Batches with a time that is ahead go with the first one behind them whose time is right, or when they have been here for as
-    /// long as they are kept since this process knows them: they are older than that, whatever clocks say.
+    /// A batch with a future time expires with the next batch that has a valid time. It also expires once
+    /// this process has held it for the retention period, measured by the monotonic clock.
     pub fn expired(&self, now_ms: u64) -> Option<Lsn> {
         let kept = Duration::from_secs(self.spec.retention_secs.into());
         let state = &mut *self.state();
@@ -398,7 +402,7 @@ impl Shard {
         (expired > state.trimmed).then_some(expired)
     }
 
-    /// What can be read behind `after`.
+    /// Returns the lag of a reader that has read up to and including `after`.
     pub fn behind(&self, after: Lsn, now_ms: u64) -> Result<Lag> {
         let state = self.state();
         if state.deleted {
@@ -414,7 +418,7 @@ impl Shard {
         Ok(lag)
     }
 
-    /// What a read from `from` finds.
+    /// Plans a read that starts at `from`.
     pub fn plan(&self, from: Lsn, limits: ReadLimits) -> Result<ReadPlan> {
         let state = self.state();
         if state.deleted {
@@ -423,7 +427,7 @@ impl Shard {
         Ok(state.plan(from, limits))
     }
 
-    /// The durable state, its data aside.
+    /// Returns the durable state, without the batches.
     pub fn snapshot(&self) -> ShardSnapshot {
         let state = self.state();
         ShardSnapshot {
@@ -437,7 +441,7 @@ impl Shard {
 }
 
 impl ShardState {
-    /// When this batch was appended at the latest, whatever time it has.
+    /// Returns an upper bound on the real append time of a batch, independent of its stored time.
     fn latest_ms(&self, lsn: Lsn, now_ms: u64) -> u64 {
         let (there, since) = self.there_since;
         let ago = if lsn <= there { since.elapsed() } else { Duration::ZERO };
@@ -448,7 +452,7 @@ impl ShardState {
         self.accepted_producers.get_or_insert_with(|| self.producers.clone())
     }
 
-    /// Nothing is pending: what was accepted is what is durable.
+    /// Resets the accepted state once nothing is pending.
     fn settle(&mut self) {
         self.accepted_producers = None;
         if self.pending.capacity() > SPARE_ENTRIES {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, Semaphore};
 
-/// What the writer and the users of the log share.
+/// The shared state of a log.
 #[derive(Debug)]
 pub struct Shared {
     pub options: EmbeddedOptions,
@@ -24,17 +24,17 @@ pub struct Shared {
     pub shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
     pub segments: Segments,
     pub queue: Queue,
-    /// Bytes the queue can still take.
+    /// Free capacity of the queue, in bytes.
     pub room: Arc<Semaphore>,
     /// Held while shards are created or deleted.
     pub exclusive: Arc<tokio::sync::Mutex<()>>,
-    /// True once no file but the active segment may be touched.
+    /// True once the store is closing. Only the active segment may be accessed after that.
     pub closing: AtomicBool,
-    /// Held while files are touched.
+    /// Held while background work accesses files.
     pub file_access: Mutex<()>,
-    /// Told when there may be something to do for `housekeeping`.
+    /// Wakes the housekeeping task.
     pub housekeeping: Notify,
-    /// Bytes of state that the last segment began with: putting the state of all shards together takes time.
+    /// Size of the active segment's initial snapshots. Cached because building a snapshot is expensive.
     pub start_len: AtomicU64,
     /// How long the writer's syncs take, in seconds.
     pub syncs: Histogram,
@@ -59,7 +59,7 @@ impl Shared {
         shards
     }
 
-    /// The durable state of all shards as a frame body.
+    /// Encodes a snapshot of all shards as a frame body.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let shards: Vec<_> = self.sorted_shards().iter().map(|shard| shard.snapshot()).collect();
         snapshot::encode_snapshot(shards.iter())
@@ -68,7 +68,7 @@ impl Shared {
     /// Batches in segments with these numbers, in log order.
     pub fn entries_in(&self, segments: RangeInclusive<u32>) -> Vec<(ShardId, Entry)> {
         let numbers = self.segments.numbers();
-        // A segment that is not listed was begun a moment ago and is the last.
+        // An unlisted segment was just created, so it is the last one.
         let number = |slot: u32| numbers.get(&slot).copied().unwrap_or(u32::MAX);
         let mut found: Vec<(ShardId, Entry)> = Vec::new();
         for shard in self.sorted_shards() {
@@ -79,7 +79,7 @@ impl Shared {
         found
     }
 
-    /// From now on a batch that cannot be read is a gap, unless it was trimmed or moved meanwhile.
+    /// Turns an unreadable batch into a gap, unless it was trimmed or moved in the meantime.
     pub fn lose(&self, shard: &Shard, entry: &Entry, why: &str) {
         if shard.lose(entry) {
             let segment = self.segments.numbers().get(&entry.segment).copied();
@@ -94,33 +94,33 @@ impl Shared {
         }
     }
 
-    /// Leave to touch files until it is dropped; `None` once the store is closed.
+    /// Takes the lock for file access. Returns `None` once the store is closed.
     pub fn open(&self) -> Option<MutexGuard<'_, ()>> {
         let file_access = self.file_access.lock();
         (!self.closing.load(Ordering::Relaxed)).then_some(file_access)
     }
 
-    /// Waits for whoever touches files and lets nobody else.
+    /// Waits for the current file access to finish, and prevents further ones.
     pub fn end_housekeeping(&self) {
         self.closing.store(true, Ordering::Relaxed);
         drop(self.file_access.lock());
         self.housekeeping.notify_one();
     }
 
-    /// Removes files nobody wants; the caller has leave to.
+    /// Removes dead segments. The caller must hold the lock from [`Shared::open`].
     pub fn remove_dead(&self) {
         let wanted = |shard, lsn| {
             let trimmed = self.find(shard).and_then(|shard| shard.trimmed().ok());
             trimmed.is_some_and(|trimmed| trimmed < lsn)
         };
-        // Closing does not wait for many files. The next start removes those that are left.
+        // Stop early when the store closes. The next start removes the remaining files.
         let goes_on = || !self.closing.load(Ordering::Relaxed);
         if let Err(error) = self.segments.remove_dead(&*self.disk, wanted, goes_on) {
             tracing::warn!(%error, "a dead segment of the log could not be removed; it will be tried again");
         }
     }
 
-    /// Takes no more writes and answers everybody who waits for one; the first reason stays.
+    /// Rejects further writes and fails all pending ones. The first error is kept.
     pub fn stop(&self, error: StoreError) {
         fail(self.queue.stop(error), self.stop_reason());
         self.room.close();
@@ -136,7 +136,7 @@ impl Shared {
     }
 }
 
-/// Runs what blocks off the async threads.
+/// Runs `work` on the blocking thread pool.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work)
         .await

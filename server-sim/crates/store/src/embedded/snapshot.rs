@@ -1,13 +1,13 @@
-//! Bodies of control frames.
+//! Encodes and decodes the bodies of control frames, including snapshots.
 //!
-//! Every segment begins with the state of all shards, so that older segments can go as soon as nothing in them
-//! is wanted, whatever control frames they hold.
+//! Every segment starts with a snapshot of all shards. An older segment can therefore be removed as soon as
+//! it has no live batches, even if it contains control frames.
 
 use super::frame::Kind;
 use crate::producer_table::ProducerTable;
 use crate::{FIRST_LSN, Lsn, ShardId, ShardSpec, varint};
 
-/// The durable state of one shard, its data aside.
+/// The durable state of one shard, without its batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardSnapshot {
     /// Identity and retention.
@@ -18,12 +18,14 @@ pub struct ShardSnapshot {
     pub tail: Lsn,
     /// Append time of the last batch.
     pub time_ms: u64,
-    /// Who wrote.
+    /// The producer table.
     pub producers: ProducerTable,
 }
 
-/// Body of a `Snapshot` frame: of each shard its id, then as varints retention, batches ever appended, how many
-/// of them are not trimmed, time of the last, and its table of producers.
+/// Encodes the body of a `Snapshot` frame.
+///
+/// Each shard has its id, four varints (retention, batches ever appended, untrimmed batches, last append
+/// time) and its producer table.
 pub fn encode_snapshot<'a>(shards: impl Iterator<Item = &'a ShardSnapshot>) -> Vec<u8> {
     let mut out = Vec::new();
     for shard in shards {

@@ -1,7 +1,7 @@
-//! Searching the batches of a shard by append time.
+//! Searches the batches of a shard by append time.
 //!
-//! Times ascend in runs: where a clock was corrected that had been ahead, they step back and another run begins. Usually there is
-//! one run.
+//! Append times form ascending runs. A new run starts when a clock that was ahead is corrected. Usually there
+//! is only one run.
 
 use super::entry::Entry;
 use crate::Lsn;
@@ -9,7 +9,7 @@ use crate::append_time::is_ahead;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// Where the times of an index step back.
+/// The boundaries between ascending runs of append times in a shard's index.
 #[derive(Debug, Default)]
 pub struct TimeIndex {
     /// First batch of each run but the first one.
@@ -18,14 +18,14 @@ pub struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// Those of an index.
+    /// Builds the time index for a shard's index.
     pub fn of(index: &VecDeque<Entry>) -> Self {
         let mut times = TimeIndex::default();
         index.iter().for_each(|entry| times.push(entry));
         times
     }
 
-    /// A batch comes to the end of the index.
+    /// Accounts for a batch appended to the index.
     pub fn push(&mut self, entry: &Entry) {
         if entry.time_ms < self.last_ms {
             self.steps.push_back(entry.lsn);
@@ -33,17 +33,18 @@ impl TimeIndex {
         self.last_ms = entry.time_ms;
     }
 
-    /// The index begins behind `up_to` from now on.
+    /// Accounts for a trim up to and including `up_to`.
     pub fn trim(&mut self, up_to: Lsn) {
         let gone = self.steps.partition_point(|lsn| *lsn <= up_to);
         self.steps.drain(..gone);
     }
 
-    /// Place in the index of the first batch with an append time of at least `time_ms`; its length if there is none.
+    /// Returns the position of the first batch appended at or after `time_ms`, or the index length if none
+    /// was.
     ///
-    /// Times that are ahead of `now_ms` are wrong. Of such a batch its place tells that it is no younger than the next one with a
-    /// right time, or than `end_ms` if there is none; if that is not before `time_ms`, the batch counts, too. So a read gets rather
-    /// too much, and a removal takes rather too little.
+    /// Times ahead of `now_ms` are wrong. Such a batch is no newer than the next batch with a valid time, or
+    /// than `end_ms` if there is none. It matches if that bound is not before `time_ms`. Reads therefore err
+    /// towards returning more, and trims towards removing less.
     pub fn find(&self, index: &VecDeque<Entry>, time_ms: u64, now_ms: u64, end_ms: u64) -> usize {
         let mut ahead = None;
         for run in self.runs(index) {
@@ -62,7 +63,7 @@ impl TimeIndex {
         ahead.filter(|_| time_ms <= end_ms).unwrap_or(index.len())
     }
 
-    /// Place of the first batch whose time is at least `time_ms`, right or wrong; the length of the index if there is none.
+    /// Like [`TimeIndex::find`], but takes all times as stored, even those in the future.
     pub fn find_written(&self, index: &VecDeque<Entry>, time_ms: u64) -> usize {
         let in_run = |run: Range<usize>| {
             let end = run.end;
@@ -71,14 +72,14 @@ impl TimeIndex {
         self.runs(index).find_map(in_run).unwrap_or(index.len())
     }
 
-    /// Append time of the first batch from place `from` on whose time is not ahead of `now_ms`.
+    /// Returns the first append time at or after position `from` that is not ahead of `now_ms`.
     pub fn oldest(&self, index: &VecDeque<Entry>, from: usize, now_ms: u64) -> Option<u64> {
         let firsts = self.runs(index).filter(|run| run.end > from).map(|run| run.start.max(from));
         let mut times = firsts.filter_map(|at| index.get(at)).map(|entry| entry.time_ms);
         times.find(|time_ms| !is_ahead(*time_ms, now_ms))
     }
 
-    /// Places of the batches of each run.
+    /// Returns the range of positions of each run.
     fn runs(&self, index: &VecDeque<Entry>) -> impl Iterator<Item = Range<usize>> {
         let mut start = 0;
         let steps = self.steps.iter().map(|lsn| index.partition_point(|entry| entry.lsn < *lsn));
@@ -86,7 +87,7 @@ impl TimeIndex {
     }
 }
 
-/// The first place in a range from which on `is_reached` holds; the end of the range if it never does.
+/// Returns the first position in `range` at which `is_reached` holds, or the end of the range.
 fn first(index: &VecDeque<Entry>, range: Range<usize>, is_reached: impl Fn(&Entry) -> bool) -> usize {
     let Range { mut start, mut end } = range;
     while start < end {
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Seconds count from here.
+    /// The origin of the times in these tests.
     const DAWN: u64 = 1_800_000_000_000;
 
     fn entry(place: usize, second: u64) -> Entry {
@@ -117,7 +118,7 @@ mod tests {
         seconds.iter().enumerate().map(|(place, second)| entry(place, *second)).collect()
     }
 
-    /// Where each second is found at another one.
+    /// Looks up each time in `wanted` with the clock at `now`.
     fn found(seconds: &[u64], now: u64, wanted: &[u64]) -> Vec<usize> {
         let index = index(seconds);
         let times = TimeIndex::of(&index);
@@ -151,7 +152,7 @@ mod tests {
         assert_eq!([0, 1, 2, 3, 4].map(oldest), [Some(100), Some(300), Some(300), Some(300), None]);
     }
 
-    /// What [`TimeIndex::find`] promises, batch by batch.
+    /// A linear reference implementation of [`TimeIndex::find`].
     fn looked_through(index: &VecDeque<Entry>, time_ms: u64, now_ms: u64, end_ms: u64) -> usize {
         let ahead = |place: usize| is_ahead(index[place].time_ms, now_ms);
         let right = (0..index.len()).find(|place| !ahead(*place) && index[*place].time_ms >= time_ms);

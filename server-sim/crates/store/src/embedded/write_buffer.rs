@@ -1,9 +1,9 @@
-//! What is written at once: small parts are gathered in one buffer, large batches stay where they are.
+//! The buffer for one vectored write. Small parts are copied, and large batches are referenced.
 
 use bytes::Bytes;
 use std::io::IoSlice;
 
-/// Batches from this length on are not copied. For smaller ones that costs less than a part of their own.
+/// Batches of at least this size are not copied. For smaller ones, a copy is cheaper than another slice.
 const MIN_ZERO_COPY_BYTES: usize = 16 << 10;
 
 /// Parts of one write, in their order.
@@ -21,13 +21,13 @@ impl WriteBuffer {
         self.len as u64
     }
 
-    /// Adds a copy.
+    /// Appends a copy of `bytes`.
     pub fn copy(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
         self.len += bytes.len();
     }
 
-    /// Adds a batch.
+    /// Appends a batch, without copying it if it is large.
     pub fn add(&mut self, batch: &Bytes) {
         if batch.len() < MIN_ZERO_COPY_BYTES {
             return self.copy(batch);
@@ -49,7 +49,7 @@ impl WriteBuffer {
         parts
     }
 
-    /// Forgets all parts, and keeps memory for `keep` bytes at most.
+    /// Removes all parts and keeps at most `keep` bytes of capacity.
     pub fn clear(&mut self, keep: usize) {
         self.buffer.clear();
         self.buffer.shrink_to(keep);

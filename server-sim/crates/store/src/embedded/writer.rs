@@ -1,4 +1,4 @@
-//! The one thread that writes: takes what has gathered, writes it at once, syncs, then tells everybody.
+//! The writer thread. It writes queued items as one group, syncs them, and then replies to the callers.
 
 use super::entry::Entry;
 use super::frame::{FramePosition, HEADER_LEN, Header, Kind};
@@ -17,14 +17,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// A segment is at least this many times as long as the state of all shards that it begins with, so that a large
-/// state is not most of what is written.
+/// Minimum ratio of a segment's size to its initial snapshots, so that snapshots do not dominate writes.
 const MIN_SEGMENT_TO_SNAPSHOT_RATIO: u64 = 8;
-/// A state up to this length does not lengthen segments.
+/// Snapshots up to this size do not increase the segment size.
 const SMALL_SNAPSHOT_BYTES: u64 = 1 << 20;
 /// Offsets have 32 bits.
 const MAX_OFFSET: u64 = u32::MAX as u64;
-/// No segment is planned to grow beyond this.
+/// Upper bound on the target size of a segment.
 const MAX_SEGMENT_BYTES: u64 = 3 << 30;
 
 /// Writes the log until the queue ends.
@@ -32,20 +31,20 @@ const MAX_SEGMENT_BYTES: u64 = 3 << 30;
 pub struct Writer {
     shared: Arc<Shared>,
     active: Segment,
-    /// Where the next group goes.
+    /// Offset of the next write.
     len: u64,
     /// The segment is full at this length.
     full: u64,
-    /// What is written next.
+    /// The data of the next write.
     next: WriteBuffer,
     disk_full: DiskFullLog,
 }
 
-/// Why a group was not written.
+/// The reason a group was not written.
 enum Failure {
-    /// Nothing of it is in the log; go on.
+    /// The log is unchanged and remains writable.
     Refused(StoreError),
-    /// Nobody knows what is in the log.
+    /// The state of the log is unknown.
     Fatal(StoreError),
 }
 
@@ -56,15 +55,15 @@ struct PendingFrame {
 }
 
 impl Writer {
-    /// A writer that continues `active` at `len`.
+    /// Creates a writer that appends to `active` at offset `len`.
     pub fn new(shared: Arc<Shared>, active: Segment, len: u64) -> Writer {
         let full = full_length(&shared, segment_start_len(&shared.encode_snapshot()));
         Writer { shared, active, len, full, next: WriteBuffer::default(), disk_full: DiskFullLog::default() }
     }
 
-    /// Works until the queue is closed or something fails for good.
+    /// Runs until the queue is closed or a fatal error occurs.
     pub fn run(mut self) {
-        // However this ends, nobody is left waiting.
+        // Fail all waiters on any exit, including a panic.
         let _ending = StopOnDrop(Arc::clone(&self.shared));
         while let Some(items) = self.shared.queue.take(self.shared.options.group_bytes) {
             if let Err(error) = self.write_group(items) {
@@ -76,27 +75,27 @@ impl Writer {
         if self.shared.queue.stopped().is_none()
             && let Err(error) = self.write_closing_snapshot()
         {
-            // Everything acknowledged is durable; the snapshot only makes the next start surer.
+            // All acknowledged data is durable. The snapshot only helps recovery to classify damage.
             tracing::warn!(%error, "the log was closed without its closing snapshot");
         }
         self.shared.stop(StoreError::Closed);
     }
 
-    /// Writes a group and answers everybody in it. An error means that the log must not be written again.
+    /// Writes a group and replies to its callers. After an error, the log must not be written again.
     fn write_group(&mut self, items: Vec<Item>) -> Result<()> {
         let mut items: Vec<Item> = items.into_iter().filter(is_wanted).collect();
         if items.is_empty() {
             return Ok(());
         }
         let bytes = items.iter().map(Item::bytes).sum::<usize>() as u64;
-        // What does not fit into the segment would be refused for ever if another one was not tried each time.
+        // Always try to roll for a group that does not fit, or it would be rejected for ever.
         if self.len >= self.full || self.len + bytes > MAX_OFFSET {
             match self.roll() {
                 Ok(()) => {}
                 // The old segment can still take the group if there is room for it.
                 Err(Failure::Refused(error)) => {
                     tracing::warn!(%error, "no new segment yet");
-                    // Not with every group: putting the state of all shards together takes time.
+                    // Postpone the next attempt, because building a snapshot is expensive.
                     self.full = self.len + u64::from(self.shared.options.segment_bytes / 16);
                 }
                 Err(Failure::Fatal(error)) => return Err(fail(items, error)),
@@ -123,10 +122,10 @@ impl Writer {
         }
     }
 
-    /// Says so if writing `bytes` would eat into the reserve.
+    /// Returns an error if writing `bytes` would use the reserved disk space.
     fn lacks_space(&self, bytes: u64) -> Option<StoreError> {
         let reserve = self.shared.options.reserve_bytes;
-        // If the disk cannot tell, the write itself will.
+        // If the free space is unknown, let the write itself fail.
         let free = self.shared.disk.free_space().ok()?;
         (free < bytes.saturating_add(reserve)).then(|| {
             StoreError::DiskFull(format!(
@@ -173,13 +172,13 @@ impl Writer {
             offsets.push(offset);
         }
         self.commit()?;
-        // Batches are not kept in memory until the next write.
+        // Release the batches now instead of at the next write.
         self.clear();
         Ok(offsets)
     }
 
     fn clear(&mut self) {
-        // One huge state must not hold its memory for ever.
+        // Release the capacity left over from a large snapshot.
         self.next.clear(self.shared.options.group_bytes.saturating_mul(2));
     }
 
@@ -189,17 +188,17 @@ impl Writer {
         })
     }
 
-    /// Makes what was gathered durable at the end of the active segment.
+    /// Appends the write buffer to the active segment and syncs it.
     fn commit(&mut self) -> Result<(), Failure> {
         if let Err(error) = self.active.file.write_parts_at(self.len, &mut self.next.parts()) {
-            // Taking back what was written of it leaves the log as it was.
+            // Truncating the partial write restores the log.
             if is_full(&error) && self.active.file.truncate(self.len).is_ok() {
                 return Err(Failure::Refused(StoreError::DiskFull(error.to_string())));
             }
             return Err(Failure::Fatal(StoreError::Poisoned(format!("writing the log failed: {error}"))));
         }
         let began = Instant::now();
-        // After a failed sync the kernel may call lost pages clean: never try again.
+        // Never retry a failed sync: the kernel may have marked the lost pages as clean.
         self.active.file.sync_data().map_err(|error| {
             Failure::Fatal(StoreError::Poisoned(format!("syncing the log failed: {error}")))
         })?;
@@ -208,7 +207,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Takes in what is durable now.
+    /// Applies a durable group to the in-memory state.
     fn apply(&mut self, group: Vec<PendingFrame>) -> Result<()> {
         let (mut done, mut freed) = (Vec::new(), false);
         for PendingFrame { item, offset } in group {
@@ -224,7 +223,7 @@ impl Writer {
                 }
             }
         }
-        // Whoever trims removes what is dead, and must find that the active segment can go, too.
+        // Roll before replying, so that the caller can also remove a dead active segment.
         let result = if freed { self.leave_dead_segment() } else { Ok(()) };
         for item in done {
             let _ = item.done.send(Ok(()));
@@ -241,7 +240,7 @@ impl Writer {
             body_len: batch.bytes.len() as u32,
             records: batch.records,
         };
-        // Counted before it can be seen, so that a trim never counts it down first.
+        // Count the batch before it becomes visible, so that a trim cannot release it first.
         self.shared.segments.hold([&entry]);
         if !batch.shard.complete(entry, batch.producer.as_ref(), &self.shared.options.producers) {
             self.shared.segments.release([&entry]);
@@ -272,7 +271,7 @@ impl Writer {
         }
     }
 
-    /// Starts another segment if nobody can read anything from this one and that is worth it.
+    /// Starts a new segment if the active one has no live batches and is large enough to be worth removing.
     fn leave_dead_segment(&mut self) -> Result<()> {
         let worth = u64::from(self.shared.options.segment_bytes / 16);
         if self.len > worth && self.shared.segments.is_dead(self.active.slot) {
@@ -285,7 +284,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Starts a new segment with the state of all shards, written twice: it may outlive all other copies.
+    /// Starts a new segment. Its snapshot is written twice, because it may become the only one.
     fn roll(&mut self) -> Result<(), Failure> {
         let snapshot = self.shared.encode_snapshot();
         let needed = segment_start_len(&snapshot);
@@ -324,7 +323,7 @@ impl Writer {
         }
     }
 
-    /// The last frame of a clean end: proves that all before it was durable.
+    /// Writes the final frame of a clean shutdown, which proves that all earlier frames were durable.
     fn write_closing_snapshot(&mut self) -> Result<(), StoreError> {
         let snapshot = self.shared.encode_snapshot();
         let refused = |failure| match failure {
@@ -339,7 +338,8 @@ impl Writer {
     }
 }
 
-/// When a segment that begins with so many bytes of state is full. Compactions are planned by that length, too.
+/// Returns the target size of a segment with `start_len` bytes of snapshots. Caches `start_len` for
+/// compaction.
 fn full_length(shared: &Shared, start_len: u64) -> u64 {
     shared.start_len.store(start_len, Ordering::Relaxed);
     let wanted = u64::from(shared.options.segment_bytes);
@@ -349,7 +349,7 @@ fn full_length(shared: &Shared, start_len: u64) -> u64 {
     wanted.max(start_len.saturating_mul(MIN_SEGMENT_TO_SNAPSHOT_RATIO)).min(MAX_SEGMENT_BYTES)
 }
 
-/// Length of a segment that holds nothing but its first frames.
+/// Returns the size of a segment that holds only its initial snapshots.
 pub fn segment_start_len(snapshot: &[u8]) -> u64 {
     2 * (snapshot.len() as u64 + HEADER_LEN as u64)
 }
@@ -366,11 +366,11 @@ pub fn segment_start(id: &SegmentId, snapshot: &[u8]) -> io::Result<Vec<u8>> {
     Ok(start)
 }
 
-/// Makes a durable segment that holds `snapshot` twice; returns it and its length.
+/// Creates a durable segment that holds `snapshot` twice. Returns the segment and its length.
 ///
 /// # Errors
-/// What failed, and whether the log can go on without the segment: nothing of it is on the disk, and all that was missing is
-/// room or a file descriptor.
+/// Returns the error, and whether the log can continue. It can if nothing remains on disk and the cause was a
+/// lack of space or file descriptors.
 pub fn create_segment(
     disk: &dyn Disk,
     segments: &Segments,
@@ -380,7 +380,7 @@ pub fn create_segment(
     let id = SegmentId::appended(number);
     let name = id.name();
     let start = segment_start(&id, snapshot).map_err(|error| (error, true))?;
-    // No descriptor is free, for one.
+    // This can fail if the process is out of file descriptors.
     let file = disk.create(&name).map_err(|error| (error, true))?;
     let write = || {
         file.write_at(0, &start)?;
@@ -394,7 +394,8 @@ pub fn create_segment(
             Ok((Segment { slot, id, file }, len))
         }
         Err(error) => {
-            // A half-made segment that comes back after later writes to the old one would undo them.
+            // If a partial segment reappeared after a crash, its snapshot would undo later writes to the old
+            // one.
             let undone = file.truncate(0).and_then(|()| disk.remove(&name)).and_then(|()| disk.sync_dir());
             let harmless = is_full(&error) && undone.is_ok();
             Err((error, harmless))
@@ -447,7 +448,7 @@ fn control_frame(control: &Control, group_start: u32) -> (Header, Vec<u8>) {
     (header, body)
 }
 
-/// Ends the queue when the writer ends, also when it panics.
+/// Stops the queue when the writer exits or panics.
 struct StopOnDrop(Arc<Shared>);
 
 impl Drop for StopOnDrop {

@@ -1,7 +1,7 @@
-//! One node's way to the store, which can be cut.
+//! A simulated network link between a node and its store, for partition tests.
 //!
-//! Several nodes of one process share an engine without a network in between. Their links behave as one: a node that is
-//! cut off gets no answers and sees nothing of what others change, and learns afterwards that it missed something.
+//! Nodes in one process share an engine without a network. A node whose link is cut gets no responses and
+//! sees no changes. After the link heals, the node learns that it missed changes.
 
 use super::gate::{Gate, GateWatch};
 use super::{
@@ -13,15 +13,19 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a call through a link that is cut waits for an answer.
+/// Default timeout of a call through a cut link.
 pub const LINK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One node's way to the log and to the metadata, each with a switch.
+/// One node's links to the log and to the metadata, which can be cut independently.
 ///
-/// While one is cut, calls wait and end with [`StoreError::Unreachable`](super::StoreError::Unreachable) after the
-/// timeout; so do calls under way when it is cut, whose effect may have happened. What has to answer at once fails at once.
-/// Watches of the metadata show nothing while cut and [`WatchEvent::Missed`](super::WatchEvent::Missed) once healed; tails of shards
-/// stand still.
+/// While a link is cut:
+///
+/// - Async calls wait, and fail with [`StoreError::Unreachable`](super::StoreError::Unreachable) after the
+///   timeout. So do calls that were in flight, although they may have been applied.
+/// - Synchronous calls fail immediately.
+/// - Metadata watches yield nothing. They yield [`WatchEvent::Missed`](super::WatchEvent::Missed) after
+///   healing.
+/// - Shard tails do not advance.
 #[derive(Debug, Clone)]
 pub struct FaultLink {
     log: Arc<LinkedLog>,
@@ -29,7 +33,7 @@ pub struct FaultLink {
 }
 
 impl FaultLink {
-    /// A link that is whole; calls wait for `timeout` once it is cut, by default [`LINK_TIMEOUT`].
+    /// Creates a connected link. `timeout` applies while it is cut, and defaults to [`LINK_TIMEOUT`].
     pub fn new(log: Arc<dyn LogStore>, meta: Arc<dyn MetaStore>, timeout: Option<Duration>) -> Self {
         let timeout = timeout.unwrap_or(LINK_TIMEOUT);
         FaultLink {
@@ -48,23 +52,23 @@ impl FaultLink {
         Arc::clone(&self.meta) as Arc<dyn MetaStore>
     }
 
-    /// Cuts or heals the way to the log.
+    /// Cuts or heals the link to the log.
     pub fn set_log(&self, open: bool) {
         self.log.gate.turn(open);
     }
 
-    /// Cuts or heals the way to the metadata.
+    /// Cuts or heals the link to the metadata.
     pub fn set_meta(&self, open: bool) {
         self.meta.gate.turn(open);
     }
 
-    /// Cuts both ways.
+    /// Cuts both links.
     pub fn cut(&self) {
         self.set_log(false);
         self.set_meta(false);
     }
 
-    /// Heals both ways.
+    /// Heals both links.
     pub fn heal(&self) {
         self.set_log(true);
         self.set_meta(true);
@@ -87,7 +91,7 @@ impl LogStore for LinkedLog {
         self.gate.through("deleting shards", self.log.delete_shards(shards)).await
     }
 
-    /// Also while cut: it cannot say that it does not know.
+    /// Works while the link is cut, because this method cannot fail.
     fn shards(&self) -> Vec<ShardSpec> {
         self.log.shards()
     }

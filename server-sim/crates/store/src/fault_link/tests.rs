@@ -1,4 +1,4 @@
-//! Links that are cut and healed.
+//! Tests of cutting and healing a `FaultLink`.
 
 use super::*;
 use crate::disk::{Disk, FaultDisk};
@@ -54,7 +54,7 @@ async fn a_call_through_a_cut_link_waits_and_ends_as_unreachable() {
     assert_eq!(text, "appending: no answer from the log within 50ms; nothing of it was sent");
     unreachable(link.log().tail(1));
     unreachable(link.meta().settle().await);
-    // Nothing of this arrived, and others are not concerned.
+    // None of these calls reached the store, and other nodes are unaffected.
     assert_eq!(store.meta().get("k").await, Ok(None));
     assert_eq!(store.log().tail(1), Ok(FIRST_LSN - 1));
     link.heal();
@@ -101,7 +101,7 @@ async fn a_call_under_way_when_the_link_is_cut_takes_effect_and_loses_its_answer
     eventually("it is written", WAIT_TIMEOUT, async || (disk.waiting_syncs() > 0).then_some(())).await;
     link.cut();
     disk.release_syncs();
-    // Healed before the time is over: the answer is lost all the same.
+    // The response is lost even if the link heals before the timeout.
     eventually("it takes effect", WAIT_TIMEOUT, async || store.meta().get("k").await.unwrap()).await;
     link.heal();
     let text = unreachable(put.await.unwrap());
@@ -141,7 +141,7 @@ async fn a_cut_between_two_looks_of_a_watch_is_noticed() {
     let mut watch = link.meta().watch("a/");
     assert_eq!(watch.try_next(), None);
     link.cut();
-    // One begun while it is cut has to list, too.
+    // A watch opened while the link is cut must also list again.
     let mut late = link.meta().watch("a/");
     link.heal();
     for watch in [&mut watch, &mut late] {
@@ -160,7 +160,7 @@ async fn a_tail_stands_still_while_the_link_is_cut() {
     assert_eq!(tail.latest(), FIRST_LSN - 1);
     direct.append(1, batch("a")).await.unwrap();
     tail.moved().await.unwrap();
-    // Told of the move, but cut off before it could look.
+    // The watch is woken, but the link is cut before it reads the tail.
     link.cut();
     assert_eq!(tail.latest(), FIRST_LSN - 1);
     let mut late = link.log().watch_tail(1).unwrap();

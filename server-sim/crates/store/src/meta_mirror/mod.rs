@@ -1,27 +1,29 @@
-//! A copy in memory of what stands under some prefixes of the metadata, whoever writes it.
+//! An in-memory mirror of the metadata under a set of key prefixes.
 //!
-//! # How to use it
+//! # Usage
 //!
-//! Write a [`MirrorState`] (or take `BTreeMap<String, Versioned>`, which is one), open a [`MetaMirror`] over it, and
+//! Implement [`MirrorState`], or use `BTreeMap<String, Versioned>`, and open a [`MetaMirror`] with it.
 //!
-//! - read through [`MetaMirror::read`], which takes in what others have changed first: on the embedded engine it shows
-//!   everything that was answered before it was called, by whatever node. While nothing changed that costs one load per
-//!   prefix on top of the lock.
-//! - write through [`MetaMirror::put`] and [`MetaMirror::delete`], so that the own copy has the own writes even where the watch
-//!   brings them later. What is written past the follower (`put_many`, say) comes through the watch.
-//! - before a decision that depends on what others did *not* write, [`MetaMirror::catch_up`] first: it fails when that
-//!   cannot be known, and so does nothing else here. What makes the decision safe is the compare-and-set that follows.
-//! - where a stale copy would be a nuisance, but a lost one no harm, [`MetaMirror::fetch`] asks the store for one key.
-//! - to act on changes as they come, act in [`MirrorState::apply`], or wait for [`MetaMirror::changes`].
+//! - Read with [`MetaMirror::read`], which first applies pending changes. On the embedded engine it reflects
+//!   every completed write of any node. If nothing changed, it costs the lock and one atomic load per prefix.
+//! - Write with [`MetaMirror::put`] and [`MetaMirror::delete`], so that the mirror reflects the write even if
+//!   the watch lags. Direct writes to the store, such as `put_many`, arrive through the watch.
+//! - Call [`MetaMirror::catch_up`] before a decision that depends on the absence of other writes. It fails if
+//!   the mirror may be stale, which `read` never does. The decision still needs a compare-and-set.
+//! - Call [`MetaMirror::fetch`] to refresh a single key from the store.
+//! - React to changes in [`MirrorState::apply`], or wait on [`MetaMirror::changes`].
 //!
-//! # What it guarantees
+//! # Guarantees
 //!
-//! Per key the copy never goes back: everything carries its version, and what comes from elsewhere than the watch (a list,
-//! an answer) is taken only if nothing newer was seen while it was on its way. A key that was removed is remembered for
-//! as long as such an answer is out. When the watch missed something (it lagged, or the node was cut off), a task lists
-//! again; until then the copy is old, and only [`MetaMirror::catch_up`] knows. On an engine whose watch lags behind its answers
-//! (one whose [`MetaStore::settle`] says so) a key that an answer showed to be gone may show once more, until the watch
-//! brings its removal.
+//! A key never reverts to an older version. A response from the store, such as a listing, is applied only if
+//! no newer version arrived while it was in flight. A removed key keeps a tombstone while such a request is
+//! pending.
+//!
+//! If a watch misses changes because it lagged or the node was cut off, a background task lists the prefixes
+//! again. Until then the mirror is stale, and only [`MetaMirror::catch_up`] detects that.
+//!
+//! On an engine whose watches lag behind its responses (see [`MetaStore::settle`]), a key that a response
+//! showed as absent can reappear until the watch delivers its removal.
 
 use super::{Expect, MetaStore, MetaWatch, Result, StoreError, Versioned, WatchEvent};
 use crate::background;
@@ -35,20 +37,22 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Pause before a list that failed is tried again.
+/// Delay before a failed listing is retried.
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// What a [`MetaMirror`] keeps up to date.
+/// The state that a [`MetaMirror`] keeps up to date.
 pub trait MirrorState: Send + Sync + 'static {
-    /// Why an entry cannot be taken.
+    /// The error for an invalid entry.
     type Error: fmt::Display + From<StoreError> + Send;
 
-    /// A key holds this from now on, or nothing. Called in the order of versions per key and under the follower's lock,
-    /// which must not be taken again.
+    /// Applies a key's new value, or its removal.
+    ///
+    /// Calls for one key arrive in version order. The mirror's lock is held, so do not call back into the
+    /// mirror.
     ///
     /// # Errors
-    /// An entry that makes no sense; the copy keeps what it had of this key. Opening a follower fails with it, later
-    /// it is logged.
+    /// Fails for an invalid entry, leaving the key's previous value in place. The error fails
+    /// [`MetaMirror::open`]. After that, errors are only logged.
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), Self::Error>;
 }
 
@@ -64,17 +68,17 @@ impl MirrorState for BTreeMap<String, Versioned> {
     }
 }
 
-/// A copy in memory that follows the store.
+/// An in-memory mirror of part of a [`MetaStore`].
 pub struct MetaMirror<M> {
     meta: Arc<dyn MetaStore>,
-    /// Their watches are taken in this order.
+    /// The watches are drained in this order.
     prefixes: Vec<String>,
     state: RwLock<State<M>>,
     /// Held while the prefixes are listed.
     listing: tokio::sync::Mutex<()>,
-    /// Changes taken so far.
+    /// Number of changes applied so far.
     changes: watch::Sender<u64>,
-    /// Ends the task that keeps the copy up to date.
+    /// Stops the background task on drop.
     _end: DropGuard,
 }
 
@@ -82,13 +86,13 @@ struct State<M> {
     mirror: M,
     watches: Vec<MetaWatch>,
     known: HashMap<String, Known>,
-    /// Removed keys in the order of time, for as long as an older answer may be on its way.
+    /// Tombstones in time order, kept while an older response may still arrive.
     removed: VecDeque<(u64, String)>,
-    /// Changes taken so far: the time of everything in here.
+    /// Number of changes applied so far, used as a logical clock.
     time: u64,
-    /// When the answers that are on their way were asked for, and how many of each time.
+    /// Number of pending requests by the logical time at which they started.
     asked: BTreeMap<u64, usize>,
-    /// Times that something was missed, and how many of them a list has made good.
+    /// Number of times that a watch missed changes. `made_good` counts those that a listing has repaired.
     missed: u64,
     made_good: u64,
 }
@@ -98,11 +102,11 @@ struct Known {
     version: u64,
     /// False once removed.
     present: bool,
-    /// When it was learned.
+    /// Logical time of the last update.
     time: u64,
 }
 
-/// The copy, for as long as this is held.
+/// A read guard for the mirrored state.
 pub struct MirrorGuard<'a, M>(RwLockReadGuard<'a, State<M>>);
 
 impl<M> Deref for MirrorGuard<'_, M> {
@@ -126,15 +130,16 @@ impl<M> fmt::Debug for MetaMirror<M> {
 }
 
 impl<M: MirrorState> MetaMirror<M> {
-    /// Lists the prefixes and follows them until the follower is dropped. Where one prefix's entries take over from
-    /// another's, name the one that is written later first: its changes are taken first, so that what it took over is
-    /// never missing.
+    /// Lists the prefixes and follows them until the mirror is dropped.
+    ///
+    /// Changes are applied in the order of `prefixes`. If entries move from one prefix to another, put the
+    /// destination first, so that a moving entry is never missing.
     ///
     /// # Errors
-    /// What the store reports, and entries that the mirror does not take.
+    /// Returns any store error, or the error for an invalid entry.
     pub async fn open(meta: Arc<dyn MetaStore>, prefixes: &[&str], mirror: M) -> Result<Arc<Self>, M::Error> {
         let watches = |meta: &dyn MetaStore| prefixes.iter().map(|prefix| meta.watch(prefix)).collect();
-        // The task has watches of its own: it waits for them without holding the state.
+        // The task has its own watches, so that it can wait without holding the lock.
         let (own, of_task): (Vec<_>, Vec<_>) = (watches(&*meta), watches(&*meta));
         let state = State {
             mirror,
@@ -160,7 +165,7 @@ impl<M: MirrorState> MetaMirror<M> {
         Ok(follower)
     }
 
-    /// The copy, with everything that has come.
+    /// Applies pending changes and returns the mirrored state.
     pub fn read(&self) -> MirrorGuard<'_, M> {
         let state = self.state.read();
         if !state.has_pending() {
@@ -171,10 +176,10 @@ impl<M: MirrorState> MetaMirror<M> {
         MirrorGuard(self.state.read())
     }
 
-    /// Makes sure that the copy has everything that was written before this call, by whomever.
+    /// Waits until the mirror reflects every write that any node completed before this call.
     ///
     /// # Errors
-    /// What the store reports: then it is not known.
+    /// Returns any store error. The mirror may then be stale.
     pub async fn catch_up(&self) -> Result<(), M::Error> {
         if self.meta.settle().await? && self.look() {
             return Ok(());
@@ -188,10 +193,10 @@ impl<M: MirrorState> MetaMirror<M> {
         self.catch_up().await
     }
 
-    /// Lists again if the watches have missed something and nobody has made that good yet; otherwise the store is not asked.
+    /// Lists the prefixes again if the watches have missed changes. Otherwise does not contact the store.
     ///
     /// # Errors
-    /// What the store reports: then the copy is old.
+    /// Returns any store error. The mirror is then stale.
     pub async fn resync_if_stale(&self) -> Result<(), M::Error> {
         self.look();
         let good = {
@@ -207,10 +212,10 @@ impl<M: MirrorState> MetaMirror<M> {
         self.resync_if_stale().await
     }
 
-    /// Asks the store for one key and takes what it says.
+    /// Reads one key from the store and updates the mirror.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn fetch(&self, key: &str) -> Result<Option<Versioned>> {
         let asked = self.ask();
         let found = self.meta.get(key).await?;
@@ -224,10 +229,10 @@ impl<M: MirrorState> MetaMirror<M> {
         Ok(found)
     }
 
-    /// Writes a value, as [`MetaStore::put`] does; the copy has it on return.
+    /// Writes a value like [`MetaStore::put`]. The mirror reflects it on return.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn put(&self, key: &str, value: Bytes, expect: Expect) -> Result<u64> {
         let _asked = self.ask();
         let version = self.meta.put(key, value.clone(), expect).await?;
@@ -238,11 +243,13 @@ impl<M: MirrorState> MetaMirror<M> {
         Ok(version)
     }
 
-    /// Removes a value, as [`MetaStore::delete`] does. On return it is gone from the copy, under [`Expect::Any`] once the
-    /// watch brings it.
+    /// Removes a value like [`MetaStore::delete`].
+    ///
+    /// The mirror reflects the removal on return. With [`Expect::Any`], it does so when the watch delivers
+    /// it.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn delete(&self, key: &str, expect: Expect) -> Result<()> {
         let _asked = self.ask();
         self.meta.delete(key, expect).await?;
@@ -255,22 +262,22 @@ impl<M: MirrorState> MetaMirror<M> {
         Ok(())
     }
 
-    /// Changes the mirror itself, besides what it follows.
+    /// Modifies the mirrored state locally, without writing to the store.
     pub fn change(&self, change: impl FnOnce(&mut M)) {
         change(&mut self.state.write().mirror);
     }
 
-    /// The store it follows.
+    /// Returns the underlying store.
     pub fn meta(&self) -> &Arc<dyn MetaStore> {
         &self.meta
     }
 
-    /// How many changes were taken so far; grows after they were.
+    /// Watches the number of applied changes. It increases after the changes become readable.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Takes what the watches have; true if they had everything.
+    /// Applies pending changes. Returns true if the watches have missed nothing.
     fn look(&self) -> bool {
         {
             let state = self.state.read();
@@ -285,7 +292,7 @@ impl<M: MirrorState> MetaMirror<M> {
         complete
     }
 
-    /// Says that something changed, once that can be read.
+    /// Releases the lock, then notifies the receivers of [`MetaMirror::changes`].
     fn notify(&self, state: RwLockWriteGuard<'_, State<M>>) {
         let time = state.time;
         drop(state);
@@ -303,7 +310,7 @@ impl<M: MirrorState> MetaMirror<M> {
         PendingRequest { follower: self, time }
     }
 
-    /// Lists everything, even if nothing was missed.
+    /// Lists all prefixes unconditionally. With `strict`, an invalid entry is an error.
     async fn list(&self, strict: bool) -> Result<(), M::Error> {
         let _turn = self.listing.lock().await;
         let (asked, missed) = (self.ask(), self.state.read().missed);
@@ -328,7 +335,7 @@ impl<M: MirrorState> MetaMirror<M> {
                 refused(key, &error);
             }
         }
-        // What was missed meanwhile may be missing in the list, too.
+        // Changes missed during the listing may be absent from it, so use the earlier count.
         state.made_good = missed;
         self.notify(state);
         Ok(())
@@ -340,7 +347,7 @@ impl<M: MirrorState> State<M> {
         self.watches.iter().any(MetaWatch::has_pending)
     }
 
-    /// Whether everything that was written up to the last look is in the copy.
+    /// Returns whether the mirror reflects all writes up to the last drain.
     fn is_complete(&self) -> bool {
         self.missed == self.made_good && self.watches.iter().all(MetaWatch::is_open)
     }
@@ -364,8 +371,8 @@ impl<M: MirrorState> State<M> {
         }
     }
 
-    /// Takes what a key holds since this version, unless something newer is known. A removal may come under the version
-    /// that it removed.
+    /// Applies a version of a key, unless a newer one is known. A removal may carry the version that it
+    /// removed.
     fn try_take(&mut self, key: &str, value: Option<&Bytes>, version: u64) -> Result<(), M::Error> {
         let known = self.known.get(key).copied();
         let news = match (known, value) {
@@ -391,14 +398,14 @@ impl<M: MirrorState> State<M> {
         self.mirror.apply(key, value.as_ref())
     }
 
-    /// Takes that a key was absent in an answer that was asked for at `time`.
+    /// Applies a key's absence from a response that was requested at `time`.
     fn take_absent(&mut self, key: &str, time: u64) {
         if let Some(known) = self.known.get(key).copied().filter(|known| known.time <= time) {
             self.take(key, None, known.version);
         }
     }
 
-    /// Forgets removed keys about which no older answer can come.
+    /// Drops the tombstones that no pending request predates.
     fn forget(&mut self) {
         let oldest = self.asked.keys().next().copied().unwrap_or(u64::MAX);
         while self.removed.front().is_some_and(|(time, _)| *time <= oldest) {
@@ -414,7 +421,7 @@ fn refused(key: &str, error: &impl fmt::Display) {
     tracing::error!(key, %error, "an entry of the metadata cannot be used; what was known before stays");
 }
 
-/// An answer is on its way.
+/// Registers a pending store request until it is dropped.
 struct PendingRequest<'a, M: MirrorState> {
     follower: &'a MetaMirror<M>,
     time: u64,
@@ -433,7 +440,7 @@ impl<M: MirrorState> Drop for PendingRequest<'_, M> {
     }
 }
 
-/// Takes changes as they come, and lists again when some were missed.
+/// Applies changes as they arrive, and lists the prefixes again after missed changes.
 async fn keep<M: MirrorState>(
     follower: Weak<MetaMirror<M>>,
     mut watches: Vec<MetaWatch>,

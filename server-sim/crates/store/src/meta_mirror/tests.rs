@@ -1,4 +1,4 @@
-//! Copies against what others write, in every order that matters.
+//! Tests of `MetaMirror` under interleavings with other writers.
 
 use super::*;
 use crate::FaultLink;
@@ -31,7 +31,7 @@ fn texts(follower: &MetaMirror<Plain>) -> Vec<String> {
     copy.iter().map(|(key, found)| format!("{key}={}", String::from_utf8_lossy(&found.value))).collect()
 }
 
-/// What is remembered besides what is there.
+/// Returns the amount of bookkeeping kept for removed keys and pending requests.
 fn remembered<M: MirrorState>(follower: &MetaMirror<M>) -> usize {
     let state = follower.state.read();
     state.known.values().filter(|known| !known.present).count() + state.removed.len() + state.asked.len()
@@ -174,13 +174,13 @@ async fn what_was_missed_is_listed() {
     direct.delete("k/1", Expect::Any).await.unwrap();
     put(&direct, "k/2", "b").await;
     put(&direct, "k/3", "c").await;
-    // Old, and it knows.
+    // The mirror is stale and detects it.
     assert_eq!(texts(&follower), ["k/1=a", "k/2=a"]);
     assert!(matches!(follower.catch_up().await, Err(StoreError::Unreachable(_))));
     link.heal();
     follower.catch_up().await.unwrap();
     assert_eq!(texts(&follower), ["k/2=b", "k/3=c"]);
-    // Without being asked, too.
+    // It also resynchronises on its own.
     link.cut();
     put(&direct, "k/4", "d").await;
     link.heal();

@@ -1,9 +1,8 @@
-//! Reading the log at start: what is there, what is torn, what is lost.
+//! Recovery at startup: rebuilds the shards from the log, removes torn writes and detects data loss.
 //!
-//! Usually only the newest segment is read: it begins with the state of all shards, and what else is needed of
-//! older ones stands in the index beside each. Bodies in those are compared with their checksums whenever they
-//! are read, and once in the background. As soon as anything does not fit together (damage in what was looked
-//! at, an LSN that is nowhere), the whole log is read and judged byte by byte; so it is on demand.
+//! Normally only the newest segment is read. It starts with a snapshot of all shards, and index files supply
+//! the batch positions in older segments. Checksums in those segments are verified on every read and once in
+//! the background. The whole log is scanned on request, or if recovery finds damage or a missing LSN.
 
 mod scan;
 mod state;
@@ -22,21 +21,21 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
-/// A log ready to be continued.
+/// A recovered log, ready for appends.
 #[derive(Debug)]
 pub struct Recovered {
     pub shards: HashMap<ShardId, Arc<Shard>>,
     pub segments: Segments,
-    /// The segment to continue.
+    /// The segment to append to.
     pub active: Segment,
-    /// Where to continue it.
+    /// The offset of the next write.
     pub len: u64,
 }
 
-/// A position no segment can be continued at: the next group begins another one.
+/// An offset beyond any segment, which forces the next write to start a new segment.
 const NOT_CONTINUED: u64 = u32::MAX as u64 + 1;
 
-/// Reads the log and makes what was found durable. A log that is refused is left as it is.
+/// Recovers the log and makes the result durable. A log that is rejected is not modified.
 pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions) -> Result<Recovered> {
     let files = Files::list(disk)?;
     let segments = Segments::default();
@@ -86,7 +85,7 @@ pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions) -> Result<Recovered> 
     }
     let active = match (read.last, read.previous) {
         (Some(torn), previous) if torn_start => {
-            // A crash while it was made; all it could say is in the segments before it.
+            // A crash interrupted the creation of this segment. The earlier segments have all its state.
             disk.remove(&torn.segment.id.name())
                 .and_then(|()| disk.sync_dir())
                 .map_err(|error| failed("clean", error))?;
@@ -114,12 +113,12 @@ fn failed(what: &str, error: io::Error) -> StoreError {
     StoreError::Io(format!("cannot {what} the log: {error}"))
 }
 
-/// What of the log is in the directory.
+/// The log's files in the directory.
 #[derive(Debug, Default)]
 struct Files {
     /// In log order; none replaces another.
     segments: Vec<SegmentId>,
-    /// Names of what a crash left behind and nobody needs.
+    /// Obsolete files left by a crash.
     leftovers: Vec<String>,
 }
 
@@ -159,7 +158,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Removes what nobody needs.
+    /// Removes the obsolete files.
     fn clean(&self, disk: &dyn Disk) -> io::Result<()> {
         for name in &self.leftovers {
             match disk.remove(name) {
@@ -171,16 +170,16 @@ impl Files {
     }
 }
 
-/// What was read.
+/// The result of reading the log.
 struct Read {
     state: RecoveryState,
     /// The last segment.
     last: Option<LastSegment>,
-    /// The one before it and where it could be continued, should the last one be no more than a beginning.
+    /// The previous segment and its append offset, used if the start of the last segment is torn.
     previous: Option<(Segment, u64)>,
-    /// Slots of segments whose index was good.
+    /// Slots of the segments with a valid index.
     indexed: Vec<u32>,
-    /// Slots of segments all of whose checksums were compared.
+    /// Slots of the segments whose checksums were all verified.
     verified: Vec<u32>,
 }
 
@@ -192,11 +191,11 @@ struct LastSegment {
 }
 
 impl LastSegment {
-    /// Ends the segment behind its last whole write; returns it and where to continue.
+    /// Truncates the segment after its last complete write. Returns the segment and its append offset.
     fn settle(self, disk: &dyn Disk) -> io::Result<(Segment, u64)> {
         let LastSegment { segment, bytes, end } = self;
         if !segment.id.is_compacted() {
-            // What a crashed process wrote may be in memory only, whatever a sync now says: write it again.
+            // The last write may exist only in the page cache, even if a sync succeeds now. Rewrite it.
             let rewrite = bytes.get(end.rewrite_from..end.len).unwrap_or_default();
             if end.len < bytes.len() {
                 segment.file.truncate(end.len as u64)?;
@@ -212,7 +211,7 @@ impl LastSegment {
     }
 }
 
-/// Where a segment is continued: neither a compacted one nor behind a damaged end.
+/// Returns the append offset. A compacted segment, or one with a damaged end, takes no more appends.
 fn continued_at(segment: &Segment, end: &End) -> u64 {
     if end.damaged_end || segment.id.is_compacted() { NOT_CONTINUED } else { end.len as u64 }
 }
@@ -226,7 +225,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// A segment and all its bytes.
+    /// Opens a segment and reads it into memory.
     fn content(&self, known: &SegmentUse) -> Result<(Segment, Vec<u8>)> {
         let found = self.segments.get(self.disk, known.slot).map_err(|error| failed("open", error))?;
         let gone = || failed("open", io::ErrorKind::NotFound.into());
@@ -237,7 +236,7 @@ impl Reader<'_> {
         Ok((segment, bytes))
     }
 
-    /// Reads and judges every byte.
+    /// Scans and verifies the whole log.
     fn read_all(&self) -> Result<Read> {
         let mut read = self.nothing();
         for (at, known) in self.known.iter().enumerate() {
@@ -255,7 +254,7 @@ impl Reader<'_> {
         Read { state, last: None, previous: None, indexed: Vec::new(), verified: Vec::new() }
     }
 
-    /// Takes a whole segment into what was read before.
+    /// Scans a segment and applies its frames to `read`.
     fn scan(&self, known: &SegmentUse, at: usize, read: &mut Read) -> Result<()> {
         let (segment, bytes) = self.content(known)?;
         let last = at + 1 == self.known.len();
@@ -271,8 +270,9 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads the newest segment, or the newest two if the last is no more than a beginning, and of the others
-    /// the index; `None` if something is wrong anywhere.
+    /// Scans the newest segment and reads the indexes of the others. Returns `None` on any inconsistency.
+    ///
+    /// Scans the newest two segments if the last one has no intact initial snapshot.
     fn read_indexed(&self) -> Result<Option<Read>> {
         let Some(newest) = self.known.len().checked_sub(1) else { return Ok(None) };
         for base in [Some(newest), newest.checked_sub(1)].into_iter().flatten() {
@@ -290,7 +290,8 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// Reads everything, given the state that the segment at `base` begins with. False if something is wrong.
+    /// Reads the log, starting from the snapshot of the segment at `base`. Returns false on any
+    /// inconsistency.
     fn read_from(&self, base: usize, read: &mut Read) -> Result<bool> {
         for known in self.known.get(..base).unwrap_or_default() {
             let entries = match segment_index::read(self.disk, &known.id, known.len, known.slot) {

@@ -1,9 +1,8 @@
-//! One pass over the bytes of a segment.
+//! Scans a segment and distinguishes data loss from a torn write.
 //!
-//! Damage is judged by one question: were these bytes durable once? They were if a later write to the log is
-//! intact, because writes do not overlap. Then the damage is a loss: it stays where it is and the LSNs in it
-//! read as a gap. Otherwise it is a write that a crash cut short, nobody was told that it succeeded, and the
-//! log ends before it.
+//! Writes do not overlap, so damaged bytes were once durable if a later write is intact. Such damage is data
+//! loss: it stays on disk and its LSNs read as a gap. Any other damage is a torn write. It was never
+//! acknowledged, so the log is truncated before it.
 
 use super::super::entry::Entry;
 use super::super::frame::{HEADER_LEN, Header, Kind, find_header};
@@ -17,11 +16,11 @@ use std::collections::BTreeMap;
 pub struct Scan<'a> {
     pub segment: &'a Segment,
     pub bytes: &'a [u8],
-    /// Only the last segment can hold a write that was cut short.
+    /// Whether this is the last segment, the only one that can have a torn write.
     pub last: bool,
 }
 
-/// How a scan ended.
+/// The result of a scan.
 pub struct End {
     /// Bytes to keep.
     pub len: usize,
@@ -32,7 +31,7 @@ pub struct End {
 }
 
 enum Step {
-    /// Frame and where the next one starts.
+    /// An intact frame and the offset of the next one.
     Frame(Header, usize),
     /// The header is intact, the body is not.
     BadBody(Header, usize),
@@ -40,10 +39,10 @@ enum Step {
 }
 
 impl Scan<'_> {
-    /// Takes all frames into `state`.
+    /// Applies all frames to `state`.
     pub fn run(&self, state: &mut RecoveryState) -> End {
         let name = self.segment.id.name();
-        // Older segments gone, this one is where shards come from.
+        // Once older segments are removed, the initial snapshot is the only source of shard state.
         let mut start_len = state.start_len();
         let mut end = End { len: 0, rewrite_from: 0, damaged_end: false };
         let mut proof = None;
@@ -56,7 +55,8 @@ impl Scan<'_> {
                 state.apply(&header, body, self.segment.position(at as u32), self.segment.slot);
                 let closing = header.kind.is_snapshot() && header.group_start > 0;
                 if header.kind.is_snapshot() && !closing {
-                    // Twice the same; what went before may have been longer.
+                    // The snapshot is written twice. Its real length replaces the estimate, which may be
+                    // larger.
                     start_len = if at == 0 { 2 * next } else { next } as u64;
                 }
                 end = End {
@@ -107,7 +107,7 @@ impl Scan<'_> {
                 state.apply(&header, None, self.segment.position(at as u32), self.segment.slot);
                 unknown = next;
             }
-            // Nothing but shard state stands before the end of the first write.
+            // The first write holds only snapshots, so damage in it hides no batches.
             if unknown < until && !first_write {
                 state.add_hole(((until - unknown) / HEADER_LEN).max(1) as u64);
             }
@@ -117,7 +117,7 @@ impl Scan<'_> {
         end
     }
 
-    /// The state of all shards that the segment begins with; `None` if its first frame is not intact.
+    /// Returns the segment's initial snapshot, or `None` if the first frame is damaged.
     pub fn start(&self) -> Option<Vec<ShardSnapshot>> {
         match self.step(0) {
             Step::Frame(header, next) if header.kind.is_snapshot() => {
@@ -127,7 +127,7 @@ impl Scan<'_> {
         }
     }
 
-    /// The batches in the segment; `None` if anything in it is damaged.
+    /// Returns the batches in the segment, or `None` if any frame is damaged.
     pub fn batches(&self) -> Option<Vec<ShardEntries>> {
         let mut shards: BTreeMap<_, Vec<Entry>> = BTreeMap::new();
         let mut at = 0;
@@ -160,7 +160,7 @@ impl Scan<'_> {
         }
     }
 
-    /// The frame after a damaged one.
+    /// Finds the next valid header after a damaged frame.
     fn next_header(&self, at: usize, damaged: &Step) -> Option<(u32, Header)> {
         if let Step::BadBody(_, next) = damaged
             && let Ok(offset) = u32::try_from(*next)
@@ -172,7 +172,7 @@ impl Scan<'_> {
         find_header(self.bytes, at + 1, self.segment.position(0))
     }
 
-    /// Start of the newest write of which a header behind `at` is intact.
+    /// Returns the start of the newest write that has an intact header after `at`.
     fn newest_write(&self, at: usize) -> usize {
         let mut newest = 0;
         let mut from = at + 1;

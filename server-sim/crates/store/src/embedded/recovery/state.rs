@@ -1,4 +1,4 @@
-//! The state of all shards as far as the log was read.
+//! The state of all shards, rebuilt from frames during recovery.
 
 use super::super::entry::Entry;
 use super::super::frame::{FramePosition, Header, Kind};
@@ -14,13 +14,13 @@ use crate::{FIRST_LSN, Lsn, ShardId, ShardSpec};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-/// What frames add up to.
+/// The state accumulated from the frames read so far.
 #[derive(Debug, Default)]
 pub struct RecoveryState {
     limits: ProducerLimits,
     shards: BTreeMap<ShardId, RecoveredShard>,
     deleted: HashSet<ShardId>,
-    /// How many batches fit into each stretch whose frames cannot be told, in log order.
+    /// For each unparsable range, in log order, the maximum number of batches that it could hold.
     holes: Vec<u64>,
     /// Intact frames.
     pub frames: u64,
@@ -28,7 +28,7 @@ pub struct RecoveryState {
     pub snapshots: u64,
     /// The newest snapshot was written by format 1.
     old_snapshots: bool,
-    /// The first damage, as a sentence.
+    /// A description of the first damage found.
     pub damage: Option<String>,
     /// Damaged segments.
     pub damaged: HashSet<u32>,
@@ -40,7 +40,7 @@ struct RecoveredShard {
     index: VecDeque<Entry>,
     /// LSN of the last batch in the log, whether it can be read or not.
     seen: Lsn,
-    /// Holes before this one hid nothing of this shard that is not known to be missing.
+    /// Index of the first hole that may hide batches of this shard not yet known to be missing.
     settled: usize,
 }
 
@@ -57,7 +57,7 @@ impl RecoveredShard {
         self.shard.tail = self.shard.tail.max(up_to);
     }
 
-    /// Batches that were stored, were not trimmed and cannot be read: how many, and the first.
+    /// Returns the number of untrimmed batches that cannot be read, and the LSN of the first.
     fn lost(&self) -> (u64, Lsn) {
         let first = self.shard.trimmed + 1;
         let kept = self.index.partition_point(|entry| entry.lsn < first);
@@ -87,12 +87,12 @@ impl RecoveredShard {
 }
 
 impl RecoveryState {
-    /// Nothing read yet.
+    /// Creates an empty state.
     pub fn new(limits: &ProducerLimits) -> RecoveryState {
         RecoveryState { limits: *limits, ..RecoveryState::default() }
     }
 
-    /// Takes in an intact frame, or a batch of which only the header is intact.
+    /// Applies an intact frame, or a batch of which only the header is intact.
     pub fn apply(&mut self, header: &Header, body: Option<&[u8]>, position: FramePosition, slot: u32) {
         let decoded = match (header.kind, body) {
             (Kind::Batch, body) => {
@@ -130,7 +130,7 @@ impl RecoveryState {
             RecoveredShard::new(ShardSpec { shard: header.shard, retention_secs: 0, replicas: 1 }, settled)
         });
         let shard = &mut found.shard;
-        // The tail may be ahead: a compacted segment begins with the state at its end.
+        // Compare with `seen`, not the tail: a compacted segment starts with the snapshot from its end.
         if header.lsn <= found.seen {
             tracing::error!(
                 shard = header.shard,
@@ -183,7 +183,7 @@ impl RecoveryState {
         }
     }
 
-    /// Shards as they were at this point: what is missing was deleted, what is behind has lost batches.
+    /// Applies a snapshot. Shards that it omits were deleted. A shard behind its snapshot has lost batches.
     pub fn apply_snapshot(&mut self, snapshots: Vec<ShardSnapshot>) {
         self.snapshots += 1;
         let settled = self.holes.len();
@@ -195,7 +195,7 @@ impl RecoveryState {
             let found =
                 self.shards.entry(id).or_insert_with(|| RecoveredShard::new(snapshot.spec.clone(), settled));
             found.settled = settled;
-            // Of what was written last: times may step back.
+            // Take the time of the last batch written, not the maximum, because times can decrease.
             let (tail, time_ms) = if snapshot.tail >= found.shard.tail {
                 (snapshot.tail, snapshot.time_ms)
             } else {
@@ -207,8 +207,8 @@ impl RecoveryState {
         }
     }
 
-    /// Takes in the batches of a segment that lies before the snapshot this state began with. False if they
-    /// contradict what was taken in before.
+    /// Adds the batches of a segment that precedes the initial snapshot. Returns false if they are
+    /// inconsistent.
     pub fn load(&mut self, segment: Vec<ShardEntries>) -> bool {
         for (shard, entries) in segment {
             // What the snapshot does not list was deleted.
@@ -225,18 +225,18 @@ impl RecoveryState {
         true
     }
 
-    /// A stretch of a segment in which up to `batches` batches stood, nobody knows of which shards.
+    /// Records an unparsable range that held up to `batches` batches of unknown shards.
     pub fn add_hole(&mut self, batches: u64) {
         self.holes.push(batches);
     }
 
-    /// Notes damage; the first sentence stays.
+    /// Marks a segment as damaged. Only the first description is kept.
     pub fn add_damage(&mut self, slot: u32, what: impl FnOnce() -> String) {
         self.damaged.insert(slot);
         self.damage.get_or_insert_with(what);
     }
 
-    /// Length of what a segment made at this point would begin with.
+    /// Returns the size of the initial snapshots of a segment created at this point.
     pub fn start_len(&self) -> u64 {
         let shards = || self.shards.values().map(|found| &found.shard);
         if self.old_snapshots {
@@ -245,8 +245,9 @@ impl RecoveryState {
         segment_start_len(&encode_snapshot(shards()))
     }
 
-    /// Nobody knows whether what cannot be told was of a shard: that is said rather than its LSNs handed out
-    /// again.
+    /// Advances each shard's tail past any batches that holes may hide.
+    ///
+    /// A hole may belong to any shard. Reporting a possible loss is safer than reusing LSNs.
     pub fn settle_holes(&mut self) {
         for (id, found) in &mut self.shards {
             let hidden: u64 = self.holes.get(found.settled..).unwrap_or_default().iter().sum();
@@ -259,7 +260,7 @@ impl RecoveryState {
         }
     }
 
-    /// The first shard of which stored batches are missing, as a sentence.
+    /// Describes the first shard that has missing batches.
     pub fn missing(&self) -> Option<String> {
         self.shards.iter().find_map(|(id, found)| {
             let (lost, first) = found.lost();
@@ -268,14 +269,14 @@ impl RecoveryState {
         })
     }
 
-    /// The shards, ready for use; `segments` learns what is held.
+    /// Builds the shards and registers their live batches with `segments`.
     pub fn finish(self, segments: &Segments) -> HashMap<ShardId, Arc<Shard>> {
         let mut shards = HashMap::with_capacity(self.shards.len());
         for (id, mut found) in self.shards {
             let (lost, first) = found.lost();
             if lost > 0 {
                 tracing::error!(shard = id, lost, first, "stored batches cannot be read; readers are told");
-                // Any of the damaged segments may hold them, for whoever can read more of it.
+                // Any damaged segment may hold the lost batches. Keep them all for manual recovery.
                 let last = found.last_lost();
                 self.damaged.iter().for_each(|slot| segments.keep_for(*slot, id, last));
             }

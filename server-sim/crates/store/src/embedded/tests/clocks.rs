@@ -1,4 +1,4 @@
-//! What a clock that was wrong leaves in a data directory.
+//! Tests of retention and time lookups after the clock was wrong.
 
 use super::super::log::SegmentLog;
 use super::*;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 const NOW: u64 = 1_800_000_000_000;
 const YEARS: u64 = 3650 * 86_400_000;
 
-/// A clock at [`NOW`], and options with it and short files.
+/// Returns a clock at [`NOW`], and options with that clock and small segments.
 fn clocked() -> (Arc<AtomicU64>, EmbeddedOptions) {
     let now = Arc::new(AtomicU64::new(NOW));
     let clock = Arc::clone(&now);
@@ -27,7 +27,7 @@ async fn with_shard(disk: &FaultDisk, options: &EmbeddedOptions) -> Arc<SegmentL
     log
 }
 
-/// Removes what is old so many milliseconds after [`NOW`]; the first batch that is left.
+/// Enforces retention at `ms` after [`NOW`] and returns the first remaining LSN.
 async fn left(log: &SegmentLog, ms: u64) -> Lsn {
     log.enforce_retention(NOW + ms).await.unwrap();
     log.trim_point(1).unwrap()
@@ -48,7 +48,7 @@ async fn batches_go_by_age_also_behind_one_with_a_time_that_is_ahead() {
     }
 }
 
-/// Up to release 0.6 all further batches got the time of the one that was ahead.
+/// Up to release 0.6, all later batches inherited the future time.
 #[tokio::test]
 async fn a_directory_whose_times_are_all_ahead_goes_on_with_right_ones() {
     let (now, timed) = clocked();

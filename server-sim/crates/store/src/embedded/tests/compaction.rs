@@ -1,4 +1,4 @@
-//! Space that comes back, and what a power loss or decay makes of it.
+//! Tests of compaction, including power loss and corruption during it.
 
 use super::*;
 use crate::GapKind;
@@ -36,12 +36,12 @@ async fn assert_whole(log: &Arc<dyn LogStore>, rounds: u64) {
     let (gaps, batches) = read_all(log, 2).await;
     assert!(gaps.iter().all(|gap| gap.kind == GapKind::Trimmed), "{gaps:?}");
     assert_eq!(batches.len(), 1);
-    // Who wrote is known, too.
+    // The producer table survives, too.
     let repeat = log.append(1, stamped("again", 9, rounds - 1)).await.unwrap();
     assert_eq!((repeat.lsn, repeat.repeat), (lsn(rounds - 1), true));
 }
 
-/// Of what is there while files come and go; a disk that has crashed meanwhile does not tell.
+/// Returns the total size of the segments, tolerating concurrent removals and a crash.
 fn log_bytes(disk: &FaultDisk) -> usize {
     let Ok(names) = disk.list() else { return usize::MAX };
     let len = |name: &String| disk.content(name).map_or(0, |content| content.len());
@@ -70,7 +70,7 @@ async fn what_is_kept_for_ever_does_not_keep_what_was_written_beside_it() {
     let before = log_bytes(&disk);
     let store = open_with(&disk, mixed()).await.unwrap();
     let log = store.log();
-    // 40 batches of 160 bytes and some states are wanted of 130 KB.
+    // Of 130 KB, only 40 batches of 160 bytes and some snapshots are live.
     until("the space is free", || log_bytes(&disk) < before / 8).await;
     assert_whole(&log, 40).await;
     store.close().await;
@@ -109,7 +109,7 @@ async fn a_power_loss_anywhere_in_a_compaction_loses_and_doubles_nothing() {
     let whole = sparse(12).await;
     for cuts in sample::every(3, 0..500) {
         let disk = whole.copy();
-        // Opened first: its own changes are none of a compaction.
+        // Open the store once first, so that its own writes do not count as compaction.
         let store = open_with(&disk, still()).await.unwrap();
         store.close().await;
         let disk = disk.copy();
@@ -129,7 +129,7 @@ async fn a_power_loss_anywhere_in_a_compaction_loses_and_doubles_nothing() {
                 let store = open_with(&after, options.clone()).await.unwrap();
                 assert_whole(&store.log(), 12).await;
                 store.close().await;
-                // And once more, on what that start made of it.
+                // Reopen the result of that recovery.
                 let verify = EmbeddedOptions { verify_log: true, serve_damaged: false, ..options };
                 assert_whole(&open_with(&after.copy(), verify).await.unwrap().log(), 12).await;
             }
@@ -199,7 +199,7 @@ async fn damage_is_found_before_it_is_copied_and_stays_where_it_is() {
     let refused =
         open_with(&disk, EmbeddedOptions { serve_damaged: false, verify_log: true, ..still() }).await;
     assert!(matches!(refused, Err(StoreError::Corrupt(text)) if text.contains(&name)));
-    // Once nobody misses the batch, it goes.
+    // The damaged segment is removed once the lost batch is no longer needed.
     let log = open_with(&disk, mixed()).await.unwrap().log();
     assert_eq!(read_all(&log, 1).await.0.len(), 1);
     log.trim(1, lsn(11)).await.unwrap();

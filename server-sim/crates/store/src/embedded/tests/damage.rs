@@ -1,4 +1,4 @@
-//! Decay of the medium: nothing altered is ever served, no acknowledged batch goes missing without a word.
+//! Tests of media corruption: altered data is never served, and every loss is reported.
 
 use super::super::frame::HEADER_LEN;
 use super::*;
@@ -43,7 +43,7 @@ async fn written(segment_bytes: u32, close: bool) -> FaultDisk {
     disk.copy()
 }
 
-/// Every batch that comes is one that was stored under this LSN.
+/// Asserts that every batch equals the one stored under its LSN.
 fn assert_unaltered(shard: ShardId, batches: &[StoredBatch]) {
     let expected = expected(shard);
     for batch in batches {
@@ -52,7 +52,7 @@ fn assert_unaltered(shard: ShardId, batches: &[StoredBatch]) {
     }
 }
 
-/// Stored batches that neither came nor lie in a gap that was reported.
+/// Returns the stored batches that were neither read nor reported as a gap.
 fn silently_lost(shard: ShardId, gaps: &[Gap], batches: &[StoredBatch]) -> Vec<u64> {
     (0..expected(shard).len() as u64)
         .filter(|n| {
@@ -64,7 +64,7 @@ fn silently_lost(shard: ShardId, gaps: &[Gap], batches: &[StoredBatch]) -> Vec<u
         .collect()
 }
 
-/// Opens a damaged log and reads it all, as far as it lets itself be opened; returns what is silently lost.
+/// Reads a damaged log and returns its unreported losses, or `None` if it does not open.
 async fn examine(disk: &FaultDisk) -> Option<Vec<(ShardId, u64)>> {
     let log = match open_log(disk, small()).await {
         Ok(log) => log,

@@ -1,4 +1,4 @@
-//! What was acknowledged stays, what was not may go, and nothing is acknowledged early.
+//! Tests of durability: acknowledged data survives, and nothing is acknowledged before its sync.
 
 use super::*;
 use crate::disk::LocalDisk;
@@ -39,7 +39,7 @@ async fn no_append_resolves_and_no_tail_moves_before_the_sync_returned() {
         async move { log.append(1, batch("a")).await }
     });
     until("the sync is under way", || disk.waiting_syncs() == 1).await;
-    // The bytes are in the file by now; nobody may see them.
+    // The bytes are in the file, but must not be visible yet.
     assert!(!append.is_finished());
     assert_eq!((log.tail(1).unwrap(), tail.latest()), (FIRST_LSN - 1, FIRST_LSN - 1));
     assert_eq!(read_all(&log, 1).await, (vec![], vec![]));
@@ -155,7 +155,7 @@ async fn what_gathers_during_a_sync_shares_the_next_one() {
     for appended in join_all(appends).await {
         appended.unwrap();
     }
-    // One under way when the first came, one for the rest.
+    // One sync for the write already in flight, and one for the rest.
     assert!(disk.syncs() - before <= 2, "{} syncs", disk.syncs() - before);
 }
 
@@ -232,7 +232,7 @@ async fn a_write_the_full_disk_cut_short_is_taken_back() {
     let log = store.log();
     log.create_shards(&[spec(1)]).await.unwrap();
     log.append(1, batch("good")).await.unwrap();
-    // More than the free-space check saw is taken by somebody else in between.
+    // The disk fills up between the free-space check and the write.
     disk.fail_write_as_full(0, 30);
     assert!(matches!(log.append(1, batch("refused")).await, Err(StoreError::DiskFull(_))));
     assert_eq!(log.append(1, batch("next")).await.unwrap().lsn, lsn(1));
@@ -347,7 +347,7 @@ async fn segments_go_once_nothing_in_them_is_wanted() {
         assert_eq!((gaps[0].kind, gaps[0].to, batches.len()), (crate::GapKind::Trimmed, lsn(98), 1));
         assert_eq!(texts(&read_all(log, 2).await.1), ["old and wanted"]);
     }
-    // All of it gone: who wrote is still known.
+    // The producer table survives a complete trim.
     log.trim(2, lsn(0)).await.unwrap();
     log.trim(1, lsn(99)).await.unwrap();
     let log = open(&disk.crash()).await.log();

@@ -1,4 +1,4 @@
-//! A process that is killed while it appends.
+//! Tests recovery after a process is killed while it appends.
 
 use super::*;
 use crate::disk::LocalDisk;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 const DIRECTORY: &str = "HSTREAM_TEST_KILLED_STORE";
 
-/// Not a test of its own: what the killed process does. Prints each batch once it is acknowledged.
+/// The body of the child process, not a real test. Prints each acknowledged batch.
 #[tokio::test]
 #[ignore = "run by what_a_killed_process_acknowledged_is_there"]
 async fn append_until_killed() {
@@ -41,7 +41,7 @@ async fn what_a_killed_process_acknowledged_is_there() {
             .map_while(|line| line.ok())
             .filter_map(|line| line.strip_prefix("acknowledged ").and_then(|lsn| lsn.parse::<Lsn>().ok()));
         let mut killed = false;
-        // What it still said after the kill counts, too.
+        // Output that arrives after the kill also counts.
         for (n, lsn) in acks.enumerate() {
             assert!(lsn > acknowledged, "{lsn} was given twice");
             acknowledged = lsn;

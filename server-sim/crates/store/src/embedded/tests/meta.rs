@@ -1,4 +1,4 @@
-//! Metadata: versions, durability, damage.
+//! Tests of the metadata store: versions, durability and corruption.
 
 use super::*;
 use crate::{Expect, Guard, MetaChange, MetaStore, WatchEvent};
@@ -95,7 +95,7 @@ async fn after_a_failed_sync_changes_are_refused() {
 #[tokio::test]
 async fn a_full_disk_refuses_changes_until_it_has_room_again() {
     let (mut refused, mut stored) = (0, 0);
-    // Whichever write finds no room, and whether any of it was written all the same.
+    // Try a full disk at each write, with none, part or all of it written.
     for (n, bytes) in (0..12).flat_map(|n| [(n, 0), (n, 1000), (n, usize::MAX)]) {
         let disk = FaultDisk::new();
         let store = open(&disk).await;
@@ -238,7 +238,7 @@ async fn a_watch_that_lagged_says_so_and_shows_what_is_left() {
     }
     assert!(seen.windows(2).all(|pair| pair[0].version < pair[1].version));
     assert_eq!(seen.last().map(|change| (change.key.as_str(), change.version)), Some(("k/last", last)));
-    // What is written elsewhere is no reason to lag.
+    // Writes to other prefixes do not make a watch lag.
     assert_eq!(others.try_next(), None);
     meta.put("other/1", value("v"), Expect::Any).await.unwrap();
     assert!(matches!(others.try_next(), Some(WatchEvent::Change(_))));
@@ -252,7 +252,7 @@ async fn values_written_under_a_guard_are_written_together_or_not_at_all() {
     let values = |text: &str| vec![("a".to_owned(), value(text)), ("b".to_owned(), value(text))];
     let guard = |version| Some(Guard { key: "owner".into(), version });
     meta.put_many(values("1"), guard(held)).await.unwrap();
-    // Guarding is not writing.
+    // A guard does not change its key's version.
     meta.put_many(values("2"), guard(held)).await.unwrap();
     let mut watch = meta.watch("");
     let fenced = Err(StoreError::Conflict { key: "owner".into() });

@@ -1,4 +1,4 @@
-//! The whole store against disks that fail.
+//! Tests of the embedded store with injected disk faults, and their helpers.
 
 mod clocks;
 mod compaction;

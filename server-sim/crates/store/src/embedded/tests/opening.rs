@@ -1,4 +1,4 @@
-//! Opening without reading everything: what is believed, what is read again, what older versions wrote.
+//! Tests of recovery from index files, and of opening older formats.
 
 use super::super::frame::HEADER_LEN;
 use super::*;
@@ -58,7 +58,7 @@ async fn assert_whole(log: &Arc<dyn LogStore>) {
 async fn full_segments_are_not_read_to_open_the_log() {
     let disk = indexed().await;
     let newest = newest_segment(&disk);
-    // Every byte of older segments is rubbish: whoever reads one of them notices.
+    // Overwrite the older segments, so that any read of them is detected.
     for name in with_ending(&disk, ".log").into_iter().filter(|name| *name != newest) {
         let len = disk.content(&name).unwrap().len();
         disk.replace(&name, vec![0; len]);

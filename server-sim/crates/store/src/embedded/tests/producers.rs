@@ -1,4 +1,4 @@
-//! Exactly once, across waits, refusals and restarts.
+//! Tests of exactly-once appends across pending writes, rejections and restarts.
 
 use super::*;
 use crate::StampError;
