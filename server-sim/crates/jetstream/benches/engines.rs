@@ -1,5 +1,4 @@
-//! What the replicated engine costs beside the embedded one and beside publishing the same batches to JetStream with nothing
-//! around it.
+//! Compares the throughput of the JetStream store, the embedded store and plain JetStream publishing.
 //!
 //! `cargo bench -p hstream-jetstream --bench engines [-- SHAPE ...]` with shapes such as `1x64` (one shard, 64 KiB batches); all
 //! without one. It starts NATS servers of its own: `make setup` installs the binary.
@@ -25,10 +24,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Bytes that a consumer of the plain stream asks for at a time: far less than what makes the servers cut it off.
+/// Fetch size of the plain stream's consumer, well below the size at which the servers drop a slow consumer.
 const FETCH_BYTES: usize = 8 << 20;
 
-/// How a load looks: `in_flight` callers, each with one batch of `batch` bytes under way.
+/// A workload: `in_flight` callers, each with one batch of `batch` bytes in flight.
 #[derive(Debug, Clone, Copy)]
 struct Shape {
     shards: u64,
@@ -120,16 +119,16 @@ fn rate(shape: Shape, batches: u64, took: Duration) -> f64 {
     (batches * shape.batch as u64) as f64 / MIB as f64 / took.as_secs_f64()
 }
 
-/// What was appended in a round.
+/// The result of one round of appends.
 #[derive(Debug, Clone, Copy)]
 struct Appended {
-    /// All of it.
+    /// Number of batches, including the warm-up.
     batches: u64,
-    /// MiB/s, without the time to warm up.
+    /// Throughput in MiB/s, excluding the warm-up.
     rate: f64,
 }
 
-/// Runs so many callers, each of which does one thing after the other until time is up.
+/// Runs the callers in a closed loop until the round ends.
 async fn all<F>(shape: Shape, call: impl Fn(u64, Bytes) -> F + Clone + Send + 'static) -> Appended
 where
     F: Future<Output = ()> + Send,
@@ -164,7 +163,7 @@ where
     Appended { batches: before + counted, rate: rate(shape, counted, ended - begin) }
 }
 
-/// Each batch as one message, acknowledged by JetStream; then all of them from a consumer.
+/// Publishes each batch as one acknowledged message, then reads them all through a consumer.
 async fn plain(nats: &Nats, shape: Shape, number: u32) -> (f64, f64) {
     let client = async_nats::connect(nats.urls()).await.expect("connects");
     let context = jetstream::new(client.clone());
@@ -232,7 +231,7 @@ async fn engine(nats: &Nats, shape: Shape, number: u32) -> (f64, f64) {
     log.create_shards(&specs(shape, nats.peers())).await.expect("creates");
     nats.ready().await.expect("leaders");
     let written = append_all(&log, shape).await;
-    // Another node: it has nothing in memory that it appended itself.
+    // Read through a second node, whose cache is cold.
     let other = open().await.expect("the store opens again");
     let shards: Vec<_> = (1..=shape.shards).collect();
     other.log().catch_up(&shards).await.expect("catches up");
@@ -250,7 +249,7 @@ async fn engine(nats: &Nats, shape: Shape, number: u32) -> (f64, f64) {
     (written.rate, read)
 }
 
-/// Reads a shard from its first batch to its tail; how many bytes.
+/// Reads a shard from its first batch to its tail and returns the number of bytes.
 async fn read_shard(log: Arc<dyn LogStore>, shard: u64) -> u64 {
     let limits = ReadLimits { max_batches: 1024, max_bytes: 1 << 20 };
     let tail = log.tail(shard).expect("a tail");

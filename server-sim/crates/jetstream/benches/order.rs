@@ -1,5 +1,5 @@
-//! What it costs to have JetStream check the order of one shard, by each way that it offers. Uses the NATS client alone, so the
-//! figures are the most that a store could reach that way.
+//! Measures the cost of each way in which JetStream can enforce the order of one shard. It uses only the NATS client,
+//! so the results are upper bounds for a store.
 //!
 //! `cargo bench -p hstream-jetstream --bench order`. It reads the variables of the benchmark `engines`.
 
@@ -16,18 +16,18 @@ use hstream_testkit::nats::{Nats, NatsOptions};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The size of a batch, and how many wait to be stored at any time.
+/// The batch size and the number of pending batches.
 const LOADS: [(usize, usize); 2] = [(64 * KIB, 16), (256 * KIB, 8)];
 const OF_SHARD: &str = "Nats-Expected-Last-Subject-Sequence";
 const OF_LANE: &str = "Nats-Expected-Last-Sequence";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Messages {
-    /// Each batch is one, and all are in flight.
+    /// One message per batch, all in flight at once.
     OfBatches,
-    /// So many frames are in flight, and share the batches.
+    /// The batches are spread over this many frames in flight.
     Frames(usize),
-    /// Each batch is one, and the servers store all or none.
+    /// One message per batch, stored atomically.
     Atomic,
 }
 
@@ -35,7 +35,7 @@ enum Messages {
 struct Method {
     name: &'static str,
     messages: Messages,
-    /// The header that names the sequence of the message before.
+    /// The header that carries the expected previous sequence.
     check: Option<&'static str>,
     /// A consumer gets the headers of all messages, as each node does.
     followed: bool,
@@ -99,7 +99,7 @@ async fn compare(nats: &Nats) {
     }
 }
 
-/// MiB/s that the servers acknowledge.
+/// Returns the acknowledged throughput in MiB/s.
 async fn measure(nats: &Nats, way: Method, batch: usize, waiting: usize) -> f64 {
     let mut lane = Lane::create(nats).await;
     let follower = match way.followed {
@@ -118,7 +118,7 @@ async fn measure(nats: &Nats, way: Method, batch: usize, waiting: usize) -> f64 
     stored.bytes as f64 / MIB as f64 / took.as_secs_f64()
 }
 
-/// Another node stores a message in the place of the first of two frames.
+/// Checks whether the second of two frames is stored when another node's message displaces the first.
 async fn lands_behind_a_stranger(nats: &Nats) -> bool {
     let lane = Lane::create(nats).await;
     lane.send(HeaderMap::new(), "of another node".into()).await.await.expect("is stored");
@@ -139,9 +139,9 @@ fn expecting(check: Option<&'static str>, sequence: u64) -> HeaderMap {
 }
 
 struct Stored {
-    /// In the stream.
+    /// Messages in the stream.
     messages: u64,
-    /// By this call.
+    /// Bytes stored by this call.
     bytes: usize,
 }
 
@@ -240,7 +240,7 @@ impl Lane {
         self.send(place(headers, batches.len()), last.clone()).await
     }
 
-    /// Returns how many messages it had.
+    /// Deletes the stream and returns its message count.
     async fn delete(mut self) -> u64 {
         let messages = self.stream.info().await.expect("answers").state.messages;
         self.context.delete_stream(&self.name).await.expect("is deleted");

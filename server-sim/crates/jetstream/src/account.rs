@@ -23,7 +23,8 @@ pub(crate) struct AccountLimits {
 }
 
 impl AccountLimits {
-    /// Reads the answer to `$JS.API.INFO`. `None` if the account has tiers, and none for this number of replicas.
+    /// Parses the response to `$JS.API.INFO`. Returns `None` if the account has tiers, but none for this number of
+    /// replicas.
     pub fn of(account: &Map<String, Value>, replicas: u32) -> Option<AccountLimits> {
         let replicas = u64::from(replicas.max(1));
         let tiers = account.get("tiers").and_then(Value::as_object).filter(|tiers| !tiers.is_empty());

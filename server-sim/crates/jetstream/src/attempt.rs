@@ -3,14 +3,14 @@
 use crate::failure::NoResponse;
 use crate::open_error::OpenError;
 
-/// What one attempt to open ended with.
+/// The failure of one attempt to open the store.
 #[derive(Debug)]
 pub(crate) enum AttemptError {
-    /// Trying again changes nothing.
+    /// A permanent error.
     Final(OpenError),
-    /// Nobody answered; that may be better later.
+    /// A transient failure, usually a missing response.
     Again(String),
-    /// It may be better later, and if not, this is why.
+    /// A failure that may be transient, with the error to report if it persists.
     Later(OpenError),
 }
 

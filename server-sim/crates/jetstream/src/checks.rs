@@ -1,4 +1,4 @@
-//! What is looked at before a store is used, so that what is wrong is said at the start and not at the first append.
+//! Checks the NATS server and account at start-up, so that problems surface before the first append.
 
 use super::attempt::AttemptError;
 use super::connection::Connection;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// [`MIN_VERSION`](super::open_error::MIN_VERSION) as numbers.
 const MIN_VERSION_PARTS: (u32, u32) = (2, 12);
 
-/// Looks at the server that this node is connected to, and whether the account may keep anything.
+/// Checks the connected server's version and payload limit, and that the account has JetStream.
 pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -> Result<(), AttemptError> {
     let info = connection.client().server_info();
     let server =
@@ -48,7 +48,7 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
             reason: error.to_string(),
         }
         .into()),
-        // Servers of a cluster that have just started have nobody yet who answers.
+        // A cluster that has just started also has no responders, so only a standalone server fails permanently.
         Err(ApiFailure::Lost(lost)) if !lost.sent && !info.jetstream && info.cluster.is_none() => {
             Err(off("the server does not offer it".to_owned()).into())
         }
@@ -56,12 +56,13 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
     }
 }
 
-/// Whether it is 2.12.0 or a candidate for it. Clusters without connectors run on it, so it is not refused.
+/// Whether the version is 2.12.0 or one of its release candidates. Clusters without connectors run on it, so it is
+/// accepted.
 fn is_faulty(version: &str) -> bool {
     version.trim_start_matches('v').split('-').next() == Some("2.12.0")
 }
 
-/// The first two parts of a version.
+/// Parses the major and minor version.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut parts = text.trim_start_matches('v').split('.');
     let mut next = || parts.next()?.parse().ok();

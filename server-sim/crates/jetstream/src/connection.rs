@@ -1,7 +1,7 @@
-//! The connections to the servers, which come back by themselves.
+//! The store's connections to NATS, which reconnect automatically.
 //!
-//! Metadata and leases have one for themselves: a lease that is not renewed in time is lost, so its renewal must not wait behind
-//! records, whichever way those go.
+//! Metadata and leases have their own connection. A late renewal loses the lease, so renewals must not queue behind
+//! records in either direction.
 
 use super::attempt::AttemptError;
 use super::credentials::Credentials;
@@ -27,18 +27,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// A server that is silent for twice as long is given up.
+/// Interval between pings. A server that is silent for twice as long is considered dead.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// How long one server may take to let this node in.
+/// Timeout for connecting to one server.
 const SERVER_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest pause between two attempts to connect again.
+/// Maximum delay between reconnection attempts.
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
-/// A server that does not answer is asked again after this long, unless the call ends earlier.
+/// Timeout of one attempt of a request, unless the call's deadline is earlier.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two looks whether the connection is back.
+/// Interval between checks for a reconnect.
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What one store has in common: connections that come back, and who it is.
+/// The connections and address of one store.
 pub(crate) struct Connection {
     /// For metadata.
     client: Client,
@@ -51,7 +51,7 @@ pub(crate) struct Connection {
     losses: watch::Receiver<u64>,
 }
 
-/// What a connection is for, as the servers and the log name it.
+/// The purpose of a connection, as shown in its client name and in log messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionRole {
     Metadata,
@@ -76,7 +76,7 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects once; afterwards the connection comes back by itself, for ever.
+    /// Makes one attempt to connect. Once open, the connections reconnect indefinitely.
     pub(super) async fn open(options: &JetStreamOptions) -> Result<Arc<Connection>, AttemptError> {
         let url = &options.url;
         check_files(options)?;
@@ -96,37 +96,37 @@ impl Connection {
         self.log.clone()
     }
 
-    /// The client, for what this type has no word for.
+    /// Returns the NATS client of the metadata connection.
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// What reads messages of consumers.
+    /// Returns the JetStream context of the metadata connection.
     pub(crate) fn context(&self) -> &jetstream::Context {
         &self.context
     }
 
-    /// Where the store is.
+    /// Returns the store URL.
     pub(crate) fn url(&self) -> &StoreUrl {
         &self.url
     }
 
-    /// What everything of this store is called after.
+    /// Returns the store's name, from which its stream names and subjects derive.
     pub(crate) fn name(&self) -> &str {
         self.url.name()
     }
 
-    /// How long a call waits for its answer.
+    /// Returns the timeout of a call.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Largest message in bytes, headers included, as the server says it that this node is connected to.
+    /// Returns the connected server's maximum message size in bytes, including headers.
     pub(crate) fn max_payload(&self) -> usize {
         self.client.server_info().max_payload
     }
 
-    /// Whether the server is one of several. Those of a leaf node say so, too.
+    /// Whether the server reports that it is part of a cluster, as leaf nodes also do.
     pub(crate) fn is_clustered(&self) -> bool {
         self.client.server_info().cluster.is_some()
     }
@@ -150,8 +150,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends a message and waits for the answer. It ends early when the connection is lost or nobody answers for a while, so
-    /// that the caller can ask again.
+    /// Sends a request and waits for the response. Fails early on a lost connection or an attempt timeout, so that the
+    /// caller can retry.
     pub(crate) async fn request(
         &self,
         subject: String,
@@ -159,8 +159,8 @@ impl Connection {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Message, NoResponse> {
-        // Without a connection a message would wait in the client and be sent whenever that comes back. One that the client took
-        // before it noticed the loss is sent late all the same.
+        // While disconnected, the client would buffer the message and send it after reconnecting. That still happens to
+        // a message that it accepted before noticing the loss.
         self.connected(deadline).await?;
         let mut losses = self.losses();
         losses.mark_unchanged();
@@ -188,7 +188,7 @@ impl Connection {
         }
     }
 
-    /// Asks the servers for something of their API; an empty body where `body` is null.
+    /// Calls the JetStream API. A null `body` sends an empty payload.
     pub(crate) async fn api<T: DeserializeOwned>(
         &self,
         verb: &str,
@@ -214,9 +214,9 @@ impl Connection {
         serde_json::from_slice(&answer.payload).map_err(odd)
     }
 
-    /// Ends it.
+    /// Drains and closes the connections.
     pub(super) async fn close(&self) {
-        // Each fails when it is over already.
+        // Draining fails only if the connection is already closed.
         for client in [&self.log.reads, &self.log.writes.client(), &self.client] {
             let _ = client.drain().await;
         }
@@ -243,7 +243,7 @@ async fn dial(
         .connection_timeout(SERVER_CONNECT_TIMEOUT)
         .max_reconnects(None)
         .reconnect_delay_callback(reconnect_delay)
-        // Every call says how long it waits.
+        // Each call sets its own timeout.
         .request_timeout(None)
         .event_callback(move |event| {
             if matches!(event, Event::Disconnected) {
@@ -276,7 +276,7 @@ async fn dial(
     connect.connect(servers).await.map_err(|error| refusal(url, &error))
 }
 
-/// Before the next attempt to connect again.
+/// Returns the delay before the next reconnection attempt.
 fn reconnect_delay(attempts: usize) -> Duration {
     let steps = u32::try_from(attempts.saturating_sub(1)).unwrap_or(u32::MAX);
     Duration::from_millis(50).saturating_mul(steps).min(MAX_RECONNECT_DELAY)
@@ -298,7 +298,7 @@ fn log_event(what_for: ConnectionRole, event: &Event) {
     }
 }
 
-/// Names the file that cannot be read, before a handshake fails for a reason that is hard to guess.
+/// Checks the credential and TLS files first, because a handshake error would not name the faulty file.
 fn check_files(options: &JetStreamOptions) -> Result<(), OpenError> {
     let check = |setting: &'static str, path: &Path| {
         let failed = |reason: String| OpenError::File { setting, path: path.to_owned(), reason };
@@ -322,7 +322,7 @@ fn check_files(options: &JetStreamOptions) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// What it means that a connection did not come about.
+/// Classifies a connection error as permanent or transient.
 fn refusal(url: &StoreUrl, error: &async_nats::ConnectError) -> AttemptError {
     let text = chain(error);
     match error.kind() {
@@ -335,7 +335,7 @@ fn refusal(url: &StoreUrl, error: &async_nats::ConnectError) -> AttemptError {
     }
 }
 
-/// Whether TLS is what failed; the client reports that as a failure of input or output.
+/// Whether the error is a TLS failure, which the client reports as an I/O error.
 fn is_tls(error: &(dyn StdError + 'static)) -> bool {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     if inner.is_some_and(|inner| inner.is::<tokio_rustls::rustls::Error>())
@@ -346,7 +346,7 @@ fn is_tls(error: &(dyn StdError + 'static)) -> bool {
     error.source().is_some_and(is_tls)
 }
 
-/// An error and what it rests on, each said once.
+/// Formats an error and its sources without repetition.
 fn chain(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

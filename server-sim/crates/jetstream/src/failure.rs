@@ -1,30 +1,30 @@
-//! Why a request got no answer, or not the one it asked for.
+//! Failures of requests to NATS, and the JetStream error codes.
 
 use serde::Deserialize;
 use std::fmt;
 
-/// What a node says that knows more than the servers. Starting it again is the cure: then it takes what is there.
+/// The error of a node that has seen data which the servers have since lost. After a restart it accepts their state.
 pub(crate) const ROLLBACK_MESSAGE: &str = "the NATS servers have lost messages that they had acknowledged; start this node again to go on with what is left";
 
-/// No answer came.
+/// A request that got no response.
 #[derive(Debug, Clone)]
 pub(crate) struct NoResponse {
-    /// Whether what was asked may have been done, or may yet be.
+    /// Whether the request may have been applied, or may still be.
     pub(crate) sent: bool,
-    /// What happened.
+    /// The reason.
     pub(crate) why: String,
 }
 
-/// What the servers say instead of doing what was asked.
+/// An error response of the JetStream API.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct ApiError {
-    /// As in HTTP.
+    /// The HTTP-style status code.
     #[serde(default)]
     pub(crate) code: u32,
-    /// Which error it is.
+    /// The JetStream error code.
     #[serde(default)]
     pub(crate) err_code: u32,
-    /// What it means.
+    /// The server's description.
     #[serde(default)]
     pub(crate) description: String,
 }
@@ -36,38 +36,38 @@ impl fmt::Display for ApiError {
 }
 
 impl ApiError {
-    /// Whether it may be better in a moment: nobody leads, or the servers are busy.
+    /// Whether a retry may succeed, as when there is no leader or the servers are busy.
     pub(crate) fn is_transient(&self) -> bool {
         let stays = [NOT_ENABLED, NOT_ENABLED_FOR_ACCOUNT, NOT_CLUSTERED].contains(&self.err_code);
         (self.is_busy() || self.code >= 500) && !stays && !self.is_full()
     }
 
-    /// Whether too much was asked for at the same time; nothing was done.
+    /// Whether the request was rejected because of overload. It was not applied.
     pub(crate) fn is_busy(&self) -> bool {
         self.code == TOO_MANY_REQUESTS
     }
 
-    /// Whether there is no room for it, in a server, in the account or in the stream.
+    /// Whether a server, the account or the stream is out of storage.
     pub(crate) fn is_full(&self) -> bool {
         FULL.contains(&self.err_code) || self.err_code == WRITE_FAILED
     }
 }
 
-/// As in HTTP; a server says so that has more to pass on to the others than it can hold.
+/// The status with which a server reports that its replication queue is full.
 const TOO_MANY_REQUESTS: u32 = 429;
 
-/// Resources of the account, of all servers, of the one that answers. Nothing was stored.
+/// The resource limits of the account, the cluster and the responding server. Nothing was stored.
 const FULL: [u32; 3] = [10002, 10023, 10047];
-/// Writing failed at this server. Another copy may have written it.
+/// The write failed on this server. Another replica may have stored it.
 pub(crate) const WRITE_FAILED: u32 = 10077;
-/// A lone server keeps one copy.
+/// A standalone server supports only one replica.
 pub(crate) const NOT_CLUSTERED: u32 = 10074;
-/// There are too few servers that can keep a copy right now.
+/// Too few servers are available for the requested replicas.
 pub(crate) const NO_SUITABLE_PEERS: u32 = 10005;
 pub(crate) const NOT_ENABLED: u32 = 10076;
 pub(crate) const NOT_ENABLED_FOR_ACCOUNT: u32 = 10039;
 
-/// Why a request to the API was not granted.
+/// The failure of a JetStream API request.
 #[derive(Debug, Clone)]
 pub(crate) enum ApiFailure {
     Lost(NoResponse),
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn what_passes_and_what_is_full_is_told_by_the_codes_of_the_servers() {
-        // As `errors.json` of the servers has them: code, number, whether it passes, whether there is no room.
+        // From nats-server's `errors.json`: status, error code, whether it is transient, whether it means full.
         for (code, err_code, passes, full) in [
             (400, 10002, false, true),
             (503, 10023, false, true),

@@ -44,7 +44,7 @@ pub(crate) fn probe_stream(store: &str) -> String {
 }
 
 impl Inventory {
-    /// Asks the leader of the NATS cluster, which also knows streams whose peers are away.
+    /// Asks the leader of the NATS cluster, which also knows the streams of offline peers.
     pub async fn read(connection: &Connection) -> Result<Inventory, ApiFailure> {
         let mut names = Vec::new();
         loop {
@@ -79,7 +79,7 @@ impl Inventory {
         }
     }
 
-    /// All names in the order for deleting them: no node starts once the metadata are gone, and the marker explains the rest.
+    /// Returns all names in deletion order: the metadata first, so that no node starts, and the marker last.
     pub fn names(&self) -> Vec<String> {
         let data = self.metadata.iter().chain(&self.lanes).chain(&self.producers);
         data.chain(&self.probe).chain(&self.marker).cloned().collect()

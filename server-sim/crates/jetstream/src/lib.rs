@@ -1,16 +1,16 @@
-//! Logs and metadata on a NATS JetStream cluster, which replicates them: nodes keep nothing themselves.
+//! The replicated store: records and metadata on a NATS JetStream cluster. Nodes keep no data of their own.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `url`, `options` | where the store is and how it is reached |
-//! | `opening` | the store as a whole |
+//! | `url`, `options` | the store's address and connection options |
+//! | `opening` | opens and closes the store |
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
-//! | `checks`, `metadata_check`, `attempt`, `open_error` | what is looked at before the store is used |
-//! | `backoff` | delays between the attempts of a request |
+//! | `checks`, `metadata_check`, `attempt`, `open_error` | start-up checks and their errors |
+//! | `backoff`, `failure` | retry delays and request failures |
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
-//! | `meta` | streams, subscriptions, leases: everything but records |
-//! | `log` | the records |
-//! | `backup` | copies of both at one moment |
+//! | `meta` | the metadata store: streams, subscriptions and leases |
+//! | `log` | the record log |
+//! | `backup` | consistent backup and restore of both |
 #![warn(missing_docs)]
 
 mod account;

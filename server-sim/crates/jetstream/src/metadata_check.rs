@@ -1,7 +1,8 @@
-//! Keeps a node from founding a new cluster over records whose metadata are missing.
+//! Keeps a node from creating a new cluster over records whose metadata is missing.
 //!
-//! A founding node creates the bucket, writes the number of lanes into it, and only then creates other streams. So the other streams are
-//! listed first and the metadata are read second: if the metadata are still missing, no other node is founding the cluster.
+//! The first node creates the bucket, writes the number of lanes into it, and only then creates other streams. This
+//! check therefore lists the streams first and reads the metadata second. If the metadata is still missing, the streams
+//! cannot belong to a cluster that another node is creating.
 
 use crate::OpenError;
 use crate::attempt::AttemptError;
@@ -33,7 +34,7 @@ pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), AttemptE
     }
 }
 
-/// Checks the content of a bucket. Running nodes go on writing leases into one that was purged.
+/// Checks the content of a bucket. A purged bucket is not empty, because running nodes keep writing their leases.
 pub(crate) async fn check_content(connection: &Connection, meta: &dyn MetaStore) -> Result<(), AttemptError> {
     let is_founded = async || {
         let lanes = meta.get(LANES).await;
@@ -48,7 +49,7 @@ pub(crate) async fn check_content(connection: &Connection, meta: &dyn MetaStore)
     }
 }
 
-/// The error for these streams if they have no metadata; `None` if a cluster may be founded over them.
+/// Returns the error for these streams without metadata, or `None` if a cluster may be created over them.
 fn refusal(connection: &Connection, found: &Inventory) -> Option<OpenError> {
     let (url, streams) = (connection.url().to_string(), found.names());
     if found.marker.is_some() {
@@ -63,7 +64,8 @@ async fn inventory(connection: &Connection) -> Result<Inventory, AttemptError> {
         Ok(found) => return Ok(found),
         Err(failure) => failure,
     };
-    // The user of the nodes may lack the permission to list streams. Every store that had a node has the stream of the producers.
+    // The nodes' user may lack the permission to list streams. Every store that a node has opened has the producers'
+    // stream.
     for stream in [producers_stream(connection.name()), marker_stream(connection.name())] {
         if messages_in(connection, &stream).await?.is_some() {
             return Err(AttemptError::Again(format!(

@@ -1,57 +1,57 @@
-//! Why a replicated store cannot be used.
+//! Errors from opening the JetStream store.
 
 use hstream_store::StoreError;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Oldest version of the servers: the first whose writes can depend on another subject's last message.
+/// Minimum NATS server version: the first in which a write can be conditional on another subject.
 pub(super) const MIN_VERSION: &str = "2.12";
 
-/// Why a replicated store cannot be used. Each is one sentence an operator can act on.
+/// An error from opening the JetStream store. The message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Nobody answered.
+    /// No server became usable in time.
     #[error(
         "no NATS server of {url} could be used within {within:?}: {last}; check that they run and that --store names them"
     )]
     NoAnswer {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// For how long.
+        /// How long the node tried.
         within: Duration,
-        /// What the last attempt ended with.
+        /// The error of the last attempt.
         last: String,
     },
-    /// The servers do not let this node in.
+    /// The servers rejected the credentials.
     #[error(
         "the NATS servers of {url} refuse the user, password or token in --store, or --store-credentials-path: {reason}"
     )]
     Refused {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// What they said.
+        /// The servers' error.
         reason: String,
     },
-    /// No encrypted connection came about.
+    /// The TLS handshake failed.
     #[error(
         "TLS with the NATS servers of {url} failed: {reason}; check --store-tls-ca-path, and that the certificates are for \
          the hosts in --store"
     )]
     Tls {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// What went wrong.
+        /// The TLS error.
         reason: String,
     },
-    /// A file of the settings cannot be used.
+    /// A configured file is unreadable or invalid.
     #[error("{setting} {}: {reason}", path.display())]
     File {
-        /// Which setting names it.
+        /// The flag that names the file.
         setting: &'static str,
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The problem with the file.
         reason: String,
     },
     /// The server is too old.
@@ -65,15 +65,15 @@ pub enum OpenError {
         /// Its version.
         found: String,
     },
-    /// The servers keep nothing.
+    /// JetStream is disabled on the servers or for the account.
     #[error(
         "JetStream is off at {url} ({reason}): add `jetstream {{ store_dir: … }}` to the configuration of the NATS servers, \
          and enable it for the account of this user"
     )]
     NoJetStream {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// What they said.
+        /// The servers' error.
         reason: String,
     },
     /// The largest batch does not fit into a message.
@@ -84,36 +84,36 @@ pub enum OpenError {
         found.saturating_sub(super::options::FRAME_OVERHEAD)
     )]
     SmallPayload {
-        /// Its name.
+        /// The server's name.
         server: String,
-        /// What it takes.
+        /// Its `max_payload` in bytes.
         found: usize,
-        /// What it has to take.
+        /// The required `max_payload` in bytes.
         needed: usize,
     },
-    /// There are fewer servers than copies that were asked for.
+    /// There are fewer servers than requested replicas.
     #[error(
         "the metadata cannot have {replicas} copies at {url}: {reason}; add NATS servers with JetStream to the cluster, or \
          give --store-replicas with as many as there are"
     )]
     TooFewPeers {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// How many copies were wanted.
+        /// The requested number of replicas.
         replicas: usize,
-        /// What they said.
+        /// The servers' error.
         reason: String,
     },
-    /// What the servers hold under this name is something else.
+    /// A stream with the bucket's name exists, but is not a supported HStream bucket.
     #[error(
         "the stream {stream} at {url} is not the store of an HStream cluster: {reason}; give another /name in --store"
     )]
     Foreign {
-        /// Who was asked.
+        /// The store URL.
         url: String,
         /// The stream.
         stream: String,
-        /// What is wrong with it.
+        /// The reason why it was rejected.
         reason: String,
     },
     /// The store has records and no metadata.
@@ -138,7 +138,7 @@ pub enum OpenError {
         /// The store.
         url: String,
     },
-    /// The servers take no message, not even a lease.
+    /// The account or a server is over its storage limit and rejects all writes, including leases.
     #[error(
         "the NATS account of {url}, or a server, is over its storage limit{usage}: {reason}; raise max_file of the account or \
          max_file_store of the servers, or delete other streams with the tools of NATS"
@@ -151,27 +151,27 @@ pub enum OpenError {
         /// The answer of the servers.
         reason: String,
     },
-    /// The servers refused something.
+    /// The servers rejected a request.
     #[error("the NATS servers of {url} refused to {what}: {reason}")]
     Denied {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// What was asked, as a verb.
+        /// The request, as a verb phrase.
         what: String,
-        /// What they said.
+        /// The servers' error.
         reason: String,
     },
     /// The store failed.
     #[error("cannot use the store at {url}: {source}")]
     Store {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// What went wrong.
+        /// The store's error.
         source: StoreError,
     },
 }
 
-/// A round number above.
+/// Rounds a size up to the next whole megabyte, in the syntax of the NATS configuration.
 fn generous(needed: usize) -> String {
     format!("{}MB", (needed >> 20) + 1)
 }

@@ -1,4 +1,4 @@
-//! Opening the store, with patience for servers that are on their way up.
+//! Opens the store, retrying while the NATS servers start.
 
 use crate::attempt::AttemptError;
 use crate::connection::Connection;
@@ -11,19 +11,19 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long connecting may take, whatever the hosts of the store do.
+/// Overall timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pauses between attempts to open.
+/// Back-off between attempts to open the store.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 const OPEN_BACKOFF: Backoff = Backoff::new(FIRST_RETRY_DELAY, Duration::from_secs(2));
-/// How often the log says that the store cannot be used yet, and why.
+/// Interval between log messages while the store is not open yet.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What an attempt to open the store is at.
+/// The current step of an attempt to open the store, for log messages.
 pub(crate) type OpenStep = watch::Sender<&'static str>;
 
-/// A store that several nodes share. Dropping it ends what it does in the background; [`JetStreamStore::close`] is the
-/// orderly way.
+/// A replicated store that several nodes share. Dropping it stops its background tasks; use [`JetStreamStore::close`]
+/// for a clean shutdown.
 #[derive(Debug, Clone)]
 pub struct JetStreamStore {
     connection: Arc<Connection>,
@@ -32,11 +32,12 @@ pub struct JetStreamStore {
 }
 
 impl JetStreamStore {
-    /// Connects, checks the servers and makes what is missing. Servers that cannot be reached, or that are on their way up,
-    /// are tried again for a while.
+    /// Connects, checks the servers and creates any missing streams.
+    ///
+    /// Transient failures are retried for [`JetStreamOptions::open_within`].
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// [`OpenError`] after a permanent failure, or when that time has passed.
     pub async fn open(options: JetStreamOptions) -> Result<JetStreamStore, OpenError> {
         let step = OpenStep::new("connecting to the NATS servers");
         retry_open(&options, &step, || JetStreamStore::try_open(&options, &step)).await
@@ -67,22 +68,22 @@ impl JetStreamStore {
         Ok(JetStreamStore { connection, meta, log: Arc::new(log) })
     }
 
-    /// The records of every shard.
+    /// Returns the record log.
     pub fn log(&self) -> Arc<dyn LogStore> {
         self.log.clone()
     }
 
-    /// The metadata.
+    /// Returns the metadata store.
     pub fn meta(&self) -> Arc<dyn MetaStore> {
         self.meta.clone()
     }
 
-    /// Where it is; shows no password.
+    /// Returns the store URL, which never displays a password.
     pub fn url(&self) -> &StoreUrl {
         self.connection.url()
     }
 
-    /// Ends all calls and the connection.
+    /// Closes the log, the metadata store and the connections.
     pub async fn close(&self) {
         self.log.close().await;
         self.meta.close();
@@ -90,14 +91,14 @@ impl JetStreamStore {
     }
 }
 
-/// Connects once and looks whether the servers can be used.
+/// Connects once and checks the servers.
 pub(crate) async fn connect(
     options: &JetStreamOptions,
     step: &OpenStep,
 ) -> Result<Arc<Connection>, AttemptError> {
     step.send_replace("connecting to the NATS servers");
-    // Names that do not resolve and hosts that swallow packets have no bound of their own.
-    // Boxed: three handshakes make a large future, which every caller would hold on its stack.
+    // DNS look-ups and unresponsive hosts have no timeout of their own. The future is boxed, because three handshakes
+    // make it too large for every caller's stack.
     let connecting = timeout(CONNECT_TIMEOUT, Box::pin(Connection::open(options))).await;
     let late = || AttemptError::Again(format!("no connection came about within {CONNECT_TIMEOUT:?}"));
     let connection = connecting.map_err(|_| late())??;
@@ -106,7 +107,7 @@ pub(crate) async fn connect(
     Ok(connection)
 }
 
-/// Tries the same again and again while it may yet work, for as long as a store may take to open.
+/// Retries `attempt` after transient failures, for at most `open_within`.
 pub(crate) async fn retry_open<T, F: Future<Output = Result<T, AttemptError>>>(
     options: &JetStreamOptions,
     step: &OpenStep,
@@ -123,7 +124,7 @@ pub(crate) async fn retry_open<T, F: Future<Output = Result<T, AttemptError>>>(
             Ok(Err(AttemptError::Final(error))) => return Err(error),
             Ok(Err(AttemptError::Later(error))) => last = Some((error.to_string(), Some(error))),
             Ok(Err(AttemptError::Again(why))) => last = Some((why, None)),
-            // What an earlier attempt ended with says more.
+            // An earlier attempt's error is more informative than the timeout.
             Err(_) => {
                 last.get_or_insert_with(|| (format!("{} took too long", *step.borrow()), None));
             }
@@ -147,7 +148,7 @@ pub(crate) async fn retry_open<T, F: Future<Output = Result<T, AttemptError>>>(
     }
 }
 
-/// Says now and then what an attempt is at, until it ends.
+/// Runs `attempt` and periodically logs its current step.
 async fn log_progress<T>(url: &StoreUrl, step: &OpenStep, attempt: impl Future<Output = T>) -> T {
     let mut attempt = std::pin::pin!(attempt);
     let mut waited = Duration::ZERO;

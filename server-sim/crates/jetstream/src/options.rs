@@ -1,46 +1,47 @@
-//! How a replicated store is reached.
+//! Options of the JetStream store.
 
 use super::StoreUrl;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What a message holds besides the largest batch: headers, and what stands before the batches of a frame.
+/// Bytes that a message needs in addition to the largest batch, for the NATS headers and the frame header.
 pub(crate) const FRAME_OVERHEAD: usize = 4096;
 
-/// How a store on a JetStream cluster is reached.
+/// Options for opening a store on a JetStream cluster.
 #[derive(Debug, Clone)]
 pub struct JetStreamOptions {
-    /// Where it is.
+    /// The address of the servers and the name of the store.
     pub url: StoreUrl,
-    /// NATS credentials file (user JWT and NKEY seed), instead of a login in the URL; default none.
+    /// NATS credentials file (user JWT and NKEY seed), instead of a login in the URL. Default: none.
     pub credentials: Option<PathBuf>,
-    /// PEM file with the authorities that sign certificates of the servers; default those of the system.
+    /// PEM file with the CA certificates that verify the servers. Default: the system's.
     pub tls_ca: Option<PathBuf>,
-    /// PEM files with the certificate this node shows and its key; default none.
+    /// PEM files with this node's client certificate and its key. Default: none.
     pub tls_identity: Option<(PathBuf, PathBuf)>,
-    /// Copies of the metadata, 1 to 5. Default: 3 in a cluster of servers, 1 on a lone one.
+    /// Replicas of the metadata, 1 to 5. Default: 3 in a NATS cluster, 1 on a standalone server.
     pub replicas: Option<usize>,
-    /// Copies of new streams whose creators have not chosen, 1 to 5. Default: as many as the metadata have, which is the most.
+    /// Replicas of new streams that do not specify a count, 1 to 5. Default: that of the metadata, which is also the
+    /// maximum.
     pub stream_replicas: Option<usize>,
-    /// Fewest copies of new streams, 1 to 5; with fewer copies of the metadata it is as many as those. Default 1.
+    /// Minimum replicas of new streams, 1 to 5, capped at those of the metadata. Default: 1.
     pub min_stream_replicas: usize,
-    /// How often it is looked whether copies of records are missing; what is missing for twice as long is told. Default 5 s.
+    /// Interval between replica checks. A replica is reported after it has been missing for two intervals. Default: 5
+    /// s.
     pub copies_interval: Duration,
-    /// How long one call waits for an answer before it ends with
-    /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable); default 4 s. Published Java clients wait 5 s for an
-    /// answer, and try again only if there is one.
+    /// Time after which a call fails with [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable). Default:
+    /// 4 s, because upstream Java clients wait 5 s and retry only if they get a response.
     pub timeout: Duration,
-    /// How long [`JetStreamStore::open`](super::JetStreamStore::open) tries to reach the servers; default 60 s.
+    /// How long [`JetStreamStore::open`](super::JetStreamStore::open) keeps retrying. Default: 60 s.
     pub open_within: Duration,
-    /// Largest batch that will be appended; the servers must take messages of that size. Default 1,048,576 bytes.
+    /// Maximum batch size in bytes. The servers' `max_payload` must be 4,096 bytes larger. Default: 1,048,576.
     pub max_batch_bytes: usize,
 }
 
-/// Copies of the metadata that can be asked for.
+/// The valid replica counts of the metadata.
 pub const REPLICAS: std::ops::RangeInclusive<usize> = 1..=5;
 
 impl JetStreamOptions {
-    /// A store as it is reached by default.
+    /// Returns the default options for a store URL.
     pub fn new(url: StoreUrl) -> Self {
         JetStreamOptions {
             url,

@@ -1,16 +1,16 @@
-//! Where a replicated store is: `nats://[user:password@]host[:port],host[:port],…[/name]`.
+//! The URL of a JetStream store: `nats://[user:password@]host[:port],host[:port],…[/name]`.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Port of a server that is named without one.
+/// The default NATS port.
 const DEFAULT_PORT: u16 = 4222;
-/// What the store is called unless the address says otherwise.
+/// The default name of the store.
 const DEFAULT_NAME: &str = "hstream";
-/// Longest name: names of streams and subjects begin with it.
+/// Maximum length of the name, which prefixes stream names and subjects.
 const MAX_NAME_LEN: usize = 64;
 
-/// Address of a JetStream cluster and the name of the store in it. Shows no password, however it is printed.
+/// The address of a JetStream cluster and the name of a store in it. `Display` and `Debug` hide passwords and tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoreUrl {
     tls: bool,
@@ -19,7 +19,7 @@ pub struct StoreUrl {
     name: String,
 }
 
-/// Who connects.
+/// The credentials in a URL.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Login {
     User { name: String, password: String },
@@ -27,22 +27,23 @@ pub(super) enum Login {
 }
 
 impl StoreUrl {
-    /// Whether every connection has to be encrypted; a server that asks for that gets it in any case.
+    /// Whether the URL requires TLS. TLS is also used if a server requires it.
     pub fn tls(&self) -> bool {
         self.tls
     }
 
-    /// Hosts with their ports, as they were given.
+    /// Returns the hosts and ports, in the given order.
     pub fn servers(&self) -> &[(String, u16)] {
         &self.servers
     }
 
-    /// What everything of this store is called after; stores of other names in the same servers are strangers.
+    /// Returns the store's name, from which its stream names and subjects derive. Stores with different names are
+    /// independent.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether it has a user or a token.
+    /// Whether the URL contains a user or a token.
     pub fn has_login(&self) -> bool {
         self.login.is_some()
     }
@@ -51,10 +52,10 @@ impl StoreUrl {
         self.login.as_ref()
     }
 
-    /// Another store in the same servers.
+    /// Returns the URL of another store on the same servers.
     ///
     /// # Errors
-    /// One sentence if that cannot be a name.
+    /// A message if `name` is not 1 to 64 ASCII letters, digits, dashes and underscores.
     pub fn with_name(mut self, name: &str) -> Result<Self, String> {
         check_name(name)?;
         name.clone_into(&mut self.name);
@@ -62,7 +63,7 @@ impl StoreUrl {
     }
 }
 
-/// Errors name the part that is wrong, and repeat nothing that may be a secret.
+/// Errors name the invalid part and never include credentials.
 impl FromStr for StoreUrl {
     type Err = String;
 
@@ -74,12 +75,12 @@ impl FromStr for StoreUrl {
             Some(("tls", rest)) => (true, rest),
             _ => return Err(format!("it begins with neither nats:// nor tls://; the form is {SYNTAX}")),
         };
-        // A password may hold anything but what has to be written as %XX.
+        // A password may contain any character, some of them percent-encoded.
         let (login, rest) = match rest.rsplit_once('@') {
             Some((login, rest)) => (Some(Login::parse(login)?), rest),
             None => (None, rest),
         };
-        // Published addresses repeat the scheme.
+        // NATS URL lists often repeat the scheme for each server.
         let rest = rest.replace(",nats://", ",").replace(",tls://", ",");
         let (hosts, name) = match rest.split_once('/') {
             Some((hosts, name)) => (hosts, name.strip_suffix('/').unwrap_or(name)),
@@ -160,7 +161,7 @@ impl Login {
     }
 }
 
-/// `%XX` becomes the byte it stands for; `None` if that is no text.
+/// Decodes `%XX` escapes. Returns `None` for a malformed escape, an unescaped `@` or `/`, or invalid UTF-8.
 fn unescape(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();

@@ -1,4 +1,4 @@
-//! What the benchmarks of this crate share.
+//! Helpers shared by this crate's benchmarks.
 
 use async_nats::jetstream::{self, stream};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ pub fn median(mut values: Vec<f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-/// Bytes that do not compress, different for each caller.
+/// Returns incompressible bytes that depend on `seed`.
 pub fn payload(len: usize, seed: u64) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let words = std::iter::repeat_with(|| {
@@ -32,7 +32,7 @@ pub fn payload(len: usize, seed: u64) -> Bytes {
     Bytes::from(words.take(len.div_ceil(8)).flatten().take(len).collect::<Vec<u8>>())
 }
 
-/// Peers that came up a moment ago may leave the first request without an answer; asking again changes nothing.
+/// Creates a stream, with retries: peers that have just started may not answer the first request.
 pub async fn created(context: &jetstream::Context, config: stream::Config) -> stream::Stream {
     for _ in 0..10 {
         match context.create_stream(config.clone()).await {

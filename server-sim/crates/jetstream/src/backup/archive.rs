@@ -1,7 +1,8 @@
-//! Messages of a stream in a compressed file.
+//! The backup file format: the messages of one stream, compressed with zstd.
 //!
-//! Behind a line that says what the file is, each message has three numbers and three lengths of four bytes, then subject, headers and data.
-//! A message with the sequence 0 is the end: a file without it is not whole.
+//! The file starts with a magic line. Each message has a sequence and a timestamp of eight bytes and three lengths of
+//! four bytes, followed by subject, headers and payload. A message with sequence 0 ends the file; a file without it is
+//! truncated.
 
 use super::error::BackupError;
 use bytes::Bytes;
@@ -18,29 +19,29 @@ const FIRST_LINE: &[u8; 17] = b"hstream backup 1\n";
 const COMPRESSION_LEVEL: i32 = 1;
 /// Sequence, time and lengths.
 const HEADER_BYTES: usize = 28;
-/// Longer subjects, headers and data than any that there are.
+/// Size limits of the subject, headers and payload, above those of any real message.
 const MAX_FIELD_BYTES: [u32; 3] = [64 << 10, 1 << 20, 64 << 20];
 
-/// A message as its stream has it.
+/// A message of a stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Stored {
     /// Sequence in its stream.
     pub seq: u64,
-    /// When the servers took it, in nanoseconds since 1970.
+    /// Server timestamp, in nanoseconds since the Unix epoch.
     pub time_ns: i64,
-    /// Its subject without what all subjects of the stream begin with.
+    /// The subject without the stream's prefix.
     pub subject: String,
-    /// As they stand on the wire; empty if there are none.
+    /// The headers in wire format; empty if there are none.
     pub headers: Bytes,
     pub payload: Bytes,
 }
 
-/// The time in nanoseconds since 1970.
+/// Returns the current time in nanoseconds since the Unix epoch.
 pub(super) fn now_ns() -> i64 {
     i64::try_from(now_ms()).unwrap_or_default().saturating_mul(1_000_000)
 }
 
-/// What a finished file is.
+/// The size and checksum of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FileDigest {
     pub bytes: u64,
@@ -48,7 +49,7 @@ pub(super) struct FileDigest {
     pub sha256: String,
 }
 
-/// Counts and hashes what goes through.
+/// Counts and hashes the bytes that are read or written.
 #[derive(Debug)]
 struct Digesting<F> {
     file: F,
@@ -95,14 +96,14 @@ impl<F: Read> Read for Digesting<F> {
     }
 }
 
-/// A file that is being written. Calls block for as long as the disk does.
+/// Writes a backup file with blocking I/O.
 pub(super) struct ArchiveWriter {
     path: PathBuf,
     file: zstd::Encoder<'static, Digesting<BufWriter<File>>>,
 }
 
 impl ArchiveWriter {
-    /// Begins a file that only its owner can read: it has everything that the store has, secrets included.
+    /// Creates a file that only its owner can read, because it may hold secrets.
     pub fn create(path: &Path) -> Result<ArchiveWriter, BackupError> {
         let failed = BackupError::file(path);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(&failed)?;
@@ -126,7 +127,7 @@ impl ArchiveWriter {
         written.map_err(BackupError::file(&self.path))
     }
 
-    /// Ends the file; it is on the disk on return.
+    /// Ends the file and syncs it to disk.
     pub fn finish(mut self) -> Result<FileDigest, BackupError> {
         self.write(&Stored::default())?;
         let failed = BackupError::file(&self.path);
@@ -137,7 +138,7 @@ impl ArchiveWriter {
     }
 }
 
-/// A file that is being read. Calls block for as long as the disk does.
+/// Reads a backup file with blocking I/O.
 pub(super) struct ArchiveReader {
     path: PathBuf,
     file: zstd::Decoder<'static, BufReader<Digesting<File>>>,
@@ -154,7 +155,7 @@ impl ArchiveReader {
         Ok(reader)
     }
 
-    /// The next message; none behind the last one.
+    /// Returns the next message, or `None` at the end.
     pub fn next(&mut self) -> Result<Option<Stored>, BackupError> {
         let (seq, time_ns) = (u64::from_le_bytes(self.take()?), i64::from_le_bytes(self.take()?));
         let mut lens = [0; 3];
@@ -173,7 +174,7 @@ impl ArchiveReader {
         Ok(Some(Stored { seq, time_ns, subject, headers, payload }))
     }
 
-    /// What the file is, once its last message was read.
+    /// Returns the file's size and checksum. Call this after the last message.
     pub fn finish(mut self) -> Result<FileDigest, BackupError> {
         let read = io::copy(&mut self.file, &mut io::sink());
         if read.map_err(|error| self.damaged(error))? > 0 {

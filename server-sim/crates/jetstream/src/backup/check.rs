@@ -1,4 +1,4 @@
-//! Whether a backup is whole, and what of it counts.
+//! Verifies a backup and determines which messages to restore.
 
 use super::archive::{ArchiveReader, FileDigest, Stored};
 use super::error::BackupError;
@@ -11,33 +11,33 @@ use hstream_store::ShardId;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
-/// The files of a backup that were read as a whole.
+/// A backup whose files have all been read and verified.
 #[derive(Debug)]
 pub(super) struct VerifiedBackup {
     pub manifest: Manifest,
     pub parts: BTreeMap<Part, LiveMessages>,
 }
 
-/// What counts of a part. While it was copied, messages were removed that are in the file.
+/// Selects the messages of a part to restore. The file also holds messages that were removed during the backup.
 #[derive(Debug, Default)]
 pub(super) struct LiveMessages {
     /// Last sequence of the stream.
     pub last: u64,
-    /// Messages that are restored, at most.
+    /// Upper bound of the number of restored messages.
     pub messages: u64,
     /// Bytes of their subjects, headers and payloads.
     pub bytes: u64,
-    /// Shards that there are; others were deleted, or never made.
+    /// The shards that exist. Others were deleted, or their creation did not finish.
     shards: HashSet<ShardId>,
     /// By subject, the sequence below which messages were removed.
     floors: HashMap<String, u64>,
 }
 
 impl VerifiedBackup {
-    /// Reads all of a backup.
+    /// Reads and verifies every file of a backup.
     ///
     /// # Errors
-    /// [`BackupError::Unusable`] and [`BackupError::Damaged`].
+    /// [`BackupError::Unusable`] or [`BackupError::Damaged`].
     pub fn read(folder: &Path) -> Result<VerifiedBackup, BackupError> {
         let manifest = Manifest::read(folder)?;
         let unusable = |reason: String| BackupError::Unusable { folder: folder.to_owned(), reason };
@@ -81,7 +81,7 @@ impl LiveMessages {
         self.bytes += (message.subject.len() + message.headers.len() + message.payload.len()) as u64;
     }
 
-    /// Whether a message of the part was there at the moment of the backup.
+    /// Whether the message existed at the backup's snapshot point.
     pub fn has(&self, part: Part, message: &Stored) -> bool {
         let exists = || shard_of(&message.subject).is_some_and(|shard| self.shards.contains(&shard));
         part == Part::Metadata
@@ -89,7 +89,7 @@ impl LiveMessages {
     }
 }
 
-/// The subject whose messages below a sequence are gone since this message was stored.
+/// For a trim or roll-up, returns the subject and the sequence below which it removes messages.
 fn removed(part: Part, message: &Stored) -> Option<(String, u64)> {
     let shard = shard_of(&message.subject).filter(|_| matches!(part, Part::Lane(_)))?;
     if let Some(FrameHeader::Trim(up_to)) =
@@ -106,7 +106,7 @@ pub(super) fn header<'a>(headers: &'a [u8], name: &str) -> Option<&'a str> {
     lines.filter_map(|line| line.split_once(':')).find_map(|(key, value)| (key == name).then(|| value.trim()))
 }
 
-/// Reads a file as a whole and compares it with what the manifest says.
+/// Reads a whole file and checks it against the manifest.
 fn read(
     folder: &Path,
     listed: &ManifestEntry,

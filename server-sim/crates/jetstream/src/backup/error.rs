@@ -1,18 +1,18 @@
-//! Why a backup or a restoration failed.
+//! Errors of backup and restore.
 
 use crate::OpenError;
 use hstream_store::StoreError;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a backup or a restoration failed. Each is one sentence an operator can act on.
+/// An error from a backup or restore. The message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
     /// The servers cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store failed meanwhile.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A file cannot be read or written.
@@ -20,58 +20,58 @@ pub enum BackupError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The folder of a new backup has something in it.
+    /// The folder for a new backup is not empty.
     #[error("{} is not empty; name a new folder for each backup", folder.display())]
     Occupied {
         /// The folder.
         folder: PathBuf,
     },
-    /// There is nothing to copy.
+    /// The store holds no cluster.
     #[error("{url} holds no HStreamDB cluster; check the name at the end of --store")]
     NoCluster {
-        /// Who was asked.
+        /// The store URL.
         url: String,
     },
-    /// There was no moment at which the journals of queries agreed with everything else.
+    /// No snapshot point was found at which the query journals were consistent with the other data.
     #[error("the queries did not stand still for a moment: try again, or pause them meanwhile")]
     Restless,
-    /// What is to be restored is no backup, or not a whole one.
+    /// The folder does not hold a complete, supported backup.
     #[error("{} cannot be restored: {reason}", folder.display())]
     Unusable {
         /// The folder.
         folder: PathBuf,
-        /// Why.
+        /// The reason.
         reason: String,
     },
-    /// A file of the backup is not what was written.
+    /// A backup file is corrupt.
     #[error("{} is damaged: {reason}; nothing was restored, take another backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The kind of damage.
         reason: String,
     },
-    /// There is data where the backup is to go.
+    /// The target store already has data.
     #[error(
         "{url} has data, and nothing was restored: give a new name at the end of --store, or stop all nodes and delete the \
          streams {} with the tools of NATS",
         streams.join(", ")
     )]
     HasData {
-        /// Who was asked.
+        /// The store URL.
         url: String,
-        /// What is there.
+        /// The existing streams.
         streams: Vec<String>,
     },
-    /// The servers did not take a stream.
+    /// The servers did not accept a stream.
     #[error("the NATS servers did not take the stream {stream}: {reason}")]
     NotTaken {
         /// The stream.
         stream: String,
-        /// What they said.
+        /// The reason.
         reason: String,
     },
     /// The request to restore a stream got no answer.
@@ -88,7 +88,7 @@ pub enum BackupError {
     NoSpace {
         /// The store.
         url: String,
-        /// The limit, and the figures.
+        /// The limit and the sizes involved.
         reason: String,
     },
     /// The servers cannot create a stream with the replicas of the metadata.
@@ -113,7 +113,7 @@ pub enum BackupError {
     /// The caller has stopped the restore.
     #[error("the restore was interrupted")]
     Interrupted,
-    /// A restore failed after it had begun to write.
+    /// A restore failed after it had started writing.
     #[error("{cause}{}; {}", away_clause(away), left_clause(left))]
     Aborted {
         /// The failure.
@@ -123,7 +123,7 @@ pub enum BackupError {
         /// Streams that the clean-up could not delete.
         left: Vec<String>,
     },
-    /// All data are restored, and the last checks failed.
+    /// All data was restored, but the final checks failed.
     #[error(
         "all data are restored, but the replicas of the metadata were not verified: {cause}; start the nodes when /healthz of \
          every NATS peer says ok"
@@ -156,12 +156,12 @@ fn left_clause(left: &[String]) -> String {
 }
 
 impl BackupError {
-    /// For `map_err`: the file at `path` cannot be used.
+    /// Returns a `map_err` closure for I/O errors on `path`.
     pub(super) fn file(path: &Path) -> impl Fn(io::Error) -> BackupError {
         |source| BackupError::File { path: path.to_owned(), source }
     }
 
-    /// The file at `path` is damaged.
+    /// Creates the error for a corrupt file.
     pub(super) fn damaged(path: &Path, reason: impl ToString) -> BackupError {
         BackupError::Damaged { path: path.to_owned(), reason: reason.to_string() }
     }

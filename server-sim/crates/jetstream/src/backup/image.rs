@@ -1,8 +1,8 @@
-//! A stream as the servers take it whole: the form of their own snapshots. Pure.
+//! Builds a stream snapshot in the format of nats-server, without I/O.
 //!
-//! Only so a message can have the sequence that it had. A snapshot is a tar archive in frames of Snappy. It has the configuration of the stream
-//! and blocks, which are messages one behind the other. Servers read the snapshots of earlier versions, so this form stays. What they know of a
-//! stream besides, they find out from the blocks.
+//! Restoring a snapshot is the only way to preserve message sequences. A snapshot is a tar archive in Snappy frames. It
+//! holds the stream's configuration and blocks of consecutive messages, from which the servers rebuild all other state.
+//! The format is stable, because servers read the snapshots of earlier versions.
 
 use super::archive::Stored;
 use bytes::{Bytes, BytesMut};
@@ -10,22 +10,22 @@ use highway::{HighwayHash as _, HighwayHasher, Key};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-/// Size at which a block ends.
+/// Maximum size of a block.
 const BLOCK_BYTES: usize = 4 << 20;
-/// A block also ends before so many sequences that are not there: servers remember each of them.
+/// A larger gap in the sequences starts a new block, because the servers track each missing sequence within a block.
 const MAX_SEQUENCE_GAP: u64 = 1 << 14;
-/// Marks a length whose message has headers.
+/// Flag in a message's length field: the message has headers.
 const HAS_HEADERS: u32 = 1 << 31;
 /// Bytes of a message besides subject, headers and data.
 const MESSAGE_OVERHEAD: usize = 30;
-/// A frame of Snappy without compression.
+/// The Snappy frame type for uncompressed data.
 const UNCOMPRESSED_FRAME: u8 = 1;
 const MAX_FRAME_BYTES: usize = 64 << 10;
 const FIRST_FRAME: &[u8] = b"\xff\x06\x00\x00sNaPpY";
-/// Tar writes in pieces of this size.
+/// The block size of tar.
 const TAR_BLOCK_BYTES: usize = 512;
 
-/// See the module.
+/// A snapshot under construction, whose output is taken incrementally.
 pub(super) struct Image {
     /// Name of the stream.
     name: String,
@@ -37,7 +37,7 @@ pub(super) struct Image {
 }
 
 impl Image {
-    /// Begins the snapshot of a stream with this name and configuration.
+    /// Starts the snapshot of a stream with this name and configuration.
     pub fn new(name: &str, config: &Value) -> Image {
         let (ready, block) = (BytesMut::from(FIRST_FRAME), Vec::new());
         let mut image = Image { name: name.to_owned(), block, number: 1, last: 0, ready };
@@ -48,7 +48,7 @@ impl Image {
         image
     }
 
-    /// Adds a message. Its subject is the whole one, and its sequence higher than those before.
+    /// Adds a message. It must have its full subject and a higher sequence than all earlier ones.
     pub fn add(&mut self, message: &Stored) {
         let Stored { seq, time_ns, subject, headers, payload } = message;
         let room = subject.len() + headers.len() + payload.len() + MESSAGE_OVERHEAD + 4;
@@ -76,12 +76,12 @@ impl Image {
         block.extend(sum.to_le_bytes());
     }
 
-    /// What can be sent, once it is as long as this.
+    /// Takes `len` bytes of output, if that many are ready.
     pub fn take(&mut self, len: usize) -> Option<Bytes> {
         (self.ready.len() >= len).then(|| self.ready.split_to(len).freeze())
     }
 
-    /// Ends the snapshot; the rest of it.
+    /// Ends the snapshot and returns the remaining output.
     pub fn end(mut self) -> Bytes {
         self.end_block();
         self.frame(&[0; 2 * TAR_BLOCK_BYTES]);
@@ -107,7 +107,7 @@ impl Image {
         put(116, "0000000\0");
         put(124, &format!("{:011o}\0", content.len()));
         put(136, "00000000000\0");
-        // Counted as if the sum were spaces.
+        // Tar computes the checksum with this field set to spaces.
         put(148, "        ");
         put(156, "0");
         put(257, "ustar\x0000");
@@ -130,7 +130,7 @@ impl Image {
     }
 }
 
-/// The checksum of these parts under a key that is made of a name.
+/// Returns the HighwayHash of `parts`, with a key derived from `name`.
 fn hash(name: &str, parts: &[&[u8]]) -> u64 {
     let key = Sha256::digest(name);
     let mut words = key.chunks_exact(8).map(|word| word.try_into().map_or(0, u64::from_le_bytes));

@@ -1,4 +1,4 @@
-//! What a backup consists of. The manifest is written last: a folder without one is not a whole backup.
+//! The manifest that lists a backup's files. It is written last, so a backup without one is incomplete.
 
 use super::archive::FileDigest;
 use super::error::BackupError;
@@ -10,31 +10,31 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 const NAME: &str = "manifest.json";
-/// How files and manifest are written. A release that reads a higher number refuses the backup.
+/// Version of the backup format. A release rejects backups with a higher version.
 const FORMAT: u32 = 1;
 
-/// See the module.
+/// The content of `manifest.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
-    /// The release that has written it.
+    /// The release that wrote the backup.
     pub release: String,
-    /// The moment whose state it has, as RFC 3339 says it.
+    /// The time of the snapshot point, in RFC 3339 format.
     pub taken: String,
     /// The name of the store.
     pub store: String,
     pub files: Vec<ManifestEntry>,
 }
 
-/// One file.
+/// The manifest's entry for one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ManifestEntry {
     pub name: String,
     pub bytes: u64,
-    /// As `sha256sum` tells it.
+    /// The checksum, as `sha256sum` prints it.
     pub sha256: String,
     /// Messages in it.
     pub messages: u64,
-    /// Last sequence of the stream at that moment.
+    /// Last sequence of the stream at the snapshot point.
     pub last: u64,
 }
 
@@ -45,7 +45,7 @@ struct Written<T> {
     manifest: T,
 }
 
-/// What all formats have.
+/// Ignores the content, so that the version of any format can be read.
 #[derive(Deserialize)]
 struct Any {}
 
@@ -56,7 +56,7 @@ impl ManifestEntry {
 }
 
 impl Manifest {
-    /// Writes it into a folder whose files are on the disk; so is the manifest on return.
+    /// Writes the manifest atomically and syncs it. The other files must already be synced.
     pub fn write(&self, folder: &Path) -> Result<(), BackupError> {
         let (path, new) = (folder.join(NAME), folder.join(format!("{NAME}.new")));
         let written = Written { hstream_backup: FORMAT, manifest: self };
@@ -72,7 +72,7 @@ impl Manifest {
         write().map_err(BackupError::file(&path))
     }
 
-    /// Reads the one of a backup.
+    /// Reads the manifest of a backup.
     pub fn read(folder: &Path) -> Result<Manifest, BackupError> {
         let unusable = |reason: String| BackupError::Unusable { folder: folder.to_owned(), reason };
         let path = folder.join(NAME);

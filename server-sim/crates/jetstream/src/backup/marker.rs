@@ -1,7 +1,8 @@
 //! The stream that marks a store as being restored.
 //!
-//! It exists from before the first record until the metadata are stored, and gets a heartbeat from the restore that created it. Nodes do
-//! not found a cluster beside it. A second restore is refused while the heartbeat lasts, and deletes the leftovers once it has ended.
+//! It exists from before the first record until the metadata is stored, and gets a heartbeat from the restore that
+//! created it. Nodes do not initialise a cluster while it exists. A second restore is refused while the heartbeat
+//! lasts, and deletes the leftovers once it has ended.
 
 use super::error::BackupError;
 use super::target::{POLL_INTERVAL, Target};
@@ -77,7 +78,7 @@ impl Marker {
         self.heartbeat = Some(end.clone().drop_guard());
         tokio::spawn(end.run_until_cancelled_owned(async move {
             loop {
-                // `Marker::check` reports servers that take no messages.
+                // `Marker::check` reports servers that accept no messages.
                 let _ = jetstream.publish_unacked(&subject, HeaderMap::new()).await;
                 sleep(HEARTBEAT_INTERVAL).await;
             }

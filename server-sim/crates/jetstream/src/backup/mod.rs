@@ -1,23 +1,23 @@
-//! Copies of a whole store that are taken while nodes serve, and put back into servers that have none.
+//! Online backup of a whole store, and restore into an empty one.
 //!
-//! Decision 0044 (`docs/decisions/`) says why it is as it is. In short: the streams are copied message by message until little is missing,
-//! then ends are marked in all of them around a copy of the metadata, and the rest follows up to there. The servers take a stream back as
-//! one of their own snapshots, in which every message keeps its sequence.
+//! A backup copies the streams message by message until it has nearly caught up. It then marks the end of every stream
+//! before and after copying the metadata, and copies the remainder up to those marks. A restore uploads each stream as
+//! a NATS snapshot, which preserves the sequences. Decision 0044 in `docs/decisions/` gives the reasons.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `source` | a store that is copied: passes, and one moment for everything |
+//! | `source` | runs a backup: copy passes and the snapshot point |
 //! | `progress` | the progress of a running backup |
-//! | `stream_copy` | one stream on its way into its file |
-//! | `part` | the streams of a store, and the names of their files |
-//! | `archive` | messages in a compressed file |
-//! | `manifest` | what a backup consists of; it is written last |
-//! | `check` | whether a backup is whole, and what of it counts |
-//! | `restore` | a store that is put back |
+//! | `stream_copy` | copies one stream into its file |
+//! | `part` | the streams of a store and their file names |
+//! | `archive` | the backup file format |
+//! | `manifest` | the list of files, written last |
+//! | `check` | verifies a backup and selects the messages to restore |
+//! | `restore` | runs a restore |
 //! | `target`, `marker` | the servers of a restore; the stream that marks it as unfinished |
-//! | `peers`, `space` | the peers, and whether they and the account have enough storage |
-//! | `transfer`, `image`, `upload` | one file that becomes a stream; the snapshot format of NATS; sending a snapshot |
-//! | `replicas`, `placement` | verifying the replicas of a stream; spreading lanes with one replica |
+//! | `peers`, `space` | finds the peers; checks their storage and the account's |
+//! | `transfer`, `image`, `upload` | turns a file into a stream; builds a NATS snapshot; uploads it |
+//! | `replicas`, `placement` | verifies the replicas of a stream; spreads lanes with one replica |
 
 mod archive;
 mod check;

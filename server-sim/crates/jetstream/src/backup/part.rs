@@ -1,4 +1,4 @@
-//! The streams of a store.
+//! The streams of a store and their files in a backup.
 
 use crate::connection::Connection;
 use crate::log::LogSettings;
@@ -11,14 +11,14 @@ use hstream_store::{ShardId, StoreError};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// What a stream of the store is for.
+/// The role of a stream in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     /// Records.
     Lane(LaneId),
-    /// Stamps of producers that are written down.
+    /// Snapshots of producer stamps.
     Producers,
-    /// Everything else.
+    /// The metadata bucket.
     Metadata,
 }
 
@@ -26,13 +26,13 @@ pub(super) enum Part {
 #[derive(Debug, Clone)]
 pub(super) struct Stream {
     pub name: String,
-    /// What all its subjects begin with.
+    /// The prefix of all its subjects.
     pub prefix: String,
     pub config: Value,
 }
 
 impl Part {
-    /// The file that has it in a backup.
+    /// Returns the name of the part's file in a backup.
     pub fn file(self) -> String {
         match self {
             Part::Lane(LaneId { replicas, number }) => format!("log-r{replicas}-{number}.zst"),
@@ -41,7 +41,7 @@ impl Part {
         }
     }
 
-    /// The part that such a file has.
+    /// Parses a file name.
     pub fn of_file(name: &str) -> Option<Part> {
         let part = match name {
             "producers.zst" => Part::Producers,
@@ -51,11 +51,11 @@ impl Part {
                 Part::Lane(LaneId { replicas: replicas.parse().ok()?, number: number.parse().ok()? })
             }
         };
-        // Numbers can be written in several ways, and one file must not stand for two.
+        // Accept only canonical numbers, so that two files cannot map to the same part.
         (part.file() == name).then_some(part)
     }
 
-    /// Its stream in a store where the metadata have so many copies.
+    /// Returns the part's stream in a store whose metadata has `copies` replicas.
     pub fn stream(self, connection: &Connection, jetstream: &JetStreamApi, copies: u32) -> Stream {
         let mut config = match self {
             Part::Lane(id) => {
@@ -64,7 +64,8 @@ impl Part {
             Part::Producers => Snapshots::new(connection.name(), copies).config(),
             Part::Metadata => meta::stream_config(connection, copies),
         };
-        // NATS 2.12 keeps the configuration of a restored stream without its defaults, and then refuses every update as a change of this.
+        // NATS 2.12 stores a restored stream's configuration without defaults, and would reject every update as a
+        // change of this field.
         if let Some(config) = config.as_object_mut() {
             config.insert("max_consumers".to_owned(), json!(-1));
         }
@@ -75,12 +76,12 @@ impl Part {
     }
 }
 
-/// The shard that a message of a lane or a stamp is about.
+/// Returns the shard that a lane or producer message belongs to.
 pub(super) fn shard_of(subject: &str) -> Option<ShardId> {
     subject.split('.').next()?.parse().ok()
 }
 
-/// Connects to the servers of a store, whether that is there or not.
+/// Connects to the servers of a store, which need not exist.
 pub(super) async fn connect(
     options: &JetStreamOptions,
 ) -> Result<(Arc<Connection>, JetStreamApi), OpenError> {
@@ -91,7 +92,7 @@ pub(super) async fn connect(
     Ok((connection, jetstream))
 }
 
-/// Whether the store is there.
+/// Whether the store exists.
 pub(super) async fn exists(connection: &Connection, jetstream: &JetStreamApi) -> Result<bool, StoreError> {
     let stream = Part::Metadata.stream(connection, jetstream, 1).name;
     match jetstream.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {

@@ -1,7 +1,7 @@
 //! Finds the NATS peers and their free storage.
 //!
-//! Only the system account may ask a peer directly. Any account can create an empty stream, though: its replicas name the peers, and NATS
-//! places a stream with `max_bytes` only on peers that have so much free storage.
+//! Only the system account may ask a peer directly, but any account can create an empty probe stream. Its replicas name
+//! the peers, and NATS places a stream with `max_bytes` only on peers that have that much free storage.
 
 use super::error::BackupError;
 use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most replicas that NATS keeps of a stream.
+/// Maximum number of replicas that NATS supports.
 const MAX_REPLICAS: u32 = 5;
 /// Time for a running peer to answer a heartbeat of a new stream, which comes every second.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Peers report their usage every 10 s, and within a second after a reservation has changed.
 const REPORT_DELAY: Duration = Duration::from_millis(1250);
 
-/// The peers of a cluster, five at most. A lone server has none.
+/// The peers of a cluster, five at most. A standalone server has none.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     pub running: Vec<String>,
@@ -63,8 +63,8 @@ impl Peers {
         }
     }
 
-    /// Sorts the peers of a stream by whether its leader has heard them `within` this time. In a new stream NATS 2.12 reports a dead
-    /// peer as current, and as last heard when the stream was created.
+    /// Splits the peers of a stream by whether its leader has heard from them `within` this time. In a new stream NATS
+    /// 2.12 reports a dead peer as current, and as last active when the stream was created.
     fn heard(info: &Value, leader: &str, within: Duration) -> Peers {
         let mut peers = Peers { running: vec![leader.to_owned()], away: Vec::new() };
         for replica in info.pointer("/cluster/replicas").and_then(Value::as_array).into_iter().flatten() {
@@ -82,8 +82,8 @@ impl Peers {
         u32::try_from(self.running.len() + self.away.len()).unwrap_or(MAX_REPLICAS).max(1)
     }
 
-    /// Whether `count` of the servers have `bytes` of free storage each. Returns `unknown` if the account may not reserve so much, and
-    /// the servers have what it may reserve.
+    /// Whether `count` servers each have `bytes` of free storage. Returns `unknown` if the account may not reserve that
+    /// much but the servers can hold the amount that it may reserve.
     pub async fn have_space(
         &self,
         target: &Target,
@@ -99,7 +99,7 @@ impl Peers {
             target.delete(&probe).await?;
             target.pause(REPORT_DELAY).await?;
         } else {
-            // A lone server compares `max_bytes` with other reservations only, not with what it stores.
+            // A standalone server compares `max_bytes` only with other reservations, not with its usage.
             bytes += allowance.used.saturating_sub(allowance.reserved);
         }
         let asked = bytes.min(allowance.max_reservation.unwrap_or(u64::MAX)).max(1);
@@ -141,7 +141,7 @@ async fn create_probe(
                 let is_full = error.description.contains("insufficient storage");
                 return Ok(Some(if is_full { Refusal::NoSpace } else { Refusal::Other }));
             }
-            // In a cluster this is about the reservations of the account, which say nothing of the peers.
+            // In a cluster this error refers to the account's reservations and says nothing about the peers.
             Err(ApiFailure::Refused(error)) if error.is_full() && !target.connection.is_clustered() => {
                 return Ok(Some(Refusal::NoSpace));
             }

@@ -22,7 +22,7 @@ pub(super) struct Placement<'a> {
     replicas: u32,
     /// The peer of each stream.
     holders: BTreeMap<String, String>,
-    /// All peers answer, as far as is known. A lane cannot get its additional replicas otherwise.
+    /// Whether all peers are known to be up, which a lane needs to get its additional replicas.
     may_move: bool,
 }
 
@@ -32,12 +32,13 @@ impl<'a> Placement<'a> {
         Placement { target, peers, space, replicas, holders: BTreeMap::new(), may_move }
     }
 
-    /// Takes note of the peers that did not complete a replica.
+    /// Records the peers that did not complete a replica.
     pub fn note_lacking(&mut self, peers: &[String]) {
         self.may_move &= peers.is_empty();
     }
 
-    /// Moves a lane to a peer with the fewest lanes. It stays if a peer is away, or if there is no storage for the additional replicas.
+    /// Moves a lane to a peer with the fewest lanes. Does nothing if a peer is down or the additional replicas do not
+    /// fit.
     pub async fn spread(&mut self, id: LaneId, bytes: u64, last_seq: u64) -> Result<(), BackupError> {
         if id.replicas != 1 || self.peers.count() < 2 {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How far it is.
+/// The byte counters of a running backup.
 #[derive(Debug, Default)]
 pub struct Progress {
     pub(super) copied: AtomicU64,
@@ -10,12 +10,12 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Bytes that were read so far.
+    /// Returns the number of bytes read so far.
     pub fn copied(&self) -> u64 {
         self.copied.load(Ordering::Relaxed)
     }
 
-    /// Bytes that the store had at the beginning.
+    /// Returns the size of the store in bytes at the start of the backup.
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }

@@ -1,7 +1,8 @@
 //! Verifies that the replicas of a restored stream have its last message.
 //!
-//! `current` in the stream's info is about the Raft log, and is true for a replica that has not begun to copy the messages. A consumer
-//! with one replica is placed on a random peer of the stream and starts at the end of that peer's copy, which shows how far the copy is.
+//! `current` in the stream's info refers to the Raft log, and is true even for a replica that has not started copying
+//! messages. A consumer with one replica is placed on a random peer of the stream and starts at the end of that peer's
+//! replica, which reveals its progress.
 
 use super::error::BackupError;
 use super::peers::Peers;
@@ -14,12 +15,13 @@ use tokio::time::Instant;
 
 /// The wait ends when no replica has advanced for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same once a majority is complete and the other replicas are on peers that do not answer.
+/// The shorter timeout that applies once a majority is complete and the other replicas are on unresponsive peers.
 const OFFLINE_TIMEOUT: Duration = Duration::from_secs(10);
 /// NATS removes a consumer that was not deleted after this many nanoseconds.
 const CONSUMER_LIFETIME_NS: u64 = 5_000_000_000;
 
-/// Waits until each replica has the message `last_seq`, or is away. Returns the peers with an incomplete replica, which are a minority.
+/// Waits until each replica has the message `last_seq` or is offline. Returns the minority of peers with an incomplete
+/// replica.
 ///
 /// # Errors
 /// [`BackupError::NotTaken`] if no majority of the replicas becomes complete.

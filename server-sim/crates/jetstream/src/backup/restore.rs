@@ -1,4 +1,4 @@
-//! A backup that is put back into servers without data.
+//! Restores a backup into an empty store.
 
 use super::check::VerifiedBackup;
 use super::error::BackupError;
@@ -20,29 +20,29 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Copies of the metadata in a cluster of servers, unless another number is asked for.
+/// Default number of metadata replicas in a NATS cluster.
 const DEFAULT_REPLICAS: usize = 3;
 /// Attempts to upload one stream. NATS gives up after 5 s without data.
 const MAX_UPLOADS: usize = 3;
 /// Attempts to begin an upload. With one of three peers killed, NATS chooses that peer for a third of them.
 const MAX_BEGINS: usize = 12;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Time in which the peers of a cluster tell each other that an account uses less storage.
+/// Time that the peers of a cluster need to propagate an account's reduced usage.
 const USAGE_DELAY: Duration = Duration::from_secs(2);
 
-/// A backup that was found to be whole.
+/// A verified backup that is ready to be restored.
 #[derive(Debug)]
 pub struct Restore {
     folder: PathBuf,
     checked: VerifiedBackup,
 }
 
-/// What was put back.
+/// The result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// Streams of the servers that were made.
+    /// Number of NATS streams created.
     pub streams: usize,
-    /// Missing replicas and uneven placement, one sentence each. Nodes can start all the same.
+    /// Warnings about missing replicas and uneven placement. They do not prevent nodes from starting.
     pub warnings: Vec<String>,
 }
 
@@ -50,42 +50,45 @@ pub struct Restored {
 pub type Report<'a> = &'a (dyn Fn(&str) + Sync);
 
 impl Restore {
-    /// Reads a backup as a whole and compares its checksums. This blocks the thread for as long as that takes.
+    /// Reads the whole backup and verifies its checksums. This blocks the calling thread.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the backup is unreadable, incomplete, corrupt or from a later release.
     pub fn check(folder: &Path) -> Result<Restore, BackupError> {
         Ok(Restore { folder: folder.to_owned(), checked: VerifiedBackup::read(folder)? })
     }
 
-    /// The moment whose state it has, as RFC 3339 says it.
+    /// Returns the time of the backup's snapshot point, in RFC 3339 format.
     pub fn taken(&self) -> &str {
         &self.checked.manifest.taken
     }
 
-    /// The release that has written it.
+    /// Returns the release that wrote the backup.
     pub fn release(&self) -> &str {
         &self.checked.manifest.release
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of the files in bytes.
     pub fn bytes(&self) -> u64 {
         self.checked.manifest.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// Puts everything into a store that has no data, and returns once all replicas on running peers are complete.
+    /// Restores the backup into an empty store, and returns once all replicas on running peers are complete.
     ///
     /// # Errors
-    /// [`BackupError`]. The restored streams are deleted, or the error lists them.
+    /// [`BackupError`]. Except after [`BackupError::Unconfirmed`], the restored streams are deleted or the error lists
+    /// them.
     pub async fn put_into(&self, options: &JetStreamOptions) -> Result<Restored, BackupError> {
         self.run(options, &CancellationToken::new(), &|_| {}).await
     }
 
-    /// [`Restore::put_into`] with progress. Cancelling `stop` makes it clean up and fail; dropping the future leaves the streams, which
-    /// the next restore deletes.
+    /// Like [`Restore::put_into`], with progress reports and cancellation.
+    ///
+    /// Cancelling `stop` makes the restore clean up and fail. Dropping the future leaves the streams for the next
+    /// restore to delete.
     ///
     /// # Errors
-    /// As [`Restore::put_into`].
+    /// The same as [`Restore::put_into`].
     pub async fn run(
         &self,
         options: &JetStreamOptions,
@@ -124,7 +127,7 @@ impl Restore {
 struct Restoration<'a> {
     target: &'a Target,
     transfers: Vec<Transfer<'a>>,
-    /// Replicas of the metadata, and the most that a lane gets.
+    /// Replicas of the metadata, which is also the maximum for a lane.
     replicas: u32,
     report: Report<'a>,
 }
@@ -144,7 +147,7 @@ impl Restoration<'_> {
             Ok(stored) => stored,
             Err(cause) => return Err(self.clean_up(&marker, &peers, cause).await),
         };
-        // Nodes can start from here on, so nothing is deleted any more.
+        // Nodes can start from here on, so a failure no longer deletes anything.
         let confirmed = async {
             marker.delete(target).await?;
             let bucket = self.transfers.last().map_or("", |transfer| &transfer.stream.name);
@@ -272,7 +275,7 @@ impl Restoration<'_> {
     async fn clean_up(&self, marker: &Marker, peers: &Peers, cause: BackupError) -> BackupError {
         let target = self.target;
         let away = peers.away.clone();
-        // `None` if the servers do not say which streams exist.
+        // `None` if the streams cannot be listed.
         let mut left = None;
         let deleted = async {
             if !marker.is_own(target).await? {

@@ -1,4 +1,4 @@
-//! A store that is copied while nodes serve.
+//! Backs up a store while its nodes keep serving.
 
 use super::archive::{ArchiveWriter, Stored, now_ns};
 use super::error::BackupError;
@@ -22,10 +22,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Streams that are copied at the same time.
+/// Maximum number of streams copied concurrently.
 const MAX_CONCURRENT_COPIES: usize = 4;
 
-/// A backup that is being made.
+/// A backup in progress.
 pub struct Backup {
     connection: Arc<Connection>,
     meta: Arc<JetStreamMeta>,
@@ -35,21 +35,21 @@ pub struct Backup {
     parts: BTreeMap<Part, StreamCopy>,
 }
 
-/// The state that a backup gets: a copy of the metadata, and where each stream ended right behind it.
+/// The consistent state that a backup captures: a copy of the metadata and the end of each stream just after it.
 #[derive(Debug)]
 pub struct SnapshotPoint {
     taken: String,
     metadata: Vec<(String, Versioned)>,
-    /// Ends of the streams before that, at the moment itself, and later.
+    /// The ends of the streams before, at and after the snapshot point.
     ends: [BTreeMap<Part, u64>; 3],
 }
 
-/// What was written.
+/// The summary of a finished backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
-    /// The moment whose state it has, as RFC 3339 says it.
+    /// The time of the snapshot point, in RFC 3339 format.
     pub taken: String,
-    /// Bytes of all files.
+    /// Total size of the files in bytes.
     pub bytes: u64,
 }
 
@@ -60,14 +60,14 @@ impl std::fmt::Debug for Backup {
 }
 
 impl Backup {
-    /// Connects to a store and makes the folder for its backup.
+    /// Connects to a store and creates the folder for its backup.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the store is unreachable or holds no cluster, or if the folder is unusable or not empty.
     pub async fn begin(options: &JetStreamOptions, folder: &Path) -> Result<Backup, BackupError> {
         let (connection, jetstream) = connect(options).await?;
         let no_cluster = || BackupError::NoCluster { url: connection.url().to_string() };
-        // To open metadata that are not there would found a store.
+        // Opening missing metadata would create a new store.
         if !exists(&connection, &jetstream).await? {
             return Err(no_cluster());
         }
@@ -86,36 +86,37 @@ impl Backup {
         Ok(backup)
     }
 
-    /// The metadata of the store.
+    /// Returns the store's metadata.
     pub fn meta(&self) -> Arc<dyn MetaStore> {
         self.meta.clone()
     }
 
-    /// How far it is.
+    /// Returns the progress counters.
     pub fn progress(&self) -> Arc<Progress> {
         self.progress.clone()
     }
 
-    /// Copies what is there now and was not copied. The less comes meanwhile, the less is left for [`Backup::complete`].
+    /// Copies all new messages up to the current end of each stream, which leaves less for [`Backup::complete`].
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the store or a file fails.
     pub async fn copy(&mut self) -> Result<(), BackupError> {
         let ends = self.mark_ends().await?;
         self.copy_up_to(&ends, &ends, |_, _, _| {}).await
     }
 
-    /// Takes the state of this moment. What was acknowledged before this call is in it. Metadata are as old as the records or older, but
-    /// for the keys that are `newer`: these are as new or newer.
+    /// Takes a snapshot point that includes everything acknowledged before this call.
+    ///
+    /// The metadata is no newer than the records, except for the keys that `newer` selects, which are no older.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the store or a file fails.
     pub async fn moment(&mut self, newer: impl Fn(&str) -> bool) -> Result<SnapshotPoint, BackupError> {
         let before = self.mark_ends().await?;
         let taken = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
         let mut metadata = self.meta.list("").await?;
         self.find_parts().await?;
-        // What is written down of stamps never goes beyond the records: its end comes first.
+        // Stamp snapshots must not be ahead of the records, so mark their end first.
         let mut now = BTreeMap::new();
         if let Some(producers) = self.parts.get(&Part::Producers) {
             now.insert(Part::Producers, producers.mark_end().await?);
@@ -132,17 +133,19 @@ impl Backup {
         Ok(SnapshotPoint { taken, metadata, ends: [before, now, after] })
     }
 
-    /// Copies everything up to a moment. False if something was written into one of the shards that were to stand `still` around it: then
-    /// the backup needs another moment.
+    /// Copies everything up to a snapshot point.
+    ///
+    /// Returns false if one of the `still` shards was written to around that point. The caller must then take a new
+    /// one.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the store or a file fails.
     pub async fn complete(&mut self, moment: &SnapshotPoint, still: &[ShardId]) -> Result<bool, BackupError> {
         let still: HashSet<ShardId> = still.iter().copied().collect();
         let [before, now, after] = &moment.ends;
         let moved = AtomicU64::new(0);
         let passed = |part, subject: &str, seq| {
-            // A stream that is new has no mark from before.
+            // A new stream has no earlier mark.
             let of = |ends: &BTreeMap<Part, u64>| ends.get(&part).copied().unwrap_or_default();
             let is_around = (of(before) + 1..=of(after)).contains(&seq);
             let shard = matches!(part, Part::Lane(_)).then(|| shard_of(subject)).flatten();
@@ -154,10 +157,10 @@ impl Backup {
         Ok(moved.into_inner() == 0)
     }
 
-    /// Writes the rest of the files, and the manifest as the last one.
+    /// Finishes the files and then writes the manifest.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if a file cannot be written.
     pub async fn finish(self, moment: SnapshotPoint) -> Result<Written, BackupError> {
         let Backup { connection, meta, folder, parts, .. } = self;
         let SnapshotPoint { taken, metadata, ends: [_, ends, _] } = moment;
@@ -174,7 +177,7 @@ impl Backup {
         Ok(Written { taken, bytes })
     }
 
-    /// Begins the files of streams that have none.
+    /// Creates a file for each stream that has none yet.
     async fn find_parts(&mut self) -> Result<(), BackupError> {
         let lanes = directory::lanes(&*self.meta).await?;
         for part in lanes.into_iter().map(Part::Lane).chain([Part::Producers]) {
@@ -209,7 +212,7 @@ impl Backup {
     }
 }
 
-/// Makes the folder, which only its owner can read, unless it is there and empty.
+/// Creates the folder with owner-only access. An existing folder must be empty.
 fn make(folder: &Path) -> Result<(), BackupError> {
     let failed = BackupError::file(folder);
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(&failed)?;

@@ -1,7 +1,7 @@
 //! Compares the size of a backup with the free storage of the account and of the peers.
 //!
-//! NATS does not check this during a restore. An account or a majority of peers over its limit takes no message, so every cluster that
-//! uses these servers would stop.
+//! NATS does not check this during a restore. An account or a majority of peers over its limit accepts no messages, so
+//! every cluster that uses these servers would stop.
 
 use super::error::BackupError;
 use super::peers::Peers;
@@ -10,7 +10,7 @@ use crate::account::{AccountLimits, format_bytes, reserve};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// Storage that counts as none: the marker of the restore, and the least that a peer keeps free.
+/// A negligible amount of storage. It covers the restore's marker and is the minimum that a peer keeps free.
 const SLACK: u64 = 1 << 20;
 
 /// The storage that one stream takes.

@@ -1,4 +1,4 @@
-//! One stream on its way into its file.
+//! Copies one stream into its backup file.
 
 use super::archive::{ArchiveWriter, Stored};
 use super::error::BackupError;
@@ -19,15 +19,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Messages that are asked for at a time.
+/// Maximum number of messages per fetch.
 const FETCH_BATCH_SIZE: usize = 1000;
-/// Last part of the subject of a message that marks an end. Nodes pass over it.
+/// Last subject token of an end mark. Nodes ignore these messages.
 pub(super) const END_MARK: &str = "barrier";
-/// How long such a message stays in a lane, in seconds.
+/// Lifetime of an end mark in a lane.
 pub(super) const END_MARK_TTL_SECS: &str = "3600s";
-/// How long a stream may bring nothing, or not take a mark.
+/// Timeout for a stream that returns no messages or accepts no end mark.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// What servers add to a message that is read.
+/// Headers that the servers add to a direct read.
 const SERVER_HEADERS: [&str; 6] = [
     "Nats-Stream",
     "Nats-Subject",
@@ -37,7 +37,7 @@ const SERVER_HEADERS: [&str; 6] = [
     "Nats-Last-Sequence",
 ];
 
-/// See the module.
+/// The incremental copy of one stream.
 pub(super) struct StreamCopy {
     part: Part,
     stream: Stream,
@@ -65,7 +65,7 @@ impl StreamCopy {
         self.part
     }
 
-    /// Bytes that the stream has.
+    /// Returns the size of the stream in bytes.
     pub async fn bytes(&self) -> Result<u64, BackupError> {
         let info = self.jetstream.api(&format!("STREAM.INFO.{}", self.stream.name), &json!({})).await;
         let info = info.map_err(|failure| failure.into_error(&format!("the stream {}", self.stream.name)))?;
@@ -73,7 +73,7 @@ impl StreamCopy {
         Ok(bytes.unwrap_or_default())
     }
 
-    /// Stores a message that means nothing, and returns its sequence: everything that was stored before has a lower one.
+    /// Stores an end mark and returns its sequence, which is above that of every earlier message.
     pub async fn mark_end(&self) -> Result<u64, BackupError> {
         let mut headers = HeaderMap::new();
         if matches!(self.part, Part::Lane(_)) {
@@ -94,8 +94,8 @@ impl StreamCopy {
         }
     }
 
-    /// Copies what was stored up to and including the sequence `last`, where a message stands, or stood. `passed` gets the subject and the
-    /// sequence of what is read, also of messages behind `last`, up to the mark `end`.
+    /// Copies the messages up to and including `last`. Reading continues up to the mark `end`, and `passed` receives
+    /// the subject and sequence of every message read.
     pub async fn copy(
         &mut self,
         last: u64,
@@ -107,7 +107,7 @@ impl StreamCopy {
         while at <= end {
             let found = self.jetstream.reads.whole(&self.stream.name, at, FETCH_BATCH_SIZE).await?;
             if found.is_empty() {
-                // A server that lags has been asked, or the mark has gone by age. Behind a new one there is nothing left to miss.
+                // A lagging replica responded, or the mark has expired. A new mark gives a safe end in both cases.
                 let late = |()| unreachable(&format!("the stream {}", self.stream.name), "it brings nothing");
                 back_off(&mut backoff, deadline).await.map_err(late)?;
                 end = self.mark_end().await?;
@@ -139,13 +139,13 @@ impl StreamCopy {
         Ok(())
     }
 
-    /// Ends the file. `last` is the last sequence of the stream at the moment of the backup.
+    /// Ends the file. `last` is the stream's last sequence at the snapshot point.
     pub fn finish(self, last: u64) -> Result<ManifestEntry, BackupError> {
         Ok(ManifestEntry::new(self.part, self.file.finish()?, self.messages, last))
     }
 }
 
-/// A message of a direct answer as its stream has it; `None` for what is none.
+/// Converts a direct-get response to the stored message. Returns `None` if it is not a message.
 fn stored(message: &Message, prefix: &str) -> Option<Stored> {
     let headers = message.headers.as_ref()?;
     let header = |name: &str| headers.get(name).map(|value| value.as_str());
@@ -159,7 +159,7 @@ fn stored(message: &Message, prefix: &str) -> Option<Stored> {
     })
 }
 
-/// Headers as they are stored, without those that servers add; empty if there are no others.
+/// Encodes headers as they are stored, omitting those that servers add. Returns empty bytes if none remain.
 pub(super) fn wire_size(headers: &HeaderMap) -> Bytes {
     let mut text = String::new();
     for (name, values) in headers.iter().filter(|(name, _)| !SERVER_HEADERS.contains(&name.as_ref())) {

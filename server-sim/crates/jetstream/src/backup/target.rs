@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Time for a request and its retries. NATS takes up to 9 s to elect a leader.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause between two polls of the servers.
+/// Interval between polls of the servers.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The servers of a restore.

@@ -14,9 +14,9 @@ use async_nats::HeaderMap;
 use serde_json::Value;
 use std::path::PathBuf;
 
-/// Sequences that a lane leaves out behind what it had. The old cluster may have given out ids after the backup, which programs remember:
-/// none of them comes again for another record, unless the lane took more messages than this since. The servers look at each
-/// of them once, which takes a fifth of a second.
+/// Number of sequences that a restored lane skips after its last message. The old cluster may have issued record ids
+/// after the backup. The gap keeps those ids from being reused, unless the lane stored more messages than this since.
+/// The servers scan the gap once, which takes a fifth of a second.
 const SEQUENCE_GAP: u64 = 1 << 22;
 /// Bytes that NATS stores with each message besides subject, headers and payload.
 const MESSAGE_OVERHEAD: u64 = 34;
@@ -31,7 +31,7 @@ pub(super) struct Transfer<'a> {
     pub counting: &'a LiveMessages,
 }
 
-/// What an uploaded stream must hold.
+/// The expected content of an uploaded stream.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Content {
     /// Messages that do not expire.
@@ -64,7 +64,7 @@ impl Transfer<'_> {
                 return Err(error);
             }
         };
-        // Not interrupted: the server creates the stream after the last piece, which could be after the clean-up.
+        // Not cancellable: the server creates the stream after the last chunk, which could be after the clean-up.
         let state = upload.end().await.map_err(|reason| self.not_taken(reason))?;
         let last_seq = match self.part {
             Part::Lane(_) => self.counting.last + SEQUENCE_GAP,
@@ -82,7 +82,7 @@ impl Transfer<'_> {
         Err(self.not_taken(format!("they have read something else than was sent: {state}")))
     }
 
-    /// Sends all pieces but the empty last one, and returns the number of messages that do not expire.
+    /// Sends all chunks except the empty last one, and returns the number of messages that do not expire.
     async fn send(&self, mut file: ArchiveReader, upload: &mut Upload) -> Result<u64, BackupError> {
         let Transfer { part, stream, counting, .. } = self;
         let mut image = Image::new(&stream.name, &stream.config);
@@ -119,7 +119,7 @@ fn number(state: &Value, name: &str) -> u64 {
     state.get(name).and_then(Value::as_u64).unwrap_or_default()
 }
 
-/// A message with its whole subject.
+/// Restores a message's full subject.
 fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
     let Stored { subject, payload, .. } = &message;
     if part == Part::Metadata {
@@ -130,7 +130,7 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
     Stored { subject: format!("{}{subject}", stream.prefix), ..message }
 }
 
-/// A message that means nothing, as the last one of a lane: all later ones have higher sequences.
+/// Returns the end mark of a restored lane, which forces later messages to higher sequences.
 fn end(stream: &Stream, seq: u64) -> Stored {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-TTL", END_MARK_TTL_SECS);

@@ -1,4 +1,4 @@
-//! Sending a whole stream to the servers.
+//! Uploads a stream snapshot through the restore API of NATS.
 
 use super::part::Stream;
 use crate::connection::Connection;
@@ -9,40 +9,40 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Bytes of one message.
+/// Size of one chunk.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
-/// Messages without an answer.
+/// Maximum number of unacknowledged chunks.
 const MAX_UNACKED_CHUNKS: usize = 32;
 /// Time for the servers to agree which of them gets the stream. There is no answer at all if they choose a dead one.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the servers may take to answer a message.
+/// Timeout for the response to a chunk.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// What it means that no server takes a piece.
+/// The error for a chunk without responders.
 const NO_SERVER: &str = "the server has ended the transfer: it stopped, or got no data for 5 s";
-/// Before a piece is sent again.
+/// Delay before a chunk is sent again.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Bytes per second at which a server reads the complete stream before its last answer, at least.
 const MIN_READ_RATE: u64 = 4 << 20;
 
-/// A stream on its way.
+/// An upload in progress.
 pub(super) struct Upload {
     client: Client,
-    /// Where its pieces go.
+    /// The subject that receives the chunks.
     subject: String,
     inbox: String,
     answers: Subscriber,
     open: usize,
     /// Bytes sent so far.
     sent: u64,
-    /// The server that takes it is known to the one that this program is connected to.
+    /// Whether the connected server has a route to the receiving server.
     is_known: bool,
 }
 
 impl Upload {
-    /// Announces a stream; `None` if no server begins to receive it.
+    /// Starts the upload of a stream. Returns `None` if no server starts receiving it.
     ///
     /// # Errors
-    /// Why the servers do not take it.
+    /// The reason why the servers rejected the stream.
     pub async fn begin(connection: &Connection, stream: &Stream) -> Result<Option<Upload>, String> {
         let client = connection.client().clone();
         let inbox = client.new_inbox();
@@ -62,10 +62,10 @@ impl Upload {
         Ok(Some(Upload { client, subject, inbox, answers, open: 0, sent: 0, is_known: false }))
     }
 
-    /// Sends a piece.
+    /// Sends a chunk.
     ///
     /// # Errors
-    /// Why the servers do not take it.
+    /// The reason why the servers rejected it.
     pub async fn send(&mut self, piece: Bytes) -> Result<(), String> {
         while self.open >= MAX_UNACKED_CHUNKS {
             self.chunk_acked().await?;
@@ -76,7 +76,7 @@ impl Upload {
         while !self.is_known {
             match self.chunk_acked().await {
                 Ok(()) => self.is_known = true,
-                // Servers of a cluster hear of each other's subscriptions a moment later.
+                // Subscriptions take a moment to propagate within a cluster.
                 Err(reason) if reason == NO_SERVER && Instant::now() < deadline => {
                     sleep(RETRY_DELAY).await;
                     self.publish(piece.clone()).await?;
@@ -87,10 +87,10 @@ impl Upload {
         Ok(())
     }
 
-    /// Ends the stream; what state the servers have found in it.
+    /// Ends the upload and returns the stream state that the servers report.
     ///
     /// # Errors
-    /// Why the servers do not take it.
+    /// The reason why the servers rejected the stream.
     pub async fn end(mut self) -> Result<Value, String> {
         while self.open > 0 {
             self.chunk_acked().await?;
@@ -100,7 +100,7 @@ impl Upload {
         Ok(read(&answer)?.get("state").cloned().unwrap_or_default())
     }
 
-    /// Makes the server discard the pieces at once: it takes a piece without a reply subject for an error.
+    /// Makes the server discard the upload immediately. It treats a chunk without a reply subject as an error.
     pub async fn abort(self) {
         // Otherwise the server gives up by itself after 5 s.
         let _ = timeout(RETRY_DELAY, self.client.publish(self.subject, Bytes::new())).await;
@@ -112,7 +112,7 @@ impl Upload {
         timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| stuck())?.map_err(|error| error.to_string())
     }
 
-    /// Pieces are answered by nothing, unless something is wrong.
+    /// Waits for an acknowledgement, which is empty on success.
     async fn chunk_acked(&mut self) -> Result<(), String> {
         let answer = self.answer(RESPONSE_TIMEOUT).await?;
         if answer.is_empty() { Ok(()) } else { Err(String::from_utf8_lossy(&answer).into_owned()) }

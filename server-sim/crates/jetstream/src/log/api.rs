@@ -1,4 +1,4 @@
-//! Requests to JetStream, as they stand on the wire.
+//! The log's requests to JetStream: publishing and stream management.
 
 use super::quota::Quota;
 use super::reads::Reads;
@@ -16,48 +16,50 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// One try of a request; an answer that takes longer is taken for lost.
+/// Timeout of one attempt of a request.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same with the time until the connection takes it, which can be full of others.
+/// Timeout of one attempt, including the wait for a congested connection.
 const QUEUED_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Headers that a message has, at most.
+/// Upper bound of a message's header size.
 const MAX_HEADER_BYTES: usize = 64 << 10;
 /// Error codes of JetStream.
 mod code {
     pub const WRONG_LAST: u32 = 10071;
-    /// The same while another message of the subject is under way; of a lone server never.
+    /// The expected sequence cannot be checked, because another message of the subject is in flight. Occurs only in
+    /// clusters.
     pub const WRONG_LAST_IN_FLIGHT: u32 = 10164;
     pub const STREAM_EXISTS: u32 = 10058;
-    /// Messages that are to be stored all or none: the stream does not take such, or some did not arrive.
+    /// An atomic batch failed: the stream does not allow it, or some messages did not arrive.
     pub const NO_BATCH: [u32; 2] = [10174, 10176];
-    /// One message is larger than its stream takes.
+    /// The message exceeds the stream's size limit.
     pub const TOO_LARGE: u32 = 10054;
 }
 
-/// Why a message was not stored, as far as is known.
+/// The reason why a publish was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PublishError {
-    /// The last message of its subject is another one than expected: that with this sequence, 0 if there is none.
+    /// The precondition failed. Holds the actual last sequence, or 0 if there is no message.
     Wrong(u64),
-    /// Another message of its subject is under way, so that nothing can be said of the last one yet. It was not stored.
+    /// Another message of the subject is in flight, so the precondition could not be checked. The message was not
+    /// stored.
     Busy(String),
-    /// It may have been stored.
+    /// The message may have been stored.
     Unclear(String),
-    /// It was not sent, or nobody took it.
+    /// The message was not sent, or no server received it.
     NotSent(String),
-    /// There is no room for it.
+    /// Storage is full.
     Full(String),
-    /// The server that answers could not write it; where there are copies, others may have stored it.
+    /// The responding server failed to write the message. Other replicas may have stored it.
     Unsaved(String),
-    /// It will never be taken.
+    /// The message was rejected permanently.
     Refused(String),
 }
 
 impl PublishError {
-    /// Why the message goes again, or the error that ends what it was for.
+    /// Returns the reason if the publish can be retried.
     ///
     /// # Errors
-    /// [`StoreError::DiskFull`] and [`StoreError::Io`], where another try is no use.
+    /// [`StoreError::DiskFull`] or [`StoreError::Io`] if a retry would not help.
     pub fn passing(self) -> Result<String> {
         match self {
             PublishError::Unclear(reason) | PublishError::NotSent(reason) | PublishError::Busy(reason) => {
@@ -69,7 +71,7 @@ impl PublishError {
         }
     }
 
-    /// What an error of the servers says of the message that it answers.
+    /// Classifies an error response to a publish.
     fn of(error: ApiError) -> PublishError {
         let last = error.description.rsplit(' ').next().and_then(|last| last.parse().ok());
         let is_full = error.is_full();
@@ -84,7 +86,7 @@ impl PublishError {
             (WRITE_FAILED, _) => PublishError::Unsaved(description),
             (code, _) if code::NO_BATCH.contains(&code) => PublishError::NotSent(description),
             _ if is_full => PublishError::Full(description),
-            // Dropped before it was passed on to the others.
+            // The server dropped the message before replicating it.
             _ if is_busy => PublishError::NotSent(description),
             _ if code >= 500 => PublishError::Unclear(description),
             _ => PublishError::Refused(description),
@@ -92,25 +94,25 @@ impl PublishError {
     }
 }
 
-/// The connections of a log to JetStream.
+/// The log's connections to JetStream.
 #[derive(Debug, Clone)]
 pub struct LogConnections {
-    /// For appends and for following what is appended.
+    /// The connection for appends and for following the lanes.
     pub writes: Context,
-    /// For everything that is read.
+    /// The connection for reads.
     pub reads: Client,
 }
 
-/// JetStream as a log uses it.
+/// The log's JetStream client.
 #[derive(Debug, Clone)]
 pub struct JetStreamApi {
     context: Context,
     client: Client,
-    /// What is read.
+    /// Reads, on their own connection.
     pub reads: Reads,
-    /// What may still be stored.
+    /// The account's remaining storage.
     pub quota: Arc<Quota>,
-    /// How long calls go on trying.
+    /// How long calls keep retrying.
     pub timeout: Duration,
 }
 
@@ -124,7 +126,7 @@ impl JetStreamApi {
         JetStreamApi { client, context, reads, quota: Arc::default(), timeout }
     }
 
-    /// One that leads nowhere.
+    /// Creates a client without a server, for tests.
     #[cfg(test)]
     pub async fn detached() -> Self {
         let client =
@@ -152,7 +154,7 @@ impl JetStreamApi {
         self.client.connection_state() == State::Connected
     }
 
-    /// Bytes of headers and payload that the server connected to takes in a message.
+    /// Returns the connected server's maximum message size in bytes, including headers.
     pub fn max_message(&self) -> usize {
         self.client.server_info().max_payload
     }
@@ -164,9 +166,9 @@ impl JetStreamApi {
         headers: HeaderMap,
         payload: Bytes,
     ) -> Result<u64, PublishError> {
-        // Without a connection the client would keep the message and send it when it is connected again, however late; it cannot
-        // be taken back. Until the client notices the loss that happens all the same, as with a server that stands still and reads
-        // on later. So what was handed over is unclear, and only the sequence that it expects keeps it out.
+        // While disconnected, the client would buffer the message and send it after reconnecting, however late. That
+        // can still happen before the client notices the loss, or with a frozen server that resumes. The outcome of a
+        // message that was handed over is therefore unknown, and only its precondition keeps a late one out.
         if !self.is_connected() {
             return Err(PublishError::NotSent("there is no connection to the servers".into()));
         }
@@ -194,7 +196,7 @@ impl JetStreamApi {
         Err(PublishError::of(error))
     }
 
-    /// The same, and no longer than until `deadline`.
+    /// Like [`JetStreamApi::publish`], with a deadline.
     pub async fn publish_until(
         &self,
         subject: &str,
@@ -206,7 +208,7 @@ impl JetStreamApi {
         timeout_at(deadline, self.publish(subject, headers, payload)).await.unwrap_or_else(late)
     }
 
-    /// Sends a message without data; whether it is stored is not told.
+    /// Sends an empty message without waiting for an acknowledgement.
     pub async fn publish_unacked(&self, subject: &str, headers: HeaderMap) -> Result<(), PublishError> {
         let sent = self.client.publish_with_headers(subject.to_owned(), headers, Bytes::new());
         let stuck = |_| PublishError::Unclear("the connection to the servers is stuck".into());
@@ -217,7 +219,7 @@ impl JetStreamApi {
     /// Removes the messages of `subject` below sequence `below`, or all of them.
     pub async fn purge(&self, stream: &str, subject: &str, below: Option<u64>) -> Result<()> {
         let request = match below {
-            // To JetStream 0 is no bound at all, and nothing is below the first message.
+            // JetStream treats 0 as "no bound", and nothing lies below sequence 1.
             Some(0 | 1) => return Ok(()),
             Some(below) => json!({ "filter": subject, "seq": below }),
             None => json!({ "filter": subject }),
@@ -229,18 +231,19 @@ impl JetStreamApi {
         }
     }
 
-    /// Removes everything below a sequence; the next message gets that one or a later one.
+    /// Removes all messages below a sequence. The next message gets at least that sequence.
     pub async fn purge_all(&self, stream: &str, below: u64) -> Result<()> {
         let purged = self.api(&format!("STREAM.PURGE.{stream}"), &json!({ "seq": below })).await;
         purged.map(|_| ()).map_err(|failure| failure.into_error("removing data"))
     }
 
-    /// Makes sure that there is this stream, that it can do what is asked of it, and that it gets as many copies.
+    /// Creates the stream if it is missing. Otherwise checks its `allow_*` settings and tries to raise its replica
+    /// count.
     pub async fn ensure_stream(&self, config: &Value) -> Result<()> {
         let name = config.get("name").and_then(Value::as_str).unwrap_or_default();
         match self.api(&format!("STREAM.CREATE.{name}"), config).await {
             Ok(_) => return Ok(()),
-            // An operator may have changed what is not ours to say.
+            // An operator may have changed other settings, which is allowed.
             Err(ApiFailure::Said(ApiError { err_code: code::STREAM_EXISTS, .. })) => {}
             Err(failure) => return Err(failure.into_error(&format!("creating the stream {name}"))),
         }
@@ -265,14 +268,14 @@ impl JetStreamApi {
         Ok(())
     }
 
-    /// What the servers say of a stream that there is.
+    /// Returns the info of a stream that is known to exist.
     async fn info(&self, stream: &str, request: &Value) -> Result<serde_json::Map<String, Value>> {
         let what = format!("asking for the stream {stream}");
         let deadline = Instant::now() + self.timeout;
         let mut backoff = REQUEST_BACKOFF;
         loop {
             match self.api(&format!("STREAM.INFO.{stream}"), request).await {
-                // Another node has just asked for it: its name is taken, and it is not there yet.
+                // Another node is creating the stream: its name is taken, but it does not exist yet.
                 Err(ApiFailure::Said(error)) if error.err_code == NO_STREAM => {
                     let waited = back_off(&mut backoff, deadline).await;
                     waited.map_err(|()| unreachable(&what, &error.to_string()))?;
@@ -282,10 +285,10 @@ impl JetStreamApi {
         }
     }
 
-    /// Gives a stream more copies than it is set up for.
+    /// Raises the replica count of a stream.
     ///
     /// # Errors
-    /// Why not: mostly there are too few servers now.
+    /// The API failure, usually because too few servers are available.
     pub async fn raise_replicas(&self, stream: &str, wanted: u32) -> Result<(), ApiFailure> {
         let info = self.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await?;
         let Some(Value::Object(config)) = info.get("config") else { return Ok(()) };
@@ -296,7 +299,7 @@ impl JetStreamApi {
         Ok(())
     }
 
-    /// Makes sure that a stream takes several messages as one.
+    /// Enables atomic batches on a stream.
     pub async fn ensure_batches(&self, stream: &str) -> Result<()> {
         const ALLOWED: &str = "allow_atomic";
         let info = self.info(stream, &json!({})).await?;
@@ -312,7 +315,7 @@ impl JetStreamApi {
         })
     }
 
-    /// Changes one setting of a stream that has these.
+    /// Updates one setting of a stream whose configuration is `found`.
     async fn change_stream(
         &self,
         stream: &str,
@@ -325,7 +328,7 @@ impl JetStreamApi {
         self.api(&format!("STREAM.UPDATE.{stream}"), &Value::Object(config)).await
     }
 
-    /// Creates a consumer and returns how many messages wait for it.
+    /// Creates a consumer and returns its name and its number of pending messages.
     pub async fn create_consumer(&self, stream: &str, config: &Value) -> Result<(String, u64), String> {
         let request = json!({ "stream_name": stream, "config": config });
         let answer = self
@@ -336,7 +339,7 @@ impl JetStreamApi {
         Ok((name, answer.get("num_pending").and_then(Value::as_u64).unwrap_or_default()))
     }
 
-    /// Subjects of all messages that are in a stream.
+    /// Lists the subjects of all messages in a stream.
     pub async fn subjects(&self, stream: &str) -> Result<Vec<String>> {
         let mut found = Vec::new();
         loop {
@@ -345,7 +348,7 @@ impl JetStreamApi {
                 info.get("state").and_then(|state| state.get("subjects")).and_then(Value::as_object);
             let before = found.len();
             found.extend(subjects.into_iter().flatten().map(|(subject, _)| subject.clone()));
-            // The servers answer with so many at a time.
+            // The response is paginated.
             let total = info.get("total").and_then(Value::as_u64).unwrap_or_default();
             if found.len() == before || found.len() as u64 >= total {
                 return Ok(found);
@@ -353,12 +356,12 @@ impl JetStreamApi {
         }
     }
 
-    /// Removes a consumer; nothing happens if that fails, it goes by itself.
+    /// Deletes a consumer. Failures are ignored, because inactive consumers expire.
     pub async fn delete_consumer(&self, stream: &str, name: &str) {
         let _ = self.api_once(&format!("CONSUMER.DELETE.{stream}.{name}"), &json!({})).await;
     }
 
-    /// A request to the JetStream API, made again while the reason against it may pass.
+    /// Calls the JetStream API, retrying transient failures until the timeout.
     pub async fn api(
         &self,
         what: &str,
@@ -379,7 +382,7 @@ impl JetStreamApi {
         }
     }
 
-    /// A request to the JetStream API, made once.
+    /// Calls the JetStream API once.
     pub async fn api_once(
         &self,
         what: &str,
@@ -397,7 +400,7 @@ impl JetStreamApi {
         parse_response(&answer)
     }
 
-    /// What the account of this node may use and has used, once.
+    /// Requests the account's limits and usage, without retries.
     pub async fn account(&self) -> Result<serde_json::Map<String, Value>, ApiFailure> {
         self.api_once("INFO", &json!({})).await
     }

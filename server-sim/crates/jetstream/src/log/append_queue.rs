@@ -1,8 +1,8 @@
-//! Batches of one shard on their way from this node. Pure.
+//! The queue of batches that this node appends to one shard. It performs no I/O.
 //!
-//! They stand in line. Some of the first ones fly: they are in a frame that was sent and not answered yet. Whose frame the
-//! next message of the shard is decides: if it is ours, they are answered; if it is somebody else's, ours cannot land any more
-//! (it expected another message before it), so they stand in line again, after their stamps were judged anew.
+//! The first batches of the queue may be in flight in a frame. The shard's next message decides their outcome. If it is
+//! that frame, they are acknowledged. If it is another node's message, the frame's precondition can no longer hold, so
+//! the batches are deduplicated again and requeued.
 
 use super::frame_header::{self, Frame, FrameHeader};
 use super::lsn::{self, MAX_FRAME_BATCHES};
@@ -13,43 +13,43 @@ use std::collections::VecDeque;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
-/// Stands for the LSN of a batch that has none yet, plus its number in line.
+/// Base of the placeholder LSNs of queued batches, to which the queue number is added.
 const QUEUED_LSN_BASE: Lsn = 1 << 63;
-/// Bytes a batch takes in the header of a frame, at most.
+/// Upper bound of the bytes that a batch adds to a frame header.
 const MAX_BATCH_HEADER_BYTES: usize = 64;
 
-/// Appends from this node to one shard.
+/// The append queue and deduplication state of one shard.
 #[derive(Debug, Default)]
 pub struct Writer {
-    /// Everybody's stamps up to the last message; `None` before they were read back.
+    /// The stamps of all producers up to the last message; `None` until they are loaded.
     table: Option<ProducerTable>,
-    /// The same with those that stand in line; `None` while it says no more.
+    /// `table` plus the stamps of the queued batches; built on demand.
     accepted: Option<ProducerTable>,
     line: VecDeque<Queued>,
-    /// Number of the first one in line.
+    /// Queue number of the first queued batch.
     first: u64,
-    /// How many of the first ones fly, and in which frame.
+    /// The number of batches in flight, and the id of their frame.
     flying: usize,
     flight: u128,
-    /// What flew may have landed and gone again unseen.
+    /// Whether the frame in flight may have been stored and removed without being observed.
     doubt: bool,
-    /// Somebody else's message came: the stamps in line have to be judged anew before they fly.
+    /// Whether another node's message arrived, so that the queue must be deduplicated again before sending.
     stale: bool,
-    /// The last frame of ours that landed, and its sequence.
+    /// The id and sequence of this writer's last stored frame.
     landed: (u128, u64),
-    /// Stamps that come by while older ones are read back; `None` when nobody does, or some were missed.
+    /// Stamps observed while older ones are being loaded. `None` if no load is running or some were missed.
     gathered: Option<Vec<ObservedStamp>>,
-    /// The last frames of ours.
+    /// This writer's recent frames.
     pub row: AppendStreak,
     /// LSNs up to which there are snapshots of the stamps.
     pub snapshots: Vec<Lsn>,
-    /// A task is at it.
+    /// Whether the writer task is running.
     pub running: bool,
-    /// Stamped frames that no snapshot covers, and the bytes of all frames since.
+    /// The frames and bytes appended since the last snapshot.
     pub uncovered: SinceSnapshot,
 }
 
-/// A stamp that came by.
+/// A stamp observed in the lane.
 #[derive(Debug, Clone, Copy)]
 struct ObservedStamp {
     stamp: ProducerStamp,
@@ -58,16 +58,16 @@ struct ObservedStamp {
     time_ms: u64,
 }
 
-/// What has been appended since stamps were last written down.
+/// The data appended since the last snapshot of the stamps.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SinceSnapshot {
-    /// Frames.
+    /// Number of frames with stamps.
     pub frames: u64,
-    /// Their bytes.
+    /// Bytes of all frames.
     pub bytes: usize,
-    /// When the last one came.
+    /// Arrival time of the last frame with stamps.
     pub since: Option<Instant>,
-    /// Somebody is writing them down.
+    /// Whether a snapshot is being written.
     pub writing: bool,
 }
 
@@ -86,47 +86,47 @@ struct Waiter {
     reply: oneshot::Sender<Result<Appended>>,
 }
 
-/// What becomes of a batch.
+/// The result of submitting a batch.
 #[derive(Debug)]
 pub enum Admission {
-    /// It is in line.
+    /// The batch is queued.
     Queued(oneshot::Receiver<Result<Appended>>),
-    /// It was stored before.
+    /// The batch is a duplicate of a stored one.
     Known(Appended),
 }
 
-/// Batches to send together.
+/// The batches of one frame.
 #[derive(Debug)]
 pub struct FrameBatches {
     pub batches: Vec<frame_header::Batch>,
     pub bodies: Vec<bytes::Bytes>,
-    /// When the first of them came.
+    /// When the first batch was queued.
     pub since: Instant,
 }
 
 impl Writer {
-    /// Whether stamps can be judged.
+    /// Whether the stamps are loaded.
     pub fn is_loaded(&self) -> bool {
         self.table.is_some()
     }
 
-    /// Keeps stamps that come by from now on, for [`Writer::load`].
+    /// Starts collecting observed stamps for [`Writer::load`].
     pub fn gather(&mut self) {
         self.gathered = Some(Vec::new());
     }
 
-    /// They are not needed any more.
+    /// Stops collecting observed stamps.
     pub fn stop_gathering(&mut self) {
         self.gathered = None;
     }
 
-    /// How many are kept for [`Writer::load`].
+    /// Returns the number of collected stamps.
     #[cfg(test)]
     pub fn gathered(&self) -> Option<usize> {
         self.gathered.as_ref().map(Vec::len)
     }
 
-    /// Stamps were read back up to the call of [`Writer::gather`]; false if some have been missed since.
+    /// Installs the stamps loaded up to the call of [`Writer::gather`]. Returns false if some were missed since then.
     pub fn load(&mut self, mut table: ProducerTable) -> bool {
         let Some(gathered) = self.gathered.take() else { return false };
         for ObservedStamp { stamp, lsn, records, time_ms } in gathered {
@@ -137,7 +137,7 @@ impl Writer {
         true
     }
 
-    /// Sequence of a frame of this writer, if it is the last one that landed.
+    /// Returns the sequence of frame `id` if it is this writer's last stored frame.
     pub fn landed(&self, id: u128) -> Option<u64> {
         (self.landed.0 == id).then_some(self.landed.1)
     }
@@ -151,12 +151,12 @@ impl Writer {
         self.flying > 0
     }
 
-    /// Whether what flew may have landed and gone again unseen.
+    /// Whether the frame in flight may have been stored and removed without being observed.
     pub fn doubts(&self) -> bool {
         self.doubt
     }
 
-    /// The servers say that what flies was not stored.
+    /// Records that the servers confirmed that the frame in flight was not stored.
     pub fn is_sure(&mut self) {
         self.doubt = false;
     }
@@ -165,15 +165,15 @@ impl Writer {
         self.line.is_empty()
     }
 
-    /// Whether anything in line has a stamp that cannot be judged yet.
+    /// Whether a queued batch needs stamps that are not loaded yet.
     pub fn waits_for_stamps(&self) -> bool {
         self.table.is_none() && self.line.iter().any(|waiting| waiting.batch.producer.is_some())
     }
 
-    /// Puts a batch in line, or says that it has its place.
+    /// Queues a batch, or returns its position if it is a duplicate.
     ///
     /// # Errors
-    /// [`StoreError::Stamp`]; the writer is as it was.
+    /// [`StoreError::Stamp`]. The writer is unchanged.
     pub fn accept(
         &mut self,
         batch: NewBatch,
@@ -226,7 +226,7 @@ impl Writer {
         let mut verdict = accepted.check(stamp, limits, time_ms);
         if matches!(&verdict, Ok(Verdict::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
         {
-            // It has landed meanwhile.
+            // The original has been stored since.
             verdict = table.check(stamp, limits, time_ms);
         }
         Ok(match verdict? {
@@ -243,7 +243,7 @@ impl Writer {
         })
     }
 
-    /// Remembers the stamp of a batch that comes to the end of the line.
+    /// Records the stamp of a batch that is about to be queued.
     fn note(&mut self, stamp: &ProducerStamp, records: u32, time_ms: u64) {
         let number = self.first + self.line.len() as u64;
         if let Some(accepted) = &mut self.accepted {
@@ -251,7 +251,7 @@ impl Writer {
         }
     }
 
-    /// Answers those in line that `check` does not let through. Nothing may fly.
+    /// Fails the queued batches that `check` rejects. No frame may be in flight.
     pub fn reject_fenced(&mut self, check: impl Fn(&ProducerStamp) -> Result<(), StampError>) {
         let check = |waiting: &Queued| waiting.batch.producer.as_ref().map_or(Ok(()), &check);
         if self.line.iter().all(|waiting| check(waiting).is_ok()) {
@@ -266,8 +266,8 @@ impl Writer {
         }
     }
 
-    /// The first ones in line, as many as a frame takes; they fly from now on. What others have stored meanwhile is
-    /// taken into account.
+    /// Marks as many batches as fit into a frame as in flight, and returns them. Deduplicates the queue first if other
+    /// nodes have appended.
     pub fn start_frame(
         &mut self,
         id: u128,
@@ -299,8 +299,8 @@ impl Writer {
         Some(load)
     }
 
-    /// A message has become the shard's last one. Between it and the one before some stamps may have been `skipped`, or at
-    /// least something `missed`.
+    /// Applies the shard's new last message. `missed` means that messages before it were not observed, and `skipped`
+    /// that they may have held stamps.
     pub fn observe(&mut self, seq: u64, frame_header: Option<&FrameHeader>, skipped: bool, missed: bool) {
         if skipped {
             self.table = None;
@@ -332,13 +332,13 @@ impl Writer {
         }
     }
 
-    /// What flies has landed at `seq`, and more is known already that came behind it.
+    /// Completes the frame in flight, which was stored at `seq`, when later messages have already been observed.
     pub fn stored_earlier(&mut self, seq: u64, frame: &Frame) {
         if self.flying == 0 || frame.id != self.flight {
             return;
         }
         if frame.is_stamped() {
-            // These stamps belong before others that were noted: all are read back.
+            // These stamps precede others in the table, so reload all of them.
             self.table = None;
             self.gathered = None;
         }
@@ -346,7 +346,7 @@ impl Writer {
         self.settle(seq, frame);
     }
 
-    /// Answers who waits for the batches of a frame of ours.
+    /// Acknowledges the batches of this writer's stored frame.
     fn settle(&mut self, seq: u64, frame: &Frame) {
         self.flying = 0;
         self.landed = (self.flight, seq);
@@ -360,7 +360,7 @@ impl Writer {
                 repeat: false,
             };
             for waiter in landed.waiters {
-                // Nobody may be waiting any more.
+                // The caller may have stopped waiting.
                 let _ = waiter.reply.send(Ok(Appended { repeat: waiter.repeat, ..appended }));
             }
         }
@@ -369,12 +369,12 @@ impl Writer {
         }
     }
 
-    /// Nothing of what flew has landed or can land any more: everybody stands in line again. With stamps known, those of
-    /// all in line are judged anew.
+    /// Requeues the batches of a frame that can no longer be stored. If the stamps are loaded, the whole queue is
+    /// deduplicated again.
     pub fn requeue(&mut self, limits: &ProducerLimits, time_ms: u64) {
         let flew = std::mem::take(&mut self.flying);
         self.accepted = None;
-        // Without the stamps nobody can be judged: that is done once they are read back.
+        // Without the stamps, deduplication waits until they are loaded.
         self.stale = self.table.is_none();
         if std::mem::take(&mut self.doubt) {
             self.give_up_unstamped(flew);
@@ -408,7 +408,7 @@ impl Writer {
         }
     }
 
-    /// Whether the first `count` in line were stored cannot be found out, unless their stamps tell.
+    /// Fails the unstamped batches among the first `count`, because only a stamp could show whether they were stored.
     fn give_up_unstamped(&mut self, count: usize) {
         let behind = self.line.split_off(count.min(self.line.len()));
         for waiting in std::mem::replace(&mut self.line, behind).into_iter().rev() {
@@ -421,7 +421,7 @@ impl Writer {
         }
     }
 
-    /// Answers everybody in line.
+    /// Fails all queued batches.
     pub fn fail(&mut self, error: &StoreError) {
         self.flying = 0;
         self.doubt = false;
@@ -432,7 +432,7 @@ impl Writer {
         }
     }
 
-    /// Forgets producers that have been silent long enough.
+    /// Evicts idle producers.
     pub fn shrink(&mut self, limits: &ProducerLimits, now_ms: u64) {
         for table in [&mut self.table, &mut self.accepted].into_iter().flatten() {
             table.shrink(limits, now_ms);
@@ -444,7 +444,7 @@ impl Writer {
 enum DedupOutcome {
     Store,
     Known(Appended),
-    /// The first copy stands in line, at this place.
+    /// The original is queued at this index.
     Queued(usize),
 }
 
@@ -590,7 +590,7 @@ mod tests {
         let waiting = wait(&mut writer, 1, 0);
         let load = start_frame(&mut writer, 7).unwrap();
         let stamp = load.batches[0].stamp.unwrap();
-        // It has landed, was trimmed, and somebody else's message is there.
+        // The frame was stored and trimmed, and another node's message followed.
         writer.observe(9, None, true, true);
         writer.requeue(&ProducerLimits::default(), 5);
         assert!(writer.waits_for_stamps());
@@ -647,10 +647,10 @@ mod tests {
         drop(waiting);
     }
 
-    /// As long as something is always in line.
+    /// The queue never drains in this test.
     #[test]
     fn producers_are_forgotten_also_while_the_line_is_never_empty() {
-        // 32 of them are there at any time.
+        // 32 producers are active at any time.
         let limits = ProducerLimits { producers: 64, forgotten: 256, retention_ms: 640 };
         let mut writer = writer();
         let add = |writer: &mut Writer, id: u64| {

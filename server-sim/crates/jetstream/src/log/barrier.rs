@@ -1,7 +1,8 @@
-//! Everything that was acknowledged before, whoever asked for it.
+//! Read barriers: wait until this node has observed every append that was acknowledged on any node.
 //!
-//! A message that means nothing is stored in a lane; what was stored before it has come by when it does. One message serves
-//! all who asked before it was sent. Nothing less will do: an answer of a server that still takes itself for the leader is old.
+//! A barrier stores an empty message in the lane and waits until the follower delivers it. One message serves all
+//! callers that arrived before it was sent. A read would not be enough, because a deposed leader may answer with stale
+//! data.
 
 use super::api::PublishError;
 use super::responses::unreachable;
@@ -13,29 +14,29 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-/// How long a message may take to come by before another one is sent: it may have gone by age before it was seen.
+/// Time to wait for a barrier message before sending another. The message may expire before it is delivered.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The barriers of one lane.
 #[derive(Debug, Default)]
 pub struct Barrier {
-    /// How many were begun.
+    /// Number of barriers started.
     begun: AtomicU64,
-    /// The last one that was passed.
+    /// Number of the last completed barrier.
     passed: tokio::sync::Mutex<u64>,
-    /// Told when what is stored does not come by: a consumer may be alive and bring nothing.
+    /// Notified when a stored barrier is not delivered. A consumer can send heartbeats and still deliver nothing.
     pub stalled: Notify,
-    /// Whether the log says already that it went back.
+    /// Whether the rollback has been logged.
     told: AtomicBool,
 }
 
 impl Barrier {
-    /// Waits until everything that was stored before this call has come by, which `position` tells. `publish` stores the
-    /// message and returns its sequence.
+    /// Waits until `position` covers everything stored before this call. `publish` stores the barrier message and
+    /// returns its sequence.
     ///
     /// # Errors
-    /// [`StoreError::Unreachable`] if that takes longer than `within`, or if the servers have lost what had come by: no append or
-    /// read can be right then until the node is started again.
+    /// [`StoreError::Unreachable`] after `within`, or if the servers have lost observed messages. In that case appends
+    /// and reads are unsafe until the node restarts.
     pub async fn wait<F: Future<Output = Result<u64, PublishError>>>(
         &self,
         within: Duration,
@@ -46,7 +47,7 @@ impl Barrier {
         let deadline = Instant::now() + within;
         let passing = async {
             let mut passed = self.passed.lock().await;
-            // Begun after this call, and passed while it waited for its turn.
+            // A barrier that started after this call completed while it waited for the lock.
             if *passed > asked {
                 return Ok(());
             }
@@ -69,7 +70,7 @@ impl Barrier {
         loop {
             let before = *position.borrow();
             let reason = match publish().await {
-                // If all that is missing are messages like this one, the next ones are further.
+                // If only barrier messages were lost, a retry soon passes the observed position.
                 Ok(seq) if seq <= before => {
                     if !self.told.swap(true, Ordering::Relaxed) {
                         tracing::error!(seq, before, "the log went back: {ROLLBACK_MESSAGE}");

@@ -1,14 +1,14 @@
-//! Frames that were appended or read a moment ago, so that who reads along does not ask for them.
+//! A cache of recently appended or read frames, which serves tailing readers from memory.
 
 use super::chunk::LoadedFrame;
 use hstream_store::ShardId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a frame costs besides its bytes.
+/// Memory overhead of one entry.
 const ENTRY_OVERHEAD: usize = 256;
 
-/// The newest frames, as many as fit.
+/// A size-bounded FIFO cache of frames.
 #[derive(Debug)]
 pub struct Cache {
     max_bytes: usize,
@@ -19,17 +19,17 @@ pub struct Cache {
 struct Entries {
     bytes: usize,
     parts: BTreeMap<(ShardId, u64), LoadedFrame>,
-    /// In the order in which they came.
+    /// Keys in insertion order.
     order: VecDeque<(ShardId, u64)>,
 }
 
 impl Cache {
-    /// One that holds about so many bytes.
+    /// Creates a cache of about `max_bytes`.
     pub fn new(max_bytes: usize) -> Self {
         Cache { max_bytes, entries: Mutex::default() }
     }
 
-    /// Keeps a frame until newer ones need its room.
+    /// Inserts a frame, evicting the oldest ones if necessary.
     pub fn put(&self, shard: ShardId, part: LoadedFrame) {
         let cost = part.body_len() + ENTRY_OVERHEAD;
         if cost > self.max_bytes {
@@ -51,7 +51,7 @@ impl Cache {
         }
     }
 
-    /// The first frame of a shard at or after this sequence, of those that are here.
+    /// Returns the first cached frame of a shard at or after `seq`.
     pub fn next(&self, shard: ShardId, seq: u64) -> Option<LoadedFrame> {
         let entries = self.entries.lock();
         entries.parts.range((shard, seq)..=(shard, u64::MAX)).next().map(|(_, part)| part.clone())

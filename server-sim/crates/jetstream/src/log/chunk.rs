@@ -1,7 +1,7 @@
-//! Frames put together to what a reader gets: batches in order, and what is missing between them. Pure.
+//! Assembles frames into read results: ordered batches and the gaps between them. It performs no I/O.
 //!
-//! Every frame names the batch before it. So nothing can be missing in the middle without being noticed, and if nothing is,
-//! the unused LSNs between two frames are no gap.
+//! Every frame names the batch before it, so a missing frame is always detected. Unused LSNs between two consecutive
+//! frames are not a gap.
 
 use super::frame_header::Frame;
 use super::lsn;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hstream_store::{FIRST_LSN, Gap, GapKind, Lsn, ReadChunk, ReadLimits, StoredBatch};
 use std::sync::Arc;
 
-/// A frame with its bytes, compared with its checksums.
+/// A frame with its verified batch data.
 #[derive(Debug, Clone)]
 pub struct LoadedFrame {
     /// Its sequence.
@@ -20,12 +20,12 @@ pub struct LoadedFrame {
 }
 
 impl LoadedFrame {
-    /// What is known of it without its bytes, which can go.
+    /// Returns a copy without the batch data.
     pub fn without_bodies(&self) -> LoadedFrame {
         LoadedFrame { seq: self.seq, frame: Arc::clone(&self.frame), bodies: Arc::new([]) }
     }
 
-    /// Cuts a frame into its batches; `None` if it has not the length it should have.
+    /// Splits a payload into batches and verifies their checksums. Returns `None` if its length is wrong.
     pub fn cut(seq: u64, frame: Frame, payload: &Bytes) -> Option<LoadedFrame> {
         if frame.body_len() != payload.len() {
             return None;
@@ -41,7 +41,7 @@ impl LoadedFrame {
         Some(LoadedFrame { seq, frame: Arc::new(frame), bodies: bodies.into() })
     }
 
-    /// One of batches that were just stored.
+    /// Creates the frame from batches that were just stored.
     pub fn of(seq: u64, frame: Frame, bodies: Vec<Bytes>) -> LoadedFrame {
         LoadedFrame { seq, frame: Arc::new(frame), bodies: bodies.into_iter().map(Some).collect() }
     }
@@ -50,18 +50,18 @@ impl LoadedFrame {
         self.frame.body_len()
     }
 
-    /// Whether all of it can be read.
+    /// Whether all batches match their checksums.
     pub fn is_whole(&self) -> bool {
         self.bodies.iter().all(Option::is_some)
     }
 
-    /// Whether it is the frame in which a read from `at` begins: the one that holds `at`, or the next one with nothing between.
+    /// Whether a read from `at` starts in this frame: it holds `at`, or is the next frame with no batch missing.
     pub fn follows(&self, at: Lsn) -> bool {
         self.seq == lsn::seq(at) || (self.seq > lsn::seq(at) && self.frame.prev < at)
     }
 }
 
-/// A chunk in the making.
+/// A read result under construction.
 #[derive(Debug)]
 pub struct Chunk {
     chunk: ReadChunk,
@@ -70,25 +70,25 @@ pub struct Chunk {
     full: bool,
 }
 
-/// What a frame did to a chunk.
+/// The result of adding a frame to a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddOutcome {
     /// There may be room for more.
     More,
-    /// Nothing more goes in.
+    /// The chunk is complete.
     Full,
-    /// Batches up to this LSN should lie before it; find out where they are.
+    /// Batches up to this LSN are missing before the frame.
     Missing(Lsn),
 }
 
 impl Chunk {
-    /// One that begins at `from`.
+    /// Creates an empty chunk that starts at `from`.
     pub fn new(from: Lsn, limits: ReadLimits) -> Self {
         let chunk = ReadChunk { gap: None, batches: Vec::new(), next: from };
         Chunk { chunk, limits, bytes: 0, full: limits.max_batches == 0 }
     }
 
-    /// First LSN that is not in it.
+    /// Returns the first LSN that the chunk does not cover.
     pub fn next(&self) -> Lsn {
         self.chunk.next.max(FIRST_LSN)
     }
@@ -97,12 +97,12 @@ impl Chunk {
         self.full
     }
 
-    /// Whether it says nothing yet.
+    /// Whether the chunk has neither batches nor a gap.
     pub fn is_empty(&self) -> bool {
         self.chunk.gap.is_none() && self.chunk.batches.is_empty()
     }
 
-    /// Everything from [`Chunk::next`] to `to` is missing. False if that has to be said by another chunk.
+    /// Records a gap from [`Chunk::next`] to `to`. Returns false if the gap must go into the next chunk.
     pub fn miss(&mut self, kind: GapKind, to: Lsn) -> bool {
         let from = self.next();
         if to < from {
@@ -124,7 +124,7 @@ impl Chunk {
         true
     }
 
-    /// Adds the batches of the next frame, those beyond `tail` aside.
+    /// Adds the batches of the next frame, up to `tail`.
     pub fn add(&mut self, part: &LoadedFrame, tail: Lsn) -> AddOutcome {
         if self.full {
             return AddOutcome::Full;
@@ -145,7 +145,7 @@ impl Chunk {
                 return AddOutcome::Full;
             }
             let Some(body) = body else {
-                // Unused LSNs before it are no part of what is lost.
+                // The unused LSNs before the batch are not part of the loss.
                 if self.chunk.gap.is_none() && self.chunk.batches.is_empty() {
                     self.chunk.next = lsn;
                 }
@@ -166,12 +166,12 @@ impl Chunk {
             self.chunk.batches.push(StoredBatch { lsn, time_ms, records, bytes: body.clone() });
             self.chunk.next = lsn + 1;
         }
-        // Behind all places of the frame, so that the next read does not ask for it again.
+        // Skip the frame's unused LSNs, so that the next read does not fetch it again.
         self.chunk.next = self.chunk.next.max(lsn::lsn(part.seq + 1, 0));
         AddOutcome::More
     }
 
-    /// The chunk as it is.
+    /// Returns the finished chunk.
     pub fn finish(self) -> ReadChunk {
         self.chunk
     }
@@ -185,7 +185,8 @@ pub mod tests {
 
     const ALL: ReadLimits = ReadLimits { max_batches: 100, max_bytes: 1 << 20 };
 
-    /// A frame of `count` batches of `len` bytes behind the last batch of a frame that had one, or behind nothing.
+    /// Returns a frame of `count` batches of `len` bytes that follows the one-batch frame `prev_seq`, or nothing if
+    /// that is 0.
     pub fn part(seq: u64, prev_seq: u64, count: usize, len: usize) -> LoadedFrame {
         let prev = if prev_seq == 0 { EMPTY_TAIL } else { lsn::lsn(prev_seq, 0) };
         let body = Bytes::from(vec![7; len]);

@@ -1,4 +1,4 @@
-//! What comes by in a lane, and which shards it is for.
+//! Routes the messages of a lane to their shards.
 
 use super::fences::Fence;
 use super::frame_header::{self, FrameHeader};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-/// The shards of a lane, as far as anything was heard of them.
+/// The routing table of one lane.
 #[derive(Debug)]
 pub struct Demux {
     pub lane: Arc<Lane>,
@@ -21,11 +21,11 @@ pub struct Demux {
     routes: Mutex<HashMap<ShardId, Route>>,
 }
 
-/// Of whom messages came by.
+/// The destination of a shard's messages.
 #[derive(Debug)]
 enum Route {
     Shard(Arc<Shard>),
-    /// Nobody we know, or not yet; since when.
+    /// A shard that is not in the directory, perhaps not yet, and when it was first seen.
     Stranger(ShardState, Instant),
 }
 
@@ -40,7 +40,7 @@ impl Demux {
         Arc::new(Demux { lane, followed: OnceCell::new(), routes: Mutex::default() })
     }
 
-    /// A shard is there from now on; it begins with what has come by. `make` is given that.
+    /// Registers a shard. `make` receives the state observed for it so far.
     pub fn enter(&self, id: ShardId, make: impl FnOnce(ShardState) -> Arc<Shard>) -> Arc<Shard> {
         let mut routes = self.routes.lock();
         let known = match routes.get(&id) {
@@ -53,20 +53,20 @@ impl Demux {
         shard
     }
 
-    /// A shard is gone.
+    /// Removes a deleted shard.
     pub fn leave(&self, id: ShardId) {
         self.lane.fences.leave(id);
         self.routes.lock().remove(&id);
     }
 
-    /// Shards of which messages have come by for at least so long, and of which nothing else is known.
+    /// Returns the unregistered shards that were first seen no later than `before`.
     pub fn unknown_shards(&self, before: Instant) -> Vec<ShardId> {
         let routes = self.routes.lock();
         let old = |routes: &Route| matches!(routes, Route::Stranger(_, since) if *since <= before);
         routes.iter().filter(|(_, routes)| old(routes)).map(|(id, _)| *id).collect()
     }
 
-    /// Takes in a message that came by and that the servers took at this time. The lane's follower says how far it is, with
+    /// Routes a message with the server timestamp `taken_ms`. The follower reports its position separately, with
     /// [`Demux::reached`].
     pub fn observe(&self, subject: &str, seq: u64, frame_header: Option<&str>, taken_ms: u64) {
         self.lane.note_time(taken_ms);
@@ -76,7 +76,7 @@ impl Demux {
                 frame_header.and_then(|frame_header| FrameHeader::decode(frame_header, id))
         {
             self.lane.fences.observe(id, Fence { producer, epoch, seq });
-            // Of a shard that is gone it is removed one day.
+            // Track unknown shards, so that their fences are eventually purged.
             self.routes.lock().entry(id).or_insert_with(Route::unknown_shard);
         }
         if let Some(SubjectKind::Shard(id)) = about {
@@ -89,14 +89,14 @@ impl Demux {
             if let Some(FrameHeader::Frame(frame)) = &frame_header {
                 self.lane.jetstream.quota.observe(self.lane.id.replicas, frame.body_len());
             }
-            // An unreadable trim record says nothing.
+            // Ignore unreadable trim records and fences.
             if frame_header.is_some() || subject == self.lane.subject(id) {
                 self.take(id, seq, frame_header.as_ref());
             }
         }
     }
 
-    /// Everything up to this sequence has come by.
+    /// Records that all messages up to `seq` have been observed.
     pub fn reached(&self, seq: u64) {
         self.lane.position.send_if_modified(|position| {
             let moved = seq > *position;

@@ -1,4 +1,4 @@
-//! Which shards there are. The metadata say so, one value per call that created some: all of them or none.
+//! The shard directory in the metadata store. Each creation call writes one entry, so it is atomic.
 
 use super::api::JetStreamApi;
 use super::demux::Demux;
@@ -14,14 +14,14 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-/// What the keys of shards begin with.
+/// Key prefix of the directory entries.
 const PREFIX: &str = "log/shards/";
-/// How many lanes there are for each number of copies; written once.
+/// Key of the number of lanes per replica count. It is written once.
 pub const LANES: &str = "log/lanes";
-/// Times that a removal begins anew because others remove shards of the same call.
+/// Maximum number of attempts when concurrent removals conflict on one entry.
 const MAX_REMOVE_ATTEMPTS: usize = 32;
 
-/// Shards that follow each other and are alike.
+/// Consecutive shards with the same settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct ShardRange {
     first: ShardId,
@@ -63,19 +63,19 @@ fn decode(key: &str, value: &[u8]) -> Result<Vec<ShardRange>> {
         .map_err(|error| StoreError::Corrupt(format!("{key:?} does not say which shards there are: {error}")))
 }
 
-/// The shards that an entry of the metadata names; none if it is about something else.
+/// Returns the shards of a metadata entry, or none if it is not a directory entry.
 ///
 /// # Errors
-/// [`StoreError::Corrupt`].
+/// [`StoreError::Corrupt`] if the entry cannot be decoded.
 pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<ShardId>> {
     let runs = if key.starts_with(PREFIX) { decode(key, value)? } else { Vec::new() };
     Ok(runs.into_iter().flat_map(ShardRange::specs).map(|spec| spec.shard).collect())
 }
 
-/// The lanes of all shards that there are.
+/// Returns the lanes of all existing shards.
 ///
 /// # Errors
-/// What the metadata report.
+/// Returns any error from the metadata store.
 pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeSet<LaneId>> {
     let count = Lanes::count(meta, 1).await?;
     let mut lanes = BTreeSet::new();
@@ -95,11 +95,11 @@ fn lane(spec: &ShardSpec, count: u32) -> LaneId {
     LaneId { replicas: spec.replicas, number }
 }
 
-/// All lanes that are used.
+/// The lanes in use.
 #[derive(Debug)]
 pub struct Lanes {
     namespace: String,
-    /// For each number of copies.
+    /// Number of lanes per replica count.
     count: u32,
     jetstream: JetStreamApi,
     runtime: Handle,
@@ -113,7 +113,7 @@ impl Lanes {
         Arc::new(Lanes { namespace, count, jetstream, runtime, end, lanes: Mutex::default() })
     }
 
-    /// How many there are in this store for each number of copies: what whoever came first has written.
+    /// Returns the number of lanes per replica count. The first node to open the store sets it to `wanted`.
     pub async fn count(meta: &dyn MetaStore, wanted: u32) -> Result<u32> {
         loop {
             if let Some(found) = meta.get(LANES).await? {
@@ -130,7 +130,7 @@ impl Lanes {
         }
     }
 
-    /// What comes by in the lane of a shard, which is followed from now on.
+    /// Returns the demultiplexer of a shard's lane, and starts following the lane if necessary.
     pub fn followed(&self, spec: &ShardSpec) -> Arc<Demux> {
         let demux = self.demux(spec);
         if demux.followed.set(()).is_ok() {
@@ -151,13 +151,13 @@ impl Lanes {
         Arc::clone(lanes.entry(id).or_insert_with(new))
     }
 
-    /// All that are used.
+    /// Returns all lanes in use.
     pub fn all(&self) -> Vec<Arc<Demux>> {
         self.lanes.lock().values().cloned().collect()
     }
 }
 
-/// The shards there are, as the metadata say.
+/// The in-memory mirror of the directory entries.
 #[derive(Debug)]
 pub struct ShardDirectory {
     lanes: Arc<Lanes>,
@@ -198,7 +198,7 @@ impl Mirror for ShardDirectory {
     }
 }
 
-/// The shards there are.
+/// The directory of existing shards.
 #[derive(Debug)]
 pub struct Directory {
     present: Arc<Follower<ShardDirectory>>,
@@ -206,40 +206,40 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Reads and follows what the metadata say.
+    /// Loads the directory and keeps it up to date.
     ///
     /// # Errors
-    /// What the metadata report.
+    /// Returns any error from the metadata store.
     pub async fn open(meta: Arc<dyn MetaStore>, lanes: Arc<Lanes>) -> Result<Directory> {
         let present =
             ShardDirectory { lanes: Arc::clone(&lanes), shards: HashMap::new(), calls: BTreeMap::new() };
         Ok(Directory { present: Follower::open(meta, &[PREFIX], present).await?, lanes })
     }
 
-    /// One that is there as far as is known here.
+    /// Looks up a shard in this node's mirror.
     pub fn find(&self, id: ShardId) -> Option<Arc<Shard>> {
         self.present.read().shards.get(&id).cloned()
     }
 
-    /// All of them, in the order of their ids.
+    /// Returns all shards, ordered by id.
     pub fn all(&self) -> Vec<Arc<Shard>> {
         let mut shards: Vec<_> = self.present.read().shards.values().cloned().collect();
         shards.sort_by_key(|shard| shard.spec.shard);
         shards
     }
 
-    /// Makes sure that everything written before this call is known.
+    /// Waits until the mirror reflects all writes before this call.
     ///
     /// # Errors
-    /// What the metadata report.
+    /// Returns any error from the metadata store.
     pub async fn fresh(&self) -> Result<()> {
         self.present.fresh().await
     }
 
-    /// Those of these shards that are not there. An entry that this node cannot read may speak of any of them.
+    /// Returns those of `ids` that the stored directory does not list.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] if there is such an entry; what the metadata report.
+    /// [`StoreError::Corrupt`] if an entry is unreadable, because it could list any of them, or another metadata error.
     pub async fn unlisted(&self, ids: Vec<ShardId>) -> Result<Vec<ShardId>> {
         let mut listed: Vec<ShardRange> = Vec::new();
         for (key, found) in self.present.meta().list(PREFIX).await? {
@@ -251,10 +251,10 @@ impl Directory {
         Ok(ids.into_iter().filter(|id| !has(id)).collect())
     }
 
-    /// Writes that these shards are there. They are different and none of them is.
+    /// Adds shards, which must be distinct and new.
     ///
     /// # Errors
-    /// [`StoreError::ShardExists`]; what the metadata report.
+    /// [`StoreError::ShardExists`], or another metadata error.
     pub async fn add(&self, specs: &[ShardSpec]) -> Result<()> {
         let Some(first) = specs.first() else { return Ok(()) };
         let key = format!("{PREFIX}{:020}", first.shard);
@@ -265,10 +265,10 @@ impl Directory {
         }
     }
 
-    /// Writes that these shards are gone, and returns those of them that were there.
+    /// Removes shards and returns those that existed.
     ///
     /// # Errors
-    /// What the metadata report; some of them may be gone then.
+    /// Returns any error from the metadata store. Some shards may already have been removed.
     pub async fn remove(&self, ids: &[ShardId]) -> Result<Vec<Arc<Shard>>> {
         let gone: Vec<Arc<Shard>> = ids.iter().filter_map(|id| self.find(*id)).collect();
         let keys: Vec<String> = {

@@ -17,12 +17,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-/// What a batch costs in the queue besides its bytes.
+/// Memory overhead of a queued batch.
 const QUEUE_ENTRY_OVERHEAD: usize = 128;
-/// Messages of one call that are on their way at the same time.
+/// Maximum number of concurrent requests per call.
 pub(super) const MAX_CONCURRENT_REQUESTS: usize = 64;
 
-/// What all parts share.
+/// The shared state of the log.
 #[derive(Debug)]
 pub(super) struct Engine {
     pub(super) settings: LogSettings,
@@ -30,13 +30,13 @@ pub(super) struct Engine {
     pub(super) directory: Directory,
     pub(super) snapshots: Snapshots,
     pub(super) cache: Cache,
-    /// Bytes that may still wait to be appended.
+    /// Free bytes of the append queue.
     pub(super) room: Arc<Semaphore>,
     pub(super) closed: AtomicBool,
     pub(super) end: CancellationToken,
-    /// Room for looks into the time before this node came.
+    /// Limits concurrent lag backfills.
     pub(super) backfill_permits: Arc<Semaphore>,
-    /// Numbers of copies that were asked for and are not what this store keeps, of which it was said.
+    /// The requested replica counts that have already caused a warning.
     pub(super) warned_replicas: Mutex<HashSet<u32>>,
     pub(super) notice: RoomNotice,
 }
@@ -50,26 +50,26 @@ impl Engine {
         if self.is_closed() { Err(StoreError::Closed) } else { Ok(()) }
     }
 
-    /// Waits for room to wait.
+    /// Waits for capacity in the append queue.
     pub(super) async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
-        // What is larger than the queue gets all of it.
+        // A batch larger than the queue takes its whole capacity.
         let wanted = bytes.saturating_add(QUEUE_ENTRY_OVERHEAD).min(self.settings.queue_bytes);
         let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
         Arc::clone(&self.room).acquire_many_owned(wanted).await.map_err(|_| StoreError::Closed)
     }
 
-    /// Waits until everything that was stored before has come by, on the lanes of these shards.
+    /// Waits until all earlier appends to the lanes of these shards have been observed.
     pub(super) async fn catch_up<'a>(&self, shards: impl IntoIterator<Item = &'a Arc<Shard>>) -> Result<()> {
         let lanes: BTreeMap<_, _> = shards.into_iter().map(|shard| (shard.lane.id, &shard.lane)).collect();
         futures::future::try_join_all(lanes.into_values().map(|lane| lane.catch_up())).await.map(|_| ())
     }
 
-    /// As many copies as there can be of those that are asked for.
+    /// Clamps a requested replica count to the store's maximum.
     pub(super) fn replicas(&self, wanted: u32) -> u32 {
         let max_replicas = self.settings.replicas.max(1);
         if wanted != max_replicas && wanted != ShardSpec::AS_METADATA {
             let mut warned = self.warned_replicas.lock();
-            // As many as matter to anybody; a client can ask for any number.
+            // Bound the set, because a client can request any number.
             if warned.len() < 16 && warned.insert(wanted) {
                 if wanted > max_replicas {
                     tracing::warn!(
@@ -124,11 +124,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Gives space back, and waits for that unless it takes long.
+    /// Runs work that frees storage, and waits for it for a limited time.
     pub(super) async fn reclaim_space(&self, work: impl Future<Output = ()> + Send + 'static) {
         let end = self.end.clone();
         let work = background::spawn(async move { end.run_until_cancelled(work).await });
-        // It goes on, also if it is not waited for.
+        // The work continues after the timeout.
         let _ = tokio::time::timeout(SPACE_WITHIN, work).await;
     }
 }

@@ -1,21 +1,21 @@
-//! Epochs that producers have taken in a shard before they append there.
+//! Producer fences: the epoch that a producer has claimed in a shard.
 //!
-//! Each is a message on a subject of its own, beside those of the shard's records. A frame with stamps of such a producer is
-//! stored only if that subject still ends with the fence that the sender knew; the servers compare it in the same step as the
-//! shard's last message. So a batch of an earlier epoch is refused however late it comes, and readers see nothing of all this.
-//! Nodes of the first release pass over these subjects.
+//! Each fence is a message on its own subject, next to the shard's records. A frame with that producer's stamps is
+//! stored only if the subject still ends with the fence that the sender knew. The servers check this atomically with
+//! the shard's precondition, so a batch of an earlier epoch is rejected however late it arrives. Readers never see
+//! fences, and nodes of the first release ignore them.
 
 use super::frame_header::Batch;
 use hstream_store::{ProducerStamp, Result, ShardId, StampError};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// The epoch that a producer has taken in a shard.
+/// The epoch that a producer has claimed in a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fence {
     pub producer: u128,
     pub epoch: u32,
-    /// Sequence of the message that says so.
+    /// Sequence of the fence message.
     pub seq: u64,
 }
 
@@ -24,7 +24,7 @@ pub struct Fence {
 pub struct Fences(Mutex<BTreeMap<(ShardId, u128), (u32, u64)>>);
 
 impl Fences {
-    /// A fence came by, or was stored by this node.
+    /// Records a fence that was observed or that this node stored.
     pub fn observe(&self, shard: ShardId, fence: Fence) {
         let Fence { producer, epoch, seq } = fence;
         let mut taken = self.0.lock();
@@ -34,19 +34,19 @@ impl Fences {
         }
     }
 
-    /// A shard is gone.
+    /// Drops the fences of a deleted shard.
     pub fn leave(&self, shard: ShardId) {
         self.0.lock().retain(|(of, _), _| *of != shard);
     }
 
-    /// Those of a shard.
+    /// Returns the fences of a shard.
     pub fn of(&self, shard: ShardId) -> Vec<Fence> {
         let taken = self.0.lock();
         let fences = taken.range((shard, 0)..=(shard, u128::MAX));
         fences.map(|(&(_, producer), &(epoch, seq))| Fence { producer, epoch, seq }).collect()
     }
 
-    /// The one of a producer.
+    /// Returns a producer's fence.
     pub fn find(&self, shard: ShardId, producer: u128) -> Option<Fence> {
         let taken = self.0.lock().get(&(shard, producer)).copied();
         taken.map(|(epoch, seq)| Fence { producer, epoch, seq })
@@ -58,7 +58,7 @@ impl Fences {
         fences.iter().all(stands)
     }
 
-    /// Whether a batch with this stamp may still be stored, as far as is known here.
+    /// Checks a stamp against the known fence of its producer.
     ///
     /// # Errors
     /// [`StampError::Fenced`].
@@ -68,7 +68,7 @@ impl Fences {
 }
 
 impl Fence {
-    /// Whether it lets a batch with this stamp through.
+    /// Checks a stamp against this fence.
     ///
     /// # Errors
     /// [`StampError::Fenced`].
@@ -79,7 +79,7 @@ impl Fence {
         Ok(())
     }
 
-    /// Whether any of these batches is of its producer.
+    /// Whether any of these batches belongs to this fence's producer.
     pub fn is_about(&self, batches: &[Batch]) -> bool {
         batches.iter().any(|batch| batch.stamp.is_some_and(|stamp| stamp.id == self.producer))
     }
@@ -96,7 +96,7 @@ mod tests {
         for (shard, fence) in [(7, fence(1, 3, 10)), (7, fence(2, 9, 11)), (8, fence(1, 5, 12))] {
             fences.observe(shard, fence);
         }
-        // It comes by after the answer of the servers.
+        // The follower delivers an older fence after the newer one was acknowledged.
         fences.observe(7, fence(1, 4, 20));
         fences.observe(7, fence(1, 3, 10));
         assert_eq!(fences.of(7), [fence(1, 4, 20), fence(2, 9, 11)]);

@@ -1,4 +1,4 @@
-//! Taking an epoch for a producer of a shard.
+//! Writes producer fences.
 
 use super::api::PublishError;
 use super::engine::Engine;
@@ -13,7 +13,7 @@ use hstream_store::{Result, StampError};
 use tokio::time::Instant;
 
 impl Engine {
-    /// Takes an epoch for a producer of a shard.
+    /// Claims an epoch for a producer in a shard, which fences its lower epochs.
     pub async fn fence(&self, shard: &Shard, producer: u128, epoch: u32) -> Result<()> {
         let (lane, id) = (&shard.lane, shard.spec.shard);
         let subject = lane.fence_subject(id, producer);
@@ -41,7 +41,7 @@ impl Engine {
                 }
                 Err(PublishError::Wrong(last)) => {
                     lane.catch_up().await?;
-                    // One that says nothing, or that the servers have lost.
+                    // If nothing changed, the last fence is unreadable or the servers lost the known one.
                     unreadable = (lane.fences.find(id, producer) == known).then_some(last);
                     "another node takes an epoch at the same time".to_owned()
                 }

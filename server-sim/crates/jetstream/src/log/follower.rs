@@ -1,7 +1,7 @@
-//! Following a lane: the headers of everything that is stored in it, by whomever, as it is stored.
+//! Follows a lane: a consumer that delivers the header of every message stored by any node.
 //!
-//! First the last message of every subject, then what is new. Whatever goes wrong (a server that stops, messages that get lost
-//! on the way, silence) the consumer is made anew and goes on behind what has come by.
+//! The consumer starts with the last message of each subject and continues with new messages. After any failure (a
+//! stopped server, lost messages, missed heartbeats) it is recreated and resumes from the observed position.
 
 use super::demux::Demux;
 use super::frame_header::HEADER;
@@ -19,37 +19,39 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// How often the server says that it is there when there is nothing else to say, and how long it may not.
+/// Idle heartbeat interval and heartbeat timeout.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1700);
-/// How often it is looked whether the connection is another one.
+/// Interval between checks for a reconnect.
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Longest pause between two tries to begin.
+/// Maximum delay between attempts to create the consumer.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Messages that were missed and are read one by one; of more, only the last one of each subject.
+/// Maximum number of missed messages to replay. Above this, only the last message of each subject is read.
 const MAX_REPLAYED_MESSAGES: u64 = 20_000;
 
-/// How far a consumer is. That a message came does not say that all before it did: what was removed before its turn is told by what
-/// took its place, and that may be further back, as it may be in a list (the last message of each subject) with which a consumer
-/// begins. So a message counts once everything has come that was there when it came.
+/// Tracks the position up to which a consumer's view is complete.
+///
+/// A delivered message does not imply that all earlier changes are known. A message may be removed before delivery, and
+/// its replacement may come later. The same holds for the initial list of last messages per subject. A message
+/// therefore counts only once everything that was pending at its delivery has arrived.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Messages that are still to come, at most, before `next` counts.
+    /// Upper bound of the messages that must still arrive before `next` counts.
     due: u64,
     next: u64,
-    /// The last message that came.
+    /// Sequence of the last delivered message.
     last: u64,
-    /// It began with a list, whose end has not come.
+    /// Whether the initial list is still being delivered.
     listing: bool,
 }
 
 impl Progress {
-    /// `waiting` messages are there when it begins.
+    /// Starts with `waiting` pending messages.
     fn begin(waiting: u64, listing: bool) -> Progress {
         Progress { due: waiting, listing: listing && waiting > 0, ..Progress::default() }
     }
 
-    /// A message came, and so many more were there already; up to which sequence everything is known, if that is news.
+    /// Records a delivery with `waiting` messages still pending. Returns the new complete position, if any.
     fn observe(&mut self, seq: u64, waiting: u64) -> Option<u64> {
         self.last = seq;
         self.due = self.due.saturating_sub(1);
@@ -61,14 +63,14 @@ impl Progress {
         (counts > 0).then_some(counts)
     }
 
-    /// Nothing more is there right now. Some of what was due may have been removed.
+    /// Records that nothing is pending. Messages that were due may have been removed.
     fn idle(&mut self) -> Option<u64> {
         (self.due, self.listing) = (0, false);
         (self.last > 0).then_some(self.last)
     }
 }
 
-/// Follows a lane until told to stop.
+/// Follows a lane until `end` is cancelled.
 pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
     let mut backoff = Backoff::new(FIRST_DELAY, MAX_RETRY_DELAY);
     let mut warned = false;
@@ -78,7 +80,7 @@ pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
             reason = follow_once(&demux, &mut backoff) => reason,
         };
         let delay = backoff.next_delay();
-        // The first time is the normal case of a server that moved.
+        // A brief interruption is normal after a leader change, so warn only at the maximum delay.
         if delay >= MAX_RETRY_DELAY && !warned {
             warned = true;
             tracing::warn!(stream = demux.lane.stream, reason, "the log cannot be followed; trying on");
@@ -93,7 +95,7 @@ pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
     }
 }
 
-/// Returns why it ended. `backoff` is reset when it has begun.
+/// Runs one consumer and returns why it ended. Resets `backoff` once the consumer is created.
 async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
     let lane = &*demux.lane;
     let client = lane.jetstream.client();
@@ -148,7 +150,7 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
     reason
 }
 
-/// The messages of a new consumer, its name, and how far it is.
+/// Creates a consumer and returns its subscription, name and progress.
 async fn begin(lane: &Lane) -> Result<(Subscriber, String, Progress), String> {
     if !lane.jetstream.is_connected() {
         return Err("there is no connection to the servers".into());
@@ -194,7 +196,7 @@ fn config(lane: &Lane, inbox: &str, start: Value) -> Value {
     config
 }
 
-/// A heartbeat, or a question whether we keep up; true if there is nothing more to come right now.
+/// Handles a heartbeat or flow-control request. Returns true if the consumer is idle.
 async fn sign(lane: &Lane, message: &Message, status: StatusCode, expected: u64) -> Result<bool, String> {
     if status != StatusCode::IDLE_HEARTBEAT {
         return Err(format!("the server ends it: {status}"));
@@ -214,7 +216,7 @@ async fn sign(lane: &Lane, message: &Message, status: StatusCode, expected: u64)
     }
 }
 
-/// Takes a message in; its sequence, and how many more wait.
+/// Routes a message. Returns its sequence and the number of pending messages.
 fn take(demux: &Demux, message: Message, expected: u64) -> Result<(u64, u64), String> {
     let message = JetStreamMessage { message, context: demux.lane.jetstream.context().clone() };
     let (seq, delivered, waiting, published) = match message.info() {
@@ -240,10 +242,10 @@ mod tests {
         let mut progress = Progress::begin(2, true);
         assert_eq!((progress.observe(30, 2), progress.observe(40, 1)), (None, None));
         assert_eq!((progress.observe(41, 0), progress.observe(42, 0)), (Some(41), Some(42)));
-        // Under steady load it goes by steps.
+        // Under steady load the position advances in steps.
         let news: Vec<_> = (43..50).map(|seq| progress.observe(seq, 2)).collect();
         assert_eq!(news, [Some(42), None, Some(43), None, Some(45), None, Some(47)]);
-        // One that was due has been removed before it came.
+        // A pending message was removed before delivery.
         let mut progress = Progress::begin(2, true);
         assert_eq!((progress.idle(), progress.observe(30, 1), progress.idle()), (None, None, Some(30)));
     }

@@ -1,11 +1,11 @@
-//! What stands before the batches of a message: everything about them but their bytes.
+//! The frame header: all metadata of a lane message, without the batch data.
 //!
-//! It travels in a header, in base64, so that whoever follows a lane for tails, times and stamps need not receive the data.
-//! After the version comes a kind, then numbers as `varint` writes them, then a CRC32C over the shard and all of it: a front
-//! is valid in its own shard only, and a flipped bit makes it none.
+//! It is sent in base64 in a NATS header, so followers can track tails, times and stamps without receiving payloads.
+//! The encoding is a version, a kind, the fields (mostly varints) and a CRC32C over the shard id and those bytes. A
+//! header is therefore valid only in its own shard, and a flipped bit invalidates it.
 //!
-//! A later release may add numbers at the end, which this one passes over. The first release takes such a front for damage, and
-//! all releases one with another version or kind.
+//! A later release may append fields, which this release ignores. The first release treats such a header as corrupt.
+//! All releases treat an unknown version or kind as corrupt.
 
 use super::lsn::{self, EMPTY_TAIL, MAX_FRAME_BATCHES};
 use base64::Engine as _;
@@ -17,57 +17,57 @@ use hstream_store::{Lsn, ProducerStamp, ShardId, varint};
 pub const HEADER: &str = "Hs";
 const VERSION: u8 = 1;
 
-/// What a message of a lane is.
+/// The decoded header of a lane message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FrameHeader {
-    /// Batches.
+    /// A frame of batches.
     Frame(Frame),
-    /// No data: everything before it is gone. It is the only message of its shard and goes when a frame comes.
+    /// Replaces all earlier data of the shard. It is the shard's only message, and the next frame removes it.
     Mark(Mark),
-    /// Everything up to and including this LSN was trimmed; on a subject of its own.
+    /// Everything up to and including this LSN was trimmed. Has its own subject.
     Trim(Lsn),
-    /// A producer has taken this epoch; on a subject of its own.
+    /// A producer has claimed this epoch. Has its own subject.
     Fence { producer: u128, epoch: u32 },
 }
 
 /// Batches that were appended together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// Identity, made by chance: whoever lost the answer finds it again by this.
+    /// A random id, by which the sender recognises the frame after a lost acknowledgement.
     pub id: u128,
-    /// A mark was before it, and went with it: all before it is gone. Who did not see the mark learns it from here.
+    /// Whether it replaced a mark, so that all earlier data is gone. This informs nodes that missed the mark.
     pub first: bool,
-    /// LSN of the batch before it in the shard, whether that is still there or not.
+    /// LSN of the shard's previous batch, which may have been removed.
     pub prev: Lsn,
     /// Append time of that batch; 0 if it is not known. On the wire never above `time_ms`.
     pub prev_ms: u64,
     /// Append time of all its batches, in milliseconds.
     pub time_ms: u64,
-    /// Sequence of the last frame before it that holds stamps; 0 if there is none.
+    /// Sequence of the last earlier frame with stamps; 0 if there is none.
     pub stamped: u64,
-    /// At least one.
+    /// The batches, at least one.
     pub batches: Vec<Batch>,
 }
 
 /// One batch of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Batch {
-    /// Bytes.
+    /// Length in bytes.
     pub len: u32,
-    /// CRC32C of them.
+    /// CRC32C of the batch data.
     pub crc: u32,
-    /// Records in it.
+    /// Number of records.
     pub records: u32,
     /// Its producer's stamp.
     pub stamp: Option<ProducerStamp>,
 }
 
-/// What is left of a shard whose data is gone.
+/// The placeholder that preserves the state of a shard without data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// Identity, made by chance.
+    /// A random id.
     pub id: u128,
-    /// LSN of the last batch; `None` if that is not known any more, and the mark's own place stands for it.
+    /// LSN of the last batch. `None` if it is unknown; the mark's own LSN is then used.
     pub tail: Option<Lsn>,
     /// Append time of that batch.
     pub time_ms: u64,
@@ -86,14 +86,14 @@ impl Frame {
         self.batches.iter().any(|batch| batch.stamp.is_some())
     }
 
-    /// Bytes of its batches.
+    /// Returns the total size of its batches in bytes.
     pub fn body_len(&self) -> usize {
         self.batches.iter().map(|batch| batch.len as usize).sum()
     }
 }
 
 impl FrameHeader {
-    /// The header's value.
+    /// Encodes the header value.
     pub fn encode(&self, shard: ShardId) -> String {
         let mut out = vec![VERSION];
         match self {
@@ -123,7 +123,7 @@ impl FrameHeader {
         BASE64.encode(out)
     }
 
-    /// Reads a header's value; `None` if it is damaged, of another shard or of a later version.
+    /// Decodes a header value. Returns `None` if it is corrupt, of another shard or of a later version.
     pub fn decode(value: &str, shard: ShardId) -> Option<FrameHeader> {
         let bytes = BASE64.decode(value).ok()?;
         let (mut input, stored) = bytes.split_last_chunk::<4>()?;
@@ -149,8 +149,8 @@ impl FrameHeader {
     }
 }
 
-/// The message with the times that it should have, given when the servers took it. The clock of a node may have been ahead, and up to
-/// release 0.6 all further frames of the shard got that time.
+/// Corrects times that are ahead of the server timestamp `taken_ms`. A node's clock may have been fast, and up to
+/// release 0.6 all later frames of the shard inherited that time.
 pub fn dated(mut frame_header: FrameHeader, taken_ms: u64) -> FrameHeader {
     match &mut frame_header {
         FrameHeader::Frame(frame) => {
@@ -174,7 +174,7 @@ fn encode_frame(frame: &Frame, out: &mut Vec<u8>) {
     varint::put(out, frame.time_ms.saturating_sub(frame.prev_ms));
     varint::put(out, frame.stamped);
     varint::put(out, frame.batches.len() as u64);
-    // A producer is named once; its further batches say which one it was.
+    // Each producer is written once. Its later batches refer to it by index.
     let mut producers: Vec<(u128, u32)> = Vec::new();
     for batch in &frame.batches {
         varint::put(out, u64::from(batch.len));
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(dated(mark(later), 0), mark(later), "the servers' time is not known");
     }
 
-    /// A node of release 0.6 reads no frame whose time is below that of the batch before it.
+    /// Release 0.6 cannot read a frame whose time is below that of the previous batch.
     #[test]
     fn a_time_that_steps_back_is_written_so_that_all_releases_read_it() {
         let FrameHeader::Frame(frame) = frame() else { unreachable!() };

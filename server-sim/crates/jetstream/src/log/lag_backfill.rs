@@ -1,4 +1,4 @@
-//! How much there is behind places that were passed before this node began to follow their shard.
+//! Estimates the lag of positions from before this node started following the shard.
 
 use super::engine::Engine;
 use super::frame_header::FrameHeader;
@@ -9,11 +9,11 @@ use super::shard::Shard;
 use hstream_store::{Lag, Lsn, Result, background};
 use std::sync::Arc;
 
-/// Shards whose past is asked for at a time.
+/// Maximum number of concurrent backfills.
 pub const MAX_CONCURRENT_BACKFILLS: usize = 8;
 
 impl Engine {
-    /// What is behind `after`. If it is not known yet what was there before this node came, that is found out for the next call.
+    /// Returns the lag after `after`. If the index does not reach back that far, starts a backfill for later calls.
     pub fn lag(self: &Arc<Self>, shard: &Arc<Shard>, after: Lsn) -> Lag {
         let mut state = shard.state();
         if after >= state.known.tail {
@@ -35,7 +35,7 @@ impl Engine {
     }
 
     async fn backfill(&self, shard: &Shard, after: Lsn) {
-        // It is never closed.
+        // The semaphore is never closed.
         let _place = self.backfill_permits.acquire().await;
         let past = self.past(shard, after).await;
         let mut state = shard.state();
@@ -48,7 +48,7 @@ impl Engine {
         }
     }
 
-    /// The first frame behind a place, and how many there are from there on.
+    /// Fetches the first frame after `after` and the number of frames from there on.
     async fn past(&self, shard: &Shard, after: Lsn) -> Result<Option<Backfill>> {
         let wanted = ReadRequest { from: lsn::seq(after) + 1, most: 1, bytes: 1, known: None };
         let reads = &shard.lane.jetstream.reads;

@@ -1,4 +1,4 @@
-//! How many records of a shard came by and when, so that it can be said how many are behind a place. Pure.
+//! A compact index of a shard's record counts and times, for computing consumer lag. It performs no I/O.
 
 use super::frame_header::FrameHeader;
 use super::lsn;
@@ -6,10 +6,10 @@ use super::shard_state::ShardState;
 use hstream_store::{Lag, Lsn};
 use std::collections::VecDeque;
 
-/// Spans that are kept. Older ones are joined, so that the newest are exact and the memory of a shard is bounded.
+/// Maximum number of spans. Older spans are merged, which bounds memory and keeps the newest exact.
 const MAX_SPANS: usize = 16;
 
-/// Records that followed each other: those of one frame, or of several that were joined.
+/// Consecutive records of one frame, or of several merged frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Span {
     first: Lsn,
@@ -21,7 +21,7 @@ struct Span {
 }
 
 impl Span {
-    /// What of it is behind `after`: as if its records lay evenly.
+    /// Returns the span's lag after `after`, assuming evenly distributed records.
     fn behind(&self, after: Lsn) -> Lag {
         if after < self.first {
             return Lag { records: self.records, oldest_ms: Some(self.first_ms) };
@@ -37,38 +37,38 @@ impl Span {
     }
 }
 
-/// What was there before the first frame that came by, as the servers tell it.
+/// The servers' information about the frames before the first observed one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backfill {
-    /// Nothing is asked about what is up to here.
+    /// The position that the backfill starts after.
     pub after: Lsn,
-    /// The first frame behind that.
+    /// LSN of the first frame after that position.
     pub first: Lsn,
-    /// Its records.
+    /// Number of records in that frame.
     pub records: u64,
-    /// Its append time.
+    /// Append time of that frame.
     pub time_ms: u64,
     /// Frames from that one on, to the end of the shard.
     pub frames: u64,
 }
 
-/// The records of a shard, from some place on.
+/// The record counts of a shard after some position.
 #[derive(Debug)]
 pub struct LagIndex {
-    /// Everything behind this LSN is here.
+    /// The index covers everything after this LSN.
     after: Lsn,
-    /// Append time of the batch there.
+    /// Append time of the batch at that LSN.
     after_ms: u64,
     spans: VecDeque<Span>,
-    /// Frames that came by since then, and their records.
+    /// Number of indexed frames and records.
     frames: u64,
     records: u64,
-    /// It is being found out what was before.
+    /// Whether a backfill is running.
     pub backfill_permits: bool,
 }
 
 impl LagIndex {
-    /// One that begins at the end of a shard.
+    /// Creates an empty index at the shard's tail.
     pub fn at(known: &ShardState) -> Self {
         LagIndex::from(known.tail, known.time_ms)
     }
@@ -77,7 +77,8 @@ impl LagIndex {
         LagIndex { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, backfill_permits: false }
     }
 
-    /// Takes in the next message of the shard, which is `known` with it. `missed`: others may have come and gone before it.
+    /// Adds the shard's next message. `known` already includes it. `missed` means that earlier messages may not have
+    /// been observed.
     pub fn observe(
         &mut self,
         seq: u64,
@@ -86,7 +87,7 @@ impl LagIndex {
         known: &ShardState,
     ) {
         let Some(FrameHeader::Frame(frame)) = frame_header else {
-            // A mark says that nothing before it is left; a frame that cannot be read delivers no records.
+            // No data precedes a mark, and an unreadable frame delivers no records.
             *self = LagIndex { backfill_permits: self.backfill_permits, ..LagIndex::at(known) };
             return;
         };
@@ -106,7 +107,7 @@ impl LagIndex {
         self.spans.push_back(Span { first, last, records, first_ms: frame.time_ms, last_ms: frame.time_ms });
     }
 
-    /// The time of the last frame, if it is our own, is known better once it comes by.
+    /// Corrects the time of this node's own last frame once its server timestamp is known.
     pub fn settle(&mut self, known: &ShardState) {
         if let Some(span) = self.spans.back_mut().filter(|span| span.last == known.tail) {
             (span.first_ms, span.last_ms) =
@@ -114,7 +115,7 @@ impl LagIndex {
         }
     }
 
-    /// Joins pairs in the older half.
+    /// Merges pairs of spans in the older half.
     fn join(&mut self) {
         let newer = self.spans.split_off(MAX_SPANS / 2);
         let joined = self.spans.make_contiguous().chunks(2).filter_map(|pair| {
@@ -125,12 +126,12 @@ impl LagIndex {
         self.spans = joined.chain(newer).collect();
     }
 
-    /// What is behind `after`; false if there is more that did not come by.
+    /// Returns the lag after `after`, and whether the index reaches back that far.
     pub fn behind(&self, after: Lsn) -> (Lag, bool) {
         (self.spans.iter().map(|span| span.behind(after)).sum(), after >= self.after)
     }
 
-    /// Takes in what was before. How many records that were is estimated from those frames that are known.
+    /// Extends the index backwards. The record count is estimated from the average of the known frames.
     pub fn reach_back(&mut self, past: Backfill) {
         if past.after >= self.after || past.first > self.after {
             return;
@@ -154,7 +155,7 @@ mod tests {
     use super::super::frame_header::{Frame, Mark};
     use super::*;
 
-    /// One with so many batches of two records.
+    /// Returns a frame with this many batches of two records.
     fn frame(seq: u64, prev: u64, batches: usize, time_ms: u64) -> FrameHeader {
         let mut frame = Frame::clone(&part(seq, prev, batches, 10).frame);
         frame.batches.iter_mut().for_each(|batch| batch.records = 2);
@@ -165,7 +166,7 @@ mod tests {
         Lag { records, oldest_ms: Some(oldest_ms) }
     }
 
-    /// A shard whose messages come by.
+    /// A shard state that observes messages.
     #[derive(Default)]
     struct Follower(ShardState);
 

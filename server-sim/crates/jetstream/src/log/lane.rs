@@ -1,4 +1,4 @@
-//! One of the streams that hold the shards: many shards to a stream, because every stream is a Raft group.
+//! Lanes: the JetStream streams that hold the shards. Many shards share a lane, because each stream is a Raft group.
 
 use super::api::{JetStreamApi, PublishError};
 use super::barrier::Barrier;
@@ -17,60 +17,60 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
-/// Last part of the subject of a message that says nothing but that it was stored.
+/// Last subject token of a barrier message.
 const BARRIER: &str = "barrier";
-/// Last part of the subject of a shard's trim record.
+/// Last subject token of a shard's trim record.
 const TRIM: &str = "trim";
-/// Last part but one of the subject of a fence, before the producer.
+/// The subject token of a fence that precedes the producer id.
 const FENCE: &str = "fence";
 
-/// Names the subject whose last message is expected if it is not the message's own.
+/// The header that applies the expected sequence to another subject.
 const EXPECTED_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
 
-/// A lane.
+/// A JetStream stream that holds the frames of many shards.
 #[derive(Debug)]
 pub struct Lane {
-    /// Copies it has, and its number among those with as many.
+    /// Its replica count and its number among the lanes with that count.
     pub id: LaneId,
     /// Name of its stream.
     pub stream: String,
-    /// What the subjects of its messages begin with.
+    /// The prefix of its subjects.
     prefix: String,
     pub jetstream: JetStreamApi,
-    /// Everything up to this sequence has come by.
+    /// All messages up to this sequence have been observed.
     pub position: watch::Sender<u64>,
     pub barrier: Barrier,
     pub fences: Fences,
-    /// The servers' time when they took the last message that came by, in milliseconds since 1970, and when it came.
+    /// The server timestamp of the last observed message, in Unix milliseconds, and its arrival time.
     told: Mutex<(u64, Instant)>,
     made: OnceCell<()>,
-    /// Its stream takes several messages as one.
+    /// Whether atomic batches are known to be enabled on the stream.
     takes_batches: AtomicBool,
-    /// What is known of its copies.
+    /// The last known state of its replicas.
     pub copies: Mutex<ReplicaHealth>,
-    /// Present while this node waits for its servers since it started.
+    /// Set while the lane has been unavailable since this node started.
     pub pending: Mutex<Option<PendingLane>>,
 }
 
-/// A lane that this node has not seen yet.
+/// A lane that has not been available since this node started.
 #[derive(Debug, Clone)]
 pub struct PendingLane {
-    /// What is appended has to be above this sequence.
+    /// New appends must get sequences above this one.
     pub above: u64,
-    /// What keeps it from being used.
+    /// The reason why the lane is unavailable.
     pub why: String,
 }
 
-/// Copies and number.
+/// Identifies a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LaneId {
-    /// Copies.
+    /// Its replica count.
     pub replicas: u32,
-    /// Number.
+    /// Its number among the lanes with that count.
     pub number: u32,
 }
 
-/// What a subject is about.
+/// The kind of a lane subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubjectKind {
     Shard(ShardId),
@@ -102,27 +102,27 @@ impl Lane {
         format!("{}{shard}", self.prefix)
     }
 
-    /// Subject of its trim record.
+    /// Subject of a shard's trim record.
     pub fn trim_subject(&self, shard: ShardId) -> String {
         format!("{}{shard}.{TRIM}", self.prefix)
     }
 
-    /// Subject of the epoch that a producer has taken in it.
+    /// Subject of a producer's fence in a shard.
     pub fn fence_subject(&self, shard: ShardId, producer: u128) -> String {
         format!("{}{shard}.{FENCE}.{producer:032x}", self.prefix)
     }
 
-    /// Subject that matches its trim record and all fences.
+    /// Wildcard subject for a shard's trim record and fences.
     pub fn beside(&self, shard: ShardId) -> String {
         format!("{}{shard}.>", self.prefix)
     }
 
-    /// Subject that matches all messages.
+    /// Wildcard subject for all messages of the lane.
     pub fn all(&self) -> String {
         format!("{}>", self.prefix)
     }
 
-    /// Creates the stream unless it exists. `copies` is what other streams of this store have.
+    /// Creates the stream unless it exists. `copies` is the replica count of the store's other streams.
     pub async fn make(self: &Arc<Self>, copies: u32) -> Result<()> {
         let made = self.made.get_or_try_init(|| async {
             self.spread(copies).await;
@@ -134,7 +134,8 @@ impl Lane {
         made.await.map(|_| ())
     }
 
-    /// Creates the stream unless it exists, with fewer copies if there are fewer servers. It gets the others when there are more.
+    /// Creates the stream unless it exists. With too few servers it starts with fewer replicas and gains the rest
+    /// later.
     async fn create(&self) -> Result<()> {
         let majority = self.id.replicas / 2 + 1;
         let deadline = Instant::now() + self.jetstream.timeout;
@@ -145,11 +146,11 @@ impl Lane {
                 let create = format!("STREAM.CREATE.{}", self.stream);
                 match self.jetstream.api_once(&create, &self.config(copies)).await {
                     Err(failure) if failure.is_transient() => refused = Some(failure),
-                    // Made, or the next step says why not.
+                    // Either it was created, or the next step reports the error.
                     _ => return Ok(()),
                 }
             }
-            // A server that went a moment ago may still count as one that could have a copy.
+            // A server that just failed may still be chosen for a replica.
             if back_off(&mut backoff, deadline).await.is_err() {
                 let what = format!("creating the stream {}", self.stream);
                 return refused.map_or(Ok(()), |failure| Err(failure.into_error(&what)));
@@ -157,7 +158,7 @@ impl Lane {
         }
     }
 
-    /// Configuration of the stream with so many copies.
+    /// Returns the stream configuration for this replica count.
     pub fn config(&self, copies: u32) -> Value {
         json!({
             "name": self.stream,
@@ -172,7 +173,7 @@ impl Lane {
         })
     }
 
-    /// What a message with this subject is about; `None` if it is none of this lane.
+    /// Classifies a subject. Returns `None` if it does not belong to this lane.
     pub fn about(&self, subject: &str) -> Option<SubjectKind> {
         let rest = subject.strip_prefix(&self.prefix)?;
         if rest == BARRIER {
@@ -187,35 +188,35 @@ impl Lane {
         id.parse().ok().map(SubjectKind::Shard)
     }
 
-    /// A message came by that the servers took at this time.
+    /// Records the server timestamp of an observed message.
     pub fn note_time(&self, time_ms: u64) {
         *self.told.lock() = (time_ms, Instant::now());
     }
 
-    /// The servers' time when they took the last message that came by, in milliseconds since 1970, and when it came.
+    /// Returns the server timestamp of the last observed message, in Unix milliseconds, and its arrival time.
     pub fn told(&self) -> (u64, Instant) {
         *self.told.lock()
     }
 
-    /// What time it is for the servers, in milliseconds since 1970.
+    /// Returns the servers' current time in Unix milliseconds.
     ///
     /// # Errors
-    /// As [`Lane::catch_up`].
+    /// The same as [`Lane::catch_up`].
     pub async fn time_ms(&self) -> Result<u64> {
         self.catch_up().await?;
         Ok(self.told().0)
     }
 
-    /// Waits until everything that was stored in this lane before this call has come by.
+    /// Waits until everything stored in this lane before this call has been observed.
     ///
     /// # Errors
-    /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable) if that takes longer than a call may.
+    /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable) on timeout.
     pub async fn catch_up(&self) -> Result<()> {
         let position = self.position.subscribe();
         self.barrier.wait(self.jetstream.timeout(), position, || self.publish_barrier()).await
     }
 
-    /// Stores a message that means nothing, and returns its sequence: everything that was stored before has a lower one.
+    /// Stores a barrier message and returns its sequence.
     async fn publish_barrier(&self) -> Result<u64, PublishError> {
         let (subject, headers) = self.barrier_message();
         self.jetstream.publish(&subject, headers, Bytes::new()).await
@@ -227,7 +228,7 @@ impl Lane {
         (format!("{}{BARRIER}", self.prefix), headers)
     }
 
-    /// Stores about so many messages that mean nothing, one at least, and returns the sequence of the last one.
+    /// Advances the sequence by storing about `count` barrier messages, at least one. Returns the last sequence.
     pub async fn pass_over(&self, count: u64) -> Result<u64, PublishError> {
         let (subject, headers) = self.barrier_message();
         for _ in 1..count {
@@ -236,10 +237,10 @@ impl Lane {
         self.publish_barrier().await
     }
 
-    /// Stores a message of a shard if these fences of it stand at that moment, and returns its sequence.
+    /// Stores a shard's message on condition that `fences` are still current, and returns its sequence.
     ///
-    /// The servers compare one subject for each message. So a message that means nothing is sent for each fence, and they store all
-    /// or none.
+    /// The servers check only one subject per message. The call therefore sends an atomic batch with one barrier
+    /// message per fence.
     pub async fn publish_behind(
         &self,
         fences: &[Fence],
@@ -270,7 +271,7 @@ impl Lane {
             place(&mut headers, at + 1);
             headers.insert(LAST_SUBJECT_SEQUENCE, fence.seq.to_string());
             headers.insert(EXPECTED_SUBJECT, self.fence_subject(shard, fence.producer));
-            // Without the last message of the batch nothing of it is stored.
+            // Nothing of the batch is stored without its last message.
             let told = self.jetstream.publish_unacked(&barrier, headers).await;
             told.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
         }
@@ -278,13 +279,13 @@ impl Lane {
         headers.insert("Nats-Batch-Commit", "1");
         let stored = self.jetstream.publish_until(&subject, headers, payload, deadline).await;
         if !matches!(stored, Ok(_) | Err(PublishError::Wrong(_) | PublishError::Busy(_))) {
-            // It may have been changed by hand.
+            // An operator may have changed the setting.
             self.takes_batches.store(false, Ordering::Relaxed);
         }
         stored
     }
 
-    /// Headers of a message with this front that is to land behind the message with sequence `after`.
+    /// Returns the NATS headers of a message that must directly follow the message `after` of its subject.
     pub fn headers(frame_header: &FrameHeader, shard: ShardId, after: u64) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(HEADER, frame_header.encode(shard));

@@ -1,7 +1,7 @@
-//! Lanes whose servers are away when a node starts.
+//! Recovers the lanes at start-up, and later those whose servers were offline.
 //!
-//! A lane is where its copies are. What has one may be away for long, with its server, and must not keep a node from serving
-//! everything else.
+//! A lane with one replica is unavailable for as long as its server is down. That must not keep a node from serving the
+//! other lanes.
 
 use super::engine::{Engine, MAX_CONCURRENT_REQUESTS};
 use super::lane::{Lane, LaneId, PendingLane};
@@ -14,12 +14,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Pause between two looks whether a lane is back, and after it was found to be of no use.
+/// Poll interval for an offline lane, and the delay after any other recovery error.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 impl Lane {
-    /// Whether it is known what is in its shards.
+    /// Checks that the lane has been recovered.
     ///
     /// # Errors
     /// [`StoreError::Unreachable`] otherwise.
@@ -33,13 +33,14 @@ impl Lane {
         }
     }
 
-    /// Remembers what its LSNs have to be above if it is away; false if it is not.
+    /// If the lane is offline, records the sequence that it must exceed later and returns true.
     pub fn defer_sequence_repair(&self, highest: u64) -> bool {
         let mut pending = self.pending.lock();
         pending.as_mut().map(|pending| pending.above = pending.above.max(highest)).is_some()
     }
 
-    /// It is above this sequence and can be used from now on, unless more was asked of it meanwhile.
+    /// Marks the lane as available after a repair up to `above`. Returns false if a higher sequence was requested
+    /// meanwhile.
     fn mark_available(&self, above: u64) -> bool {
         let mut pending = self.pending.lock();
         if pending.as_ref().is_some_and(|pending| pending.above <= above) {
@@ -48,7 +49,7 @@ impl Lane {
         pending.is_none()
     }
 
-    /// Notes why it still cannot be used; true if that is news.
+    /// Records why the lane is still unavailable. Returns true if the reason changed.
     fn still_pending(&self, why: String) -> bool {
         let mut pending = self.pending.lock();
         pending.as_mut().is_some_and(|pending| std::mem::replace(&mut pending.why, why) != pending.why)
@@ -56,7 +57,7 @@ impl Lane {
 }
 
 impl Engine {
-    /// Makes sure that it is known what is in all shards, or will be.
+    /// Recovers the state of all shards. Offline lanes are retried in the background.
     pub async fn recover_lanes(self: &Arc<Self>) -> Result<()> {
         let lanes: BTreeMap<LaneId, Arc<Lane>> =
             self.directory.all().iter().map(|shard| (shard.lane.id, shard.lane.clone())).collect();
@@ -98,7 +99,7 @@ impl Engine {
         heard.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
     }
 
-    /// The same for one that was away, with what was asked of it since.
+    /// Recovers a lane that was offline, and performs its deferred sequence repair.
     async fn resume_lane(&self, lane: &Lane) -> Result<()> {
         self.recover(lane).await?;
         loop {

@@ -1,28 +1,28 @@
-//! Where a batch is, and the LSN that says so.
+//! Converts between LSNs and pairs of lane sequence and batch index.
 
 use hstream_store::{FIRST_LSN, Lsn};
 
-/// Batches of one frame at most.
+/// Maximum number of batches in a frame.
 pub const MAX_FRAME_BATCHES: usize = 1 << SHIFT;
 const SHIFT: u32 = 10;
-/// LSN of the tail of a shard that nothing was ever appended to.
+/// The tail of a shard without any appends.
 pub const EMPTY_TAIL: Lsn = FIRST_LSN - 1;
 
-/// LSN of the batch at `index` in the frame with this sequence in its lane.
+/// Returns the LSN of the batch at `index` in the frame with the lane sequence `seq`.
 ///
-/// Sequences start at 1, so nothing is below [`FIRST_LSN`]; they would have to pass 8 * 10^15 before an LSN needed 64 bits
-/// (what is beyond that is cut there, and no stream gets there).
+/// Sequences start at 1, so no LSN is below [`FIRST_LSN`]. Sequences are clamped so that an LSN fits into 63 bits. The
+/// limit is above 8 * 10^15, which no stream reaches.
 pub fn lsn(seq: u64, index: usize) -> Lsn {
     let seq = seq.min((i64::MAX as u64 - EMPTY_TAIL) >> SHIFT);
     EMPTY_TAIL + (seq << SHIFT) + (index as u64).min(MAX_FRAME_BATCHES as u64 - 1)
 }
 
-/// Sequence of the frame an LSN lies in; 0 below the first one.
+/// Returns the sequence of the frame that holds an LSN, or 0 below the first frame.
 pub fn seq(lsn: Lsn) -> u64 {
     lsn.saturating_sub(EMPTY_TAIL) >> SHIFT
 }
 
-/// Place in that frame.
+/// Returns the index of an LSN within its frame.
 pub fn index(lsn: Lsn) -> usize {
     (lsn.saturating_sub(EMPTY_TAIL) & (MAX_FRAME_BATCHES as u64 - 1)) as usize
 }

@@ -1,30 +1,30 @@
-//! The log on JetStream.
+//! The record log on JetStream.
 //!
-//! Decision 0024 (`docs/decisions/`) says why it is as it is. In short: a few streams, the lanes, hold all shards; a message is
-//! a frame of batches; it is stored only if the shard's last message is the one its sender knew; every node follows the headers
-//! of everything.
+//! A few streams, the lanes, hold all shards. Each message is a frame of batches, which is stored only if the shard's
+//! last message is the one that the sender expected. Every node follows the headers of all messages. Decision 0024 in
+//! `docs/decisions/` gives the reasons.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `engine` | the state that all parts share |
-//! | `lsn` | LSNs |
-//! | `frame_header` | what stands in the header of a message |
-//! | `api`, `responses` | requests to JetStream, and what the answers mean |
-//! | `reads`, `recent` | reading, over a connection of its own; how much there is to read |
-//! | `lag_index`, `lag_backfill` | how many records are behind a place, from what came by; the same of earlier times |
-//! | `quota` | what the account may still store |
-//! | `lane`, `barrier` | the streams; everything acknowledged before |
-//! | `replica_status`, `replicas`, `placement` | which servers have a lane and which copies are missing; where a lane with one copy goes |
-//! | `fences`, `fencing` | epochs that producers have taken before they append; taking one |
-//! | `demux`, `follower` | what comes by, and for whom |
-//! | `directory` | which shards there are |
-//! | `shard_state`, `shard` | what a node knows of a shard |
-//! | `append_queue`, `precondition`, `writer` | batches in line; what a frame expects before it; appending |
-//! | `stamps`, `snapshots` | producers' stamps, and writing them down |
-//! | `chunk`, `cache`, `reader` | reading |
-//! | `retention` | trims, retention, deletion |
-//! | `sequence_repair` | going on above what the servers have lost |
-//! | `lane_recovery` | lanes whose servers are away when a node starts |
+//! | `engine`, `settings` | shared state and settings |
+//! | `lsn` | converts LSNs |
+//! | `frame_header` | encodes the header of a message |
+//! | `api`, `responses` | send JetStream requests and parse the responses |
+//! | `reads`, `recent` | fetch messages over their own connection; size those fetches |
+//! | `lag_index`, `lag_backfill` | compute consumer lag from observed and earlier frames |
+//! | `quota` | tracks the account's remaining storage |
+//! | `lane`, `barrier` | the streams and their read barriers |
+//! | `replica_status`, `replicas`, `placement` | monitor replicas; place lanes with one replica |
+//! | `fences`, `fencing` | track and write producer fences |
+//! | `demux`, `follower` | follow a lane and route its messages to shards |
+//! | `directory` | lists the shards |
+//! | `shard_state`, `shard` | a node's view of a shard |
+//! | `append_queue`, `precondition`, `writer` | the append path |
+//! | `stamps`, `snapshots` | load and snapshot producer stamps |
+//! | `chunk`, `cache`, `reader` | the read path |
+//! | `retention` | trimming, retention and deletion |
+//! | `sequence_repair` | skips sequences that the servers have lost |
+//! | `lane_recovery` | recovers lanes at start-up, including offline ones |
 
 pub(super) mod api;
 mod append_queue;
@@ -86,7 +86,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The records of every shard, on JetStream. What runs in the background ends when it is dropped.
+/// The [`LogStore`] on JetStream. Dropping it stops its background tasks.
 pub struct JetStreamLog {
     engine: Arc<Engine>,
     _end: DropGuard,
@@ -99,11 +99,14 @@ impl fmt::Debug for JetStreamLog {
 }
 
 impl JetStreamLog {
-    /// Opens the log of a namespace, or founds it. On return the tails of all shards are what they were or more; those whose servers
-    /// are away answer [`StoreError::Unreachable`] until they are back.
+    /// Opens the log of a namespace, creating it if necessary.
+    ///
+    /// On return, every shard's tail includes all earlier appends. Shards on offline servers return
+    /// [`StoreError::Unreachable`] until those servers are back.
     ///
     /// # Errors
-    /// [`StoreError::Unreachable`] if JetStream does not answer in time; what it refuses; what the metadata report.
+    /// [`StoreError::Unreachable`] if JetStream does not respond in time, or any other error from JetStream or the
+    /// metadata store.
     pub async fn open(
         connections: LogConnections,
         meta: Arc<dyn MetaStore>,
@@ -133,7 +136,7 @@ impl JetStreamLog {
             settings,
         });
         engine.recover_lanes().await?;
-        // Stamps outlive the frames that they were in.
+        // Snapshots of stamps can outlive their frames.
         engine.outgrow(&engine.covered().await?).await?;
         let interval = engine.settings.retention_interval;
         background::spawn(retention::watch_account(engine.jetstream.clone(), looks, end.clone()));
@@ -143,7 +146,7 @@ impl JetStreamLog {
         Ok(JetStreamLog { engine, _end: guard })
     }
 
-    /// Waits for what is on its way and ends. Later calls answer [`StoreError::Closed`]; closing twice is fine.
+    /// Waits for pending appends and closes the log. Later calls return [`StoreError::Closed`]. Closing is idempotent.
     pub async fn close(&self) {
         let engine = &self.engine;
         if engine.closed.swap(true, Ordering::AcqRel) {
@@ -170,7 +173,7 @@ impl JetStreamLog {
         self.engine.directory.find(id).ok_or(StoreError::ShardNotFound(id))
     }
 
-    /// One of which it is known what is in it.
+    /// Returns a shard whose lane has been recovered.
     fn available_shard(&self, id: ShardId) -> Result<Arc<Shard>> {
         let shard = self.shard(id)?;
         shard.lane.check_available()?;
@@ -227,12 +230,12 @@ impl LogStore for JetStreamLog {
         Ok(self.available_shard(shard)?.known()?.tail)
     }
 
-    /// Also of a shard whose servers are away: it moves when they are back.
+    /// Also works while the shard's servers are offline. The tail advances when they are back.
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
         self.shard(shard)?.watch().map(TailWatch::from)
     }
 
-    /// May be lower than what servers have removed by age; a read from there says so.
+    /// May be lower than the range that the servers have expired. A read from there reports the gap.
     fn trim_point(&self, shard: ShardId) -> Result<Lsn> {
         Ok(self.available_shard(shard)?.known()?.trimmed + 1)
     }

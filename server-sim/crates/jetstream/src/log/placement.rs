@@ -1,9 +1,9 @@
-//! Which NATS server has a lane with one copy.
+//! Spreads the lanes with one replica over the NATS servers.
 //!
-//! NATS puts a stream with one copy on the server with the most room. That is the same one for all lanes if the servers differ by a
-//! few bytes, and without tags in their configuration no other one can be asked for. But a stream that gives up copies keeps the one
-//! of its leader, and the leader can be chosen. So a new lane begins with a copy on every server, lets the one lead whose turn it is,
-//! and gives up the others before anything is stored in it.
+//! NATS places a stream with one replica on the server with the most free storage. A difference of a few bytes puts all
+//! lanes on the same server, and only server tags could select another. However, a stream that is scaled down keeps its
+//! leader's replica, and the leader can be chosen. A new lane therefore starts with a replica on every server, makes
+//! its round-robin server the leader, and drops the other replicas before it stores anything.
 
 use super::lane::Lane;
 use super::responses::ApiFailure;
@@ -14,18 +14,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Most copies that NATS keeps of a stream.
+/// Maximum number of replicas that NATS supports.
 const MAX_REPLICAS: u32 = 5;
-/// Longest wait for a new lane to be where it belongs. It can be used before, and goes there meanwhile.
+/// Maximum wait for a new lane's placement. After that the lane is used while placement continues.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for a server to take over the lead after a request, and how many there are.
+/// Timeout of a leader change, and the maximum number of step-down requests.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_STEP_DOWNS: usize = 2;
 
 impl Lane {
-    /// Creates the stream of a lane with one copy on the server whose turn it is. Does nothing if the stream exists and is used.
+    /// Creates the stream of a lane with one replica on its round-robin server. Does nothing if the stream is in use.
     ///
-    /// `copies` is what other streams of this store have. If something fails, the lane is elsewhere or keeps more copies.
+    /// `copies` is the replica count of the store's other streams. After a failure the lane may be on another server or
+    /// keep more replicas.
     pub async fn spread(self: &Arc<Self>, copies: u32) {
         if self.id.replicas != 1 || copies < 2 {
             return;
@@ -45,7 +46,7 @@ impl Lane {
     async fn settle(&self, copies: u32) -> Result<(), ApiFailure> {
         let jetstream = &self.jetstream;
         for copies in [MAX_REPLICAS, copies] {
-            // Mostly the stream exists, or there are fewer servers.
+            // This usually fails because the stream exists or there are fewer servers.
             if jetstream
                 .api_once(&format!("STREAM.CREATE.{}", self.stream), &self.config(copies))
                 .await
@@ -56,7 +57,7 @@ impl Lane {
         }
         let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
         let place = loop {
-            // Another node may have just asked for the stream: its name is taken, and it is not there yet.
+            // Another node may be creating the stream: its name is taken, but it does not exist yet.
             let failure = match self.place().await {
                 Ok(place) if place.leader.is_some() => break place,
                 Ok(_) => ApiFailure::Transient("no server leads it".to_owned()),
@@ -66,7 +67,7 @@ impl Lane {
                 return Err(failure);
             }
         };
-        // An operator may have given more copies to a lane that is used.
+        // An operator may have added replicas to a lane that is in use.
         if place.copies < 2 || !place.is_new {
             return Ok(());
         }
@@ -74,7 +75,7 @@ impl Lane {
         if let Some(server) = place.servers.get(turn)
             && place.leader.as_ref() != Some(server)
         {
-            // Other nodes that do the same choose the same server.
+            // Concurrent nodes choose the same server.
             self.lead(server).await;
         }
         jetstream.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
@@ -87,10 +88,10 @@ impl Lane {
         Ok(())
     }
 
-    /// Lets the copy on this server lead; false if it does not take over.
+    /// Makes `server` the leader. Returns false if it does not take over.
     pub async fn lead(&self, server: &str) -> bool {
         let wanted = json!({ "placement": { "preferred": server } });
-        // Each request ends the lead of another server, and without a leader the stream stands still.
+        // Limit the attempts: each request deposes a leader, and the stream stalls until the next election.
         for _ in 0..MAX_STEP_DOWNS {
             let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
             let _ = self.jetstream.api_once(&what, &wanted).await;

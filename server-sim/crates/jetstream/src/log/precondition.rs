@@ -1,35 +1,35 @@
-//! Which message a frame expects before it: the last one of its shard, or the last one of the whole lane. Pure.
+//! Chooses a frame's precondition: the last sequence of its shard, or that of the whole lane.
 //!
-//! To compare the first, the servers load that message with all its batches. The second is a number that they have at hand. If
-//! the shard's last message is also the lane's, a frame that expects the second lands only where the first would let it.
+//! To check the shard's sequence, the servers load that message with all its batches. The lane's sequence is already in
+//! memory. If the shard's last message is also the lane's, the lane precondition is at least as strict.
 
 use async_nats::HeaderMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So many frames in a row must have landed right behind each other before the next one expects the lane's last message: if
-/// another message comes between, the frame has to be sent again.
+/// Number of consecutive frames after which the lane precondition is used. Any interleaved message then forces a
+/// resend.
 const MIN_STREAK: u32 = 8;
-/// How long frames may go on like that until one expects the shard's last message again. Only that one finds out that nothing
-/// is left of the shard: a node of release 0.6 may have deleted it.
+/// Maximum time between two frames with the shard precondition. Only that one detects a purged shard, which a node of
+/// release 0.6 may have deleted.
 const MAX_STREAK_AGE: Duration = Duration::from_secs(1);
 
-/// Names the sequence of the last message of a subject.
+/// The header for the expected last sequence of a subject.
 pub const LAST_SUBJECT_SEQUENCE: &str = "Nats-Expected-Last-Subject-Sequence";
-/// Names the sequence of the last message of a stream.
+/// The header for the expected last sequence of a stream.
 const LAST_STREAM_SEQUENCE: &str = "Nats-Expected-Last-Sequence";
 
-/// The message that a frame expects before it, by its sequence.
+/// The sequence of the message that a frame must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
-    /// It is the last one of the frame's shard.
+    /// The last message of the frame's shard.
     OfShard(u64),
-    /// It is the last one of the lane, and of the shard.
+    /// The last message of both the lane and the shard.
     OfLane(u64),
 }
 
 impl Precondition {
-    /// Adds the header that tells the servers.
+    /// Adds the matching NATS header.
     pub fn write_to(self, headers: &mut HeaderMap) {
         match self {
             Precondition::OfShard(seq) => headers.insert(LAST_SUBJECT_SEQUENCE, seq.to_string()),
@@ -38,19 +38,19 @@ impl Precondition {
     }
 }
 
-/// The frames that a node has just stored in a shard, one after the other.
+/// Tracks the consecutive frames that this node has stored in a shard.
 #[derive(Debug, Default)]
 pub struct AppendStreak {
-    /// Sequence of the last one.
+    /// Sequence of the last frame.
     last: u64,
-    /// How many of them had no other message of the lane between them.
+    /// Number of frames without another lane message in between.
     frames: u32,
-    /// When one was sent that expected the shard's last message.
+    /// When the shard precondition was last used.
     looked: Option<Instant>,
 }
 
 impl AppendStreak {
-    /// What a frame expects that is to land behind `after`, the last message of its shard.
+    /// Returns the precondition of a frame that follows `after`, the shard's last message.
     pub fn next(&mut self, after: u64, now: Instant) -> Precondition {
         let looked = self.looked.is_some_and(|looked| now < looked + MAX_STREAK_AGE);
         if looked && self.last == after && self.frames >= MIN_STREAK {
@@ -60,7 +60,7 @@ impl AppendStreak {
         Precondition::OfShard(after)
     }
 
-    /// A frame that was to land behind `after` has landed at `seq`.
+    /// Records that the frame following `after` was stored at `seq`.
     pub fn landed(&mut self, after: u64, seq: u64) {
         self.frames = if seq == after + 1 { self.frames.saturating_add(1) } else { 0 };
         self.last = seq;

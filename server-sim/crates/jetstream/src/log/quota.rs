@@ -1,7 +1,7 @@
-//! What the account may still store.
+//! Tracks the remaining storage of the NATS account.
 //!
-//! An account that has reached its limit takes nothing more, no renewal of a lease and no trim either, and only who runs NATS could
-//! help then. So appends are refused while there is room left for these.
+//! An account at its limit rejects all writes, including lease renewals and trims, and only a NATS operator could fix
+//! that. Appends are therefore rejected early, which keeps a reserve for those writes.
 
 use crate::account::{AccountLimits, reserve};
 use serde_json::{Map, Value};
@@ -10,31 +10,31 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// The servers tell each other within this time what they have stored.
+/// Time that the servers need to propagate their usage to each other.
 const USAGE_REPORT_DELAY: Duration = Duration::from_millis(300);
-/// Most copies a stream has.
+/// Maximum number of replicas that NATS supports.
 const MAX_REPLICAS: usize = 5;
 
-/// What may still be appended. Between two answers of the servers it counts what comes by.
+/// The remaining storage for appends. Between usage reports it counts the observed frames.
 #[derive(Debug)]
 pub struct Quota {
-    /// For streams with so many copies, bytes without the reserve; accounts may have a limit for each number.
+    /// Free bytes without the reserve, per replica count. An account may have a limit for each count.
     left: [AtomicI64; MAX_REPLICAS],
-    /// Bytes that came by since the servers were asked last.
+    /// Bytes observed since the last usage report.
     observed: AtomicI64,
-    /// Bytes that `left` leaves out because the servers may not have counted them when they answered.
+    /// Bytes subtracted from `left` because the last report may not have included them.
     uncounted: AtomicI64,
-    /// Bytes of the account that were taken when the servers answered last.
+    /// The account's usage in the last report.
     used: AtomicI64,
-    /// The servers have answered again.
+    /// Notified on each usage report.
     learned: Notify,
 }
 
-/// What is known about room for an append.
+/// Whether there is storage for an append.
 #[derive(Debug, PartialEq, Eq)]
 enum QuotaStatus {
     Left,
-    /// There is none only if the last answer of the servers left out what had just been stored.
+    /// The account is full only if the last report omitted the most recent writes.
     Unclear,
     Full,
 }
@@ -52,15 +52,15 @@ impl Default for Quota {
 }
 
 impl Quota {
-    /// Something was stored, by whichever node.
+    /// Counts a frame stored by any node.
     pub fn observe(&self, copies: u32, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX).saturating_mul(i64::from(copies.max(1)));
         self.observed.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Takes in what the servers say of the account; whether there is any limit.
+    /// Applies a usage report. Returns true if the account has a limit.
     pub fn learn(&self, account: &Map<String, Value>) -> bool {
-        // Other servers tell of theirs a moment later, so what came by lately may be missing in what they say.
+        // Usage propagates with a delay, so the report may omit recent writes.
         let lately = self.observed.swap(0, Ordering::Relaxed);
         let used = account.get("storage").and_then(Value::as_i64).unwrap_or(0);
         self.used.store(used, Ordering::Relaxed);
@@ -78,13 +78,13 @@ impl Quota {
         is_limited
     }
 
-    /// Bytes that the account has stored, with all copies.
+    /// Returns the account's usage in bytes, including replicas.
     pub fn used(&self) -> u64 {
         let (used, observed) = (self.used.load(Ordering::Relaxed), self.observed.load(Ordering::Relaxed));
         u64::try_from(used.saturating_add(observed)).unwrap_or(0)
     }
 
-    /// Bytes that may still be appended to streams with so many copies; `None` without a limit.
+    /// Returns the free bytes for streams with this replica count, or `None` without a limit.
     pub fn free(&self, copies: u32) -> Option<u64> {
         let left = self.left(copies);
         let free = left.saturating_sub(self.observed.load(Ordering::Relaxed));
@@ -96,19 +96,20 @@ impl Quota {
         self.left.get(place).map_or(i64::MAX, |left| left.load(Ordering::Relaxed))
     }
 
-    /// How long to wait before the servers are asked again, if an append may be waiting for their answer.
+    /// Returns a short delay until the next usage report if an append may be waiting for one.
     pub fn refresh(&self) -> Option<Duration> {
         let is_unclear = (1..).take(MAX_REPLICAS).any(|copies| self.room(copies) == QuotaStatus::Unclear);
         is_unclear.then_some(USAGE_REPORT_DELAY)
     }
 
-    /// Waits until it is known whether something may be appended to a stream with so many copies; no longer than until `deadline`.
+    /// Admits an append to a stream with this replica count. If the usage is uncertain, waits for a report until
+    /// `deadline`.
     ///
     /// # Errors
-    /// Why not, and what to do.
+    /// A message that explains the rejection and its remedy.
     pub async fn admit(&self, copies: u32, deadline: Instant) -> Result<(), String> {
         loop {
-            // Made before the look, so that an answer in between is not missed.
+            // Register before checking, so that a report in between is not missed.
             let learned = self.learned.notified();
             match self.room(copies) {
                 QuotaStatus::Left => return Ok(()),
@@ -135,7 +136,7 @@ fn full() -> String {
         .to_owned()
 }
 
-/// Bytes that may be appended; `None` without a limit.
+/// Returns the free bytes without the reserve, or `None` without a limit.
 fn room(allowance: &AccountLimits) -> Option<i64> {
     let limit = allowance.limit?;
     i64::try_from(limit - reserve(limit)).ok()?.checked_sub_unsigned(allowance.used)
@@ -168,7 +169,7 @@ mod tests {
         quota.observe(3, 100);
         assert_eq!((quota.room(1), quota.free(1)), (QuotaStatus::Full, Some(0)));
         assert_eq!(quota.used() as i64, limit - RESERVE);
-        // What came by may not have been counted yet.
+        // The report may not include the observed bytes yet.
         learn(&quota, account(limit - RESERVE - 300, limit));
         assert_eq!((quota.room(1), quota.refresh()), (QuotaStatus::Unclear, Some(USAGE_REPORT_DELAY)));
         learn(&quota, account(limit - RESERVE - 300, limit));

@@ -1,5 +1,4 @@
-//! Reading: from what was appended or read here a moment ago, else from whatever server has time, and from the leader before
-//! anything is called missing.
+//! The read path. It tries the cache, then any replica, and asks the leader before it reports data as missing.
 
 use super::chunk::{AddOutcome, Chunk, LoadedFrame};
 use super::engine::Engine;
@@ -14,30 +13,30 @@ use hstream_store::{Backoff, GapKind, Lsn, ReadChunk, ReadLimits, Result};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most bytes that are asked for at once, and frames.
+/// Maximum bytes and frames per fetch.
 const MAX_BYTES: usize = 4 << 20;
 const MAX_FRAMES: usize = 256;
-/// Times that a server's copy is asked for before the leader's counts. Which server answers is chance.
+/// Maximum number of reads from a random replica before the leader is asked.
 const MAX_REPLICA_READS: usize = 3;
-/// How long what no server shows is looked for before it is called lost: whoever answers may be behind, or have led before.
+/// How long missing data is retried before it counts as lost. The responding server may lag or be a deposed leader.
 const REPLICA_LAG_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is known of batches that are missing.
+/// The state of the search for missing batches.
 #[derive(Debug, Default)]
 enum Missing {
     #[default]
     Nothing,
-    /// Everything that others did has been heard of; until then they are looked for, with this back-off.
+    /// The lane has been caught up. The search continues until this time, with this back-off.
     Since { until: Instant, backoff: Backoff },
 }
 
-/// A message that was asked for.
+/// A fetched message.
 #[derive(Debug, Clone)]
 enum Found {
     Part(LoadedFrame),
-    /// No data.
+    /// A message without batches.
     Nothing(u64),
-    /// It cannot be read.
+    /// An unreadable message.
     Damaged(u64),
 }
 
@@ -94,7 +93,7 @@ impl Engine {
         }
     }
 
-    /// Adds what is here; true if the chunk has something to say then.
+    /// Adds cached frames. Returns true if the chunk is ready to be returned.
     fn read_cached(&self, shard: &Shard, known: &ShardState, chunk: &mut Chunk) -> bool {
         let mut added = false;
         while let Some(part) = self.cache.next(shard.spec.shard, lsn::seq(chunk.next())) {
@@ -109,7 +108,7 @@ impl Engine {
         added && !chunk.is_empty()
     }
 
-    /// Adds what was found; true if the chunk has something to say then. False: look again.
+    /// Adds fetched frames. Returns true if the chunk is ready to be returned, or false to fetch again.
     async fn fill(
         &self,
         shard: &Shard,
@@ -126,7 +125,7 @@ impl Engine {
                 Found::Part(part) => match chunk.add(&part, known.tail) {
                     AddOutcome::More => {}
                     AddOutcome::Full => return Ok(true),
-                    // Behind what was read already: the next read finds out.
+                    // Return the data so far; the next read handles the gap.
                     AddOutcome::Missing(_) if !chunk.is_empty() && chunk.next() > before => return Ok(true),
                     AddOutcome::Missing(to) => {
                         return self
@@ -155,7 +154,7 @@ impl Engine {
         self.missing(shard, known.tail, None, chunk, missing).await
     }
 
-    /// Batches up to `to` are nowhere, also not at the leader: says why, once nothing can be unknown any more.
+    /// Handles batches up to `to` that even the leader lacks. Reports a gap only once its cause is certain.
     async fn missing(
         &self,
         shard: &Shard,
@@ -165,7 +164,7 @@ impl Engine {
         missing: &mut Missing,
     ) -> Result<bool> {
         let Missing::Since { until, backoff } = missing else {
-            // Another node may have trimmed, the copies may lag.
+            // Another node may have trimmed the shard, or the replicas may lag.
             shard.lane.catch_up().await?;
             *missing =
                 Missing::Since { until: Instant::now() + REPLICA_LAG_TIMEOUT, backoff: REQUEST_BACKOFF };
@@ -175,7 +174,7 @@ impl Engine {
         if known.trimmed >= to {
             return Ok(false);
         }
-        // The youngest of them went by age, and so did all before it.
+        // If the newest missing batch has expired, so have all earlier ones.
         let went_by_age = match next {
             Some(next) if next.first => true,
             Some(next) if next.prev_ms == 0 => self.is_oldest(shard, to).await?,
@@ -200,7 +199,7 @@ impl Engine {
         Ok(chunk.is_full() || kind == GapKind::DataLoss || chunk.next() > known.tail)
     }
 
-    /// Whether what ended with this LSN may have gone by age although its time is not known: nothing before it is left.
+    /// Whether batches up to `lsn`, whose time is unknown, may have expired: no earlier message remains.
     async fn is_oldest(&self, shard: &Shard, lsn: Lsn) -> Result<bool> {
         if shard.spec.retention_secs == 0 {
             return Ok(false);
@@ -209,12 +208,12 @@ impl Engine {
         Ok(first.is_none_or(|first| lsn::lsn(first.seq(), 0) > lsn))
     }
 
-    /// Whether what was appended then may have gone by age.
+    /// Whether a batch appended at `time_ms` may have expired.
     pub fn is_expired(&self, shard: &Shard, time_ms: u64) -> bool {
         shard.is_expired(time_ms, (self.settings.clock)())
     }
 
-    /// LSN of the last batch of a frame that cannot be read: the frame behind it says so.
+    /// Returns the last LSN of an unreadable frame, as recorded in the next readable one.
     async fn end_of_damaged(&self, shard: &Shard, seq: u64, known: &ShardState) -> Result<Lsn> {
         let mut at = seq + 1;
         while let Some(found) = self.next(shard, at).await? {
@@ -226,7 +225,7 @@ impl Engine {
         Ok(known.tail)
     }
 
-    /// What follows `from`: frames in order, the first one as the leader has it if it matters.
+    /// Fetches the frames from `from` on, in order. Asks the leader if the first one is missing or damaged.
     async fn fetch(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
         let (stream, subject) = (&shard.lane.stream, shard.subject());
         let (frames, bytes) = (limits.max_batches.clamp(1, MAX_FRAMES), limits.max_bytes.clamp(1, MAX_BYTES));
@@ -261,7 +260,7 @@ impl Engine {
             if found.first().is_some_and(|first| best.first().is_none_or(|best| better(first, best))) {
                 best = found;
             }
-            // A lone mark, or nothing: another copy has hardly more.
+            // Another replica is unlikely to have more.
             if best.is_empty() {
                 break;
             }
@@ -300,7 +299,7 @@ impl Engine {
         })
     }
 
-    /// The frames from `from` on up to a sequence, in order, as far as they can be read.
+    /// Calls `each` for the readable frames from `from` up to the sequence `below`, in order.
     pub async fn frames(
         &self,
         shard: &Shard,
@@ -325,10 +324,10 @@ impl Engine {
         Ok(())
     }
 
-    /// The first batch that can be read whose time is at least `time_ms`.
+    /// Returns the LSN of the first readable batch whose time is at least `time_ms`.
     ///
-    /// Servers know when they took a frame, which is about when it was appended; from there it goes on by halves, because
-    /// every frame names the time of the one before it. Times ascend: [`dated`](super::frame_header::dated) sees to those that do not.
+    /// The server timestamps, which are close to the append times, give a starting point for a binary search. Each
+    /// frame also records its predecessor's time. [`dated`](super::frame_header::dated) keeps the times ascending.
     pub async fn find_time(&self, shard: &Shard, time_ms: u64) -> Result<Lsn> {
         let known = shard.known()?;
         let none = known.tail + 1;
@@ -363,7 +362,7 @@ impl Engine {
     }
 }
 
-/// Whether a message tells more than another one: it lies before it, or it can be read.
+/// Whether `one` is the more informative message: it is earlier, or is readable where `other` is not.
 fn better(one: &Found, other: &Found) -> bool {
     (one.seq(), !one.is_sound()) < (other.seq(), !other.is_sound())
 }

@@ -1,8 +1,8 @@
-//! What is read from the servers, over a connection of its own.
+//! Fetches messages over a dedicated connection, with flow control.
 //!
-//! A NATS server ends a connection on which more than `max_pending` bytes wait, 64 MB by default, and everything else on a
-//! connection waits behind them. So no more is asked for at a time than [`Reads`] has room for, whatever the number of readers
-//! and however slow the way to this node is; and nothing but reads goes over this connection.
+//! A NATS server closes a connection with more than `max_pending` bytes queued (64 MB by default), and all other
+//! traffic on a connection waits behind those bytes. [`Reads`] therefore limits the bytes requested at once, regardless
+//! of the number of readers or the network speed, and its connection carries only reads.
 
 use super::responses::{ApiFailure, Stored, parse_response, stored, stored_json, unreachable};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
@@ -20,38 +20,38 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// A request that is not answered for so long is lost, unless the answer waits behind others.
+/// A request without a response for this long is lost, unless the response is queued behind others.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a message of our own may wait behind what was asked for before the connection is taken for broken.
+/// If an echo takes longer than this, the connection is considered broken.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Reads of one node.
+/// The read connection of one node.
 #[derive(Debug, Clone)]
 pub struct Reads {
     client: Client,
-    /// Bytes that may still be asked for, of so many.
+    /// The remaining budget of requested bytes, out of `most`.
     room: Arc<Semaphore>,
     most: usize,
-    /// Bytes of the largest message there may be.
+    /// Maximum message size in bytes.
     largest: usize,
-    /// How long calls go on trying.
+    /// How long calls keep retrying.
     timeout: Duration,
 }
 
-/// What is wanted of a subject.
+/// A request for messages of one subject.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadRequest {
-    /// Messages from this sequence on,
+    /// The first sequence.
     pub from: u64,
-    /// at most so many.
+    /// Maximum number of messages.
     pub most: usize,
-    /// The servers send no further one after so many bytes.
+    /// The servers stop after this many bytes.
     pub bytes: usize,
-    /// Bytes of all of them, if that is known.
+    /// Total size of the messages, if known.
     pub known: Option<usize>,
 }
 
-/// A request under way. Its data arrive also after the reader gave up, and take their room until then.
+/// A request in flight. Its data arrives even if the reader gives up, so it keeps its budget until then.
 #[derive(Debug)]
 struct PendingRead {
     reads: Reads,
@@ -59,7 +59,7 @@ struct PendingRead {
 }
 
 impl PendingRead {
-    /// Nothing more of it will come.
+    /// Releases the budget, because no more data will arrive.
     fn end(mut self) {
         self.room = None;
     }
@@ -78,7 +78,7 @@ impl Drop for PendingRead {
 }
 
 impl Reads {
-    /// Reads over `client`, with at most `room` bytes on their way. No message is larger than `largest`, unless `room` is less.
+    /// Creates a reader with at most `room` bytes in flight. `largest` is the maximum message size.
     pub fn new(client: Client, room: usize, largest: usize, timeout: Duration) -> Reads {
         let most = room.clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         Reads { client, room: Arc::new(Semaphore::new(most)), most, largest, timeout }
@@ -90,24 +90,24 @@ impl Reads {
         &self.client
     }
 
-    /// Messages of `subject` from whatever server has time: it may be one that lags, so what is missing may be there.
+    /// Fetches messages of `subject` from any replica. The replica may lag, so missing messages may still exist.
     pub async fn batch(&self, stream: &str, subject: &str, wanted: ReadRequest) -> Result<Vec<Stored>> {
         let ReadRequest { from, most, bytes, known } = wanted;
         let (from, most, bytes) = (from.max(1), most.max(1), bytes.max(1));
         let request = json!({ "seq": from, "next_by_subj": subject, "batch": most, "max_bytes": bytes });
-        // The last one may be of any size.
+        // The last message may exceed the byte limit.
         self.gather(stream, &request, known.unwrap_or(bytes + self.largest)).await
     }
 
-    /// The last message of each subject that matches, at most so many, from whatever server has time. Some may be missing where
-    /// they are larger than a quarter of what may be read at a time.
+    /// Fetches the last message of up to `most` matching subjects from any replica. The result is cut off at a quarter
+    /// of the read budget.
     pub async fn last_of_each(&self, stream: &str, subjects: &str, most: usize) -> Result<Vec<Stored>> {
         let bytes = (self.most / 4).max(1);
         let request = json!({ "multi_last": [subjects], "batch": most, "max_bytes": bytes });
         self.gather(stream, &request, bytes + self.largest).await
     }
 
-    /// The first message of `subject` that the server took at or after that time.
+    /// Fetches the first message of `subject` with a server timestamp of at least `time_ms`.
     pub async fn first_since(&self, stream: &str, subject: &str, time_ms: u64) -> Result<Option<Stored>> {
         let time = chrono::DateTime::from_timestamp_millis(i64::try_from(time_ms).unwrap_or(i64::MAX));
         let Some(time) = time else { return Ok(None) };
@@ -116,11 +116,11 @@ impl Reads {
         Ok(self.gather(stream, &request, self.largest).await?.into_iter().next())
     }
 
-    /// The first message of `subject` at or after `from`, as the leader has it.
+    /// Fetches the first message of `subject` at or after `from` from the leader.
     pub async fn next_at_leader(&self, stream: &str, subject: &str, from: u64) -> Result<Option<Stored>> {
         let request = json!({ "seq": from.max(1), "next_by_subj": subject });
         let subject = format!("$JS.API.STREAM.MSG.GET.{stream}");
-        // As text, three bytes take four.
+        // The response is in base64.
         let asked = self.admit(self.largest / 3 * 4).await?;
         let deadline = Instant::now() + self.timeout;
         let mut backoff = REQUEST_BACKOFF;
@@ -152,7 +152,7 @@ impl Reads {
         }
     }
 
-    /// Waits for the right to ask for so many bytes. Others are served before, in turn: that takes as long as their bytes do.
+    /// Waits for `bytes` of budget, in FIFO order. Times out only if no data arrives meanwhile.
     async fn admit(&self, bytes: usize) -> Result<PendingRead> {
         let bytes = u32::try_from(bytes.min(self.most)).unwrap_or(u32::MAX);
         let mut turn = pin!(Arc::clone(&self.room).acquire_many_owned(bytes));
@@ -169,7 +169,7 @@ impl Reads {
         }
     }
 
-    /// All messages of a stream from a sequence on, at most so many, as they are stored. The server that answers may lag.
+    /// Fetches up to `most` raw messages of a stream from `from` on. The responding replica may lag.
     pub async fn whole(&self, stream: &str, from: u64, most: usize) -> Result<Vec<Message>> {
         let bytes = (self.most / 8).max(1);
         let request = json!({ "seq": from.max(1), "next_by_subj": ">", "batch": most, "max_bytes": bytes });
@@ -216,7 +216,7 @@ impl Reads {
         Ok(found)
     }
 
-    /// Sends a request; its answers.
+    /// Sends a request and returns the subscription for its responses.
     async fn ask(&self, subject: &str, request: &Value) -> Result<Subscriber, String> {
         if self.client.connection_state() != State::Connected {
             return Err("there is no connection to the servers".into());
@@ -231,8 +231,8 @@ impl Reads {
         asked.await.map_err(|_| "the connection to the servers is stuck")?
     }
 
-    /// The next message of an answer. It may wait behind what others have asked for: it is lost only if a message that was sent
-    /// later has come.
+    /// Receives the next response message. It may be queued behind other reads, so it counts as lost only once a later
+    /// echo has arrived.
     async fn next(&self, answers: &mut Subscriber) -> Result<Message, String> {
         let lost = "the connection was lost";
         if let Ok(message) = timeout(RESPONSE_TIMEOUT, answers.next()).await {
@@ -249,12 +249,12 @@ impl Reads {
         }
     }
 
-    /// Waits until a message to ourselves has come back, and with it everything that was on its way to us.
+    /// Sends a message to this client and waits for it, which flushes all earlier incoming data.
     async fn echo(&self) -> Result<(), String> {
         let inbox = self.client.new_inbox();
         let mut echo = self.client.subscribe(inbox.clone()).await.map_err(|error| error.to_string())?;
         self.client.publish(inbox, Bytes::new()).await.map_err(|error| error.to_string())?;
-        // If the connection was lost meanwhile it never comes.
+        // The echo never arrives if the connection was lost meanwhile.
         let connects = || self.client.statistics().connects.load(Ordering::Relaxed);
         let before = connects();
         loop {

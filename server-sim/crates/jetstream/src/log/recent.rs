@@ -1,14 +1,14 @@
-//! Sizes of a shard's last frames, as their headers tell: who reads along asks for what is there and no more. Pure.
+//! The sizes of a shard's latest frames, so that tailing readers reserve only the read budget that they need.
 
 use super::frame_header::{Frame, FrameHeader};
 use super::lsn;
 use std::collections::VecDeque;
 
-/// Frames whose size is kept.
+/// Number of frames tracked.
 const MAX_FRAMES: usize = 32;
-/// What a message has besides its batches: subject and headers.
+/// Allowance for a message's subject and headers.
 const MESSAGE_OVERHEAD: usize = 512;
-/// What a batch takes in the headers, at most.
+/// Upper bound of the bytes that a batch adds to the headers.
 const MAX_BATCH_HEADER_BYTES: usize = 96;
 
 /// The last frames of a shard.
@@ -16,21 +16,21 @@ const MAX_BATCH_HEADER_BYTES: usize = 96;
 pub struct RecentFrames {
     /// Sequence and bytes of each.
     frames: VecDeque<(u64, usize)>,
-    /// Every frame behind this sequence is here.
+    /// Every frame after this sequence is tracked.
     after: u64,
 }
 
-/// What lies behind a place.
+/// The frames from some position to the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RemainingFrames {
-    /// Frames.
+    /// Number of frames.
     pub frames: usize,
-    /// Bytes of their messages, at most.
+    /// Upper bound of their message sizes in bytes.
     pub bytes: usize,
 }
 
 impl RecentFrames {
-    /// Takes in the next message of the shard. `missed`: others may have come and gone before it.
+    /// Adds the shard's next message. `missed` means that earlier messages may not have been observed.
     pub fn observe(&mut self, seq: u64, frame_header: Option<&FrameHeader>, missed: bool) {
         let Some(FrameHeader::Frame(frame)) = frame_header else {
             (self.frames, self.after) = (VecDeque::new(), seq);
@@ -50,7 +50,7 @@ impl RecentFrames {
         }
     }
 
-    /// Everything from this sequence on; `None` if not all of it is known, or nothing is there.
+    /// Returns the frames from `seq` on, or `None` if there are none or not all are tracked.
     pub fn since(&self, seq: u64) -> Option<RemainingFrames> {
         let frames = self.frames.iter().filter(|(at, _)| *at >= seq);
         let there = frames.fold(RemainingFrames { frames: 0, bytes: 0 }, |there, (_, bytes)| {

@@ -5,29 +5,29 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A server that the leader has not heard for so long is away.
+/// A server that the leader has not heard from for this long counts as offline.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
-/// A copy that lacks so many messages is behind. Under load the slowest one always lacks some.
+/// A replica that lacks this many messages counts as lagging. Under load the slowest one always lacks some.
 const MAX_REPLICA_LAG: u64 = 1000;
 
-/// Where the copies of a stream are, as the servers say.
+/// The replicas of a stream, as the servers report them.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
     pub leader: Option<String>,
-    /// Servers that have a copy and are not known to be away, in the order of their names.
+    /// Servers that have a replica and are not known to be offline, sorted by name.
     pub servers: Vec<String>,
-    /// Servers whose copy is away or behind, in the order of their names.
+    /// Servers whose replica is offline or lagging, sorted by name.
     pub missing: Vec<String>,
-    /// Copies, also those on servers that are away.
+    /// Number of replicas, including offline ones.
     pub copies: usize,
-    /// Copies that it is set up for.
+    /// The configured number of replicas.
     pub configured: u64,
     /// Whether no message was ever stored.
     pub is_new: bool,
 }
 
 impl ReplicaStatus {
-    /// Reads the answer to `STREAM.INFO`.
+    /// Parses the response to `STREAM.INFO`.
     pub fn of(info: &Map<String, Value>) -> ReplicaStatus {
         let cluster = info.get("cluster");
         let name = |server: &Value, key: &str| server.get(key).and_then(Value::as_str).map(str::to_owned);
@@ -55,21 +55,21 @@ fn is_offline(copy: &Value) -> bool {
     copy.get("offline") == Some(&Value::Bool(true))
 }
 
-/// Whether a copy would be no help if the leader failed.
+/// Whether a replica could not take over from a failed leader.
 fn is_missing(copy: &Value) -> bool {
     let number = |key| copy.get(key).and_then(Value::as_u64).unwrap_or_default();
     let is_current = copy.get("current") == Some(&Value::Bool(true));
-    // The time since it was last heard, in nanoseconds; 0 if this leader has never heard it.
+    // Nanoseconds since the last contact; 0 if this leader has never heard from it.
     let silent = Duration::from_nanos(number("active"));
     is_offline(copy)
         || silent > MAX_SILENCE
         || !is_current && (silent.is_zero() || number("lag") >= MAX_REPLICA_LAG)
 }
 
-/// What is known of the copies of a lane.
+/// The last known state of a lane's replicas.
 #[derive(Debug, Default)]
 pub struct ReplicaHealth {
-    /// Servers that had them when it had a leader.
+    /// The servers that held the replicas when the lane last had a leader.
     pub(super) servers: Vec<String>,
     pub(super) fault: Option<Fault>,
 }

@@ -1,4 +1,4 @@
-//! The copies of the lanes: which server has one, as the servers say, and which are missing.
+//! Monitors the replicas of the lanes and reports missing ones.
 
 use super::demux::Demux;
 use super::engine::Engine;
@@ -14,15 +14,15 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// What is missing is told after so many pauses between two looks. Until then another server takes the lead, or a copy catches up.
+/// Number of check intervals before a fault is reported. This leaves time for an election or for a replica to catch up.
 const GRACE_INTERVALS: u32 = 2;
-/// How long the creation of a shard waits to hear whether its lane can be reached.
+/// Timeout of the check that a lane is reachable, when a shard is created.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 impl LogSettings {
-    /// Copies of a new shard.
+    /// Returns the replica count of a new shard.
     pub(super) fn copies(&self, chosen: Option<u32>) -> u32 {
         match self.replicas {
-            // What a lone server cannot keep is written down all the same, as on an engine without copies.
+            // With one replica, record the requested count anyway, as the embedded store does.
             ..=1 => chosen.unwrap_or(1),
             most => chosen.or(self.default_replicas).unwrap_or(most).clamp(self.min_replicas, most),
         }
@@ -30,10 +30,10 @@ impl LogSettings {
 }
 
 impl Lane {
-    /// Where its copies are.
+    /// Requests the status of the lane's replicas.
     ///
     /// # Errors
-    /// What the servers say, or that they do not answer: mostly because none of those that have it leads it.
+    /// The API failure, usually because the lane has no leader.
     pub async fn place(&self) -> Result<ReplicaStatus, ApiFailure> {
         let info = self.jetstream.api_once(&format!("STREAM.INFO.{}", self.stream), &json!({})).await?;
         Ok(ReplicaStatus::of(&info))
@@ -44,26 +44,26 @@ impl Lane {
         !self.copies.lock().servers.is_empty()
     }
 
-    /// Whether a new shard had better lie in another lane.
+    /// Whether the lane is unreachable, so that new shards should avoid it.
     async fn is_away(&self) -> bool {
         if self.copies.lock().fault.as_ref().is_some_and(|fault| !fault.is_reachable) {
             return true;
         }
         match timeout(STATUS_TIMEOUT, self.place()).await {
-            // It is created with its first shard.
+            // The stream is created with its first shard.
             Ok(Err(failure)) if failure.is_no_stream() => false,
             found => !self.note(found.ok().and_then(Result::ok)),
         }
     }
 
-    /// Remembers what a look has found; whether the lane can be reached.
+    /// Records the result of a check. Returns true if the lane is reachable.
     fn note(&self, found: Option<ReplicaStatus>) -> bool {
         let mut copies = self.copies.lock();
         let wanted = self.id.replicas as usize;
         let (is_reachable, servers) = match found.filter(|place| place.leader.is_some()) {
             None => (false, copies.servers.clone()),
             Some(ReplicaStatus { servers, missing, copies: count, .. }) => {
-                // A new lane with one copy begins with more.
+                // A new lane with one replica temporarily has more.
                 if count == wanted {
                     copies.servers = servers;
                 }
@@ -79,10 +79,10 @@ impl Lane {
         is_reachable
     }
 
-    /// Looks how its copies are. Gives it more if it was created while too few servers were there.
+    /// Checks the replicas, and adds more if the lane was created while too few servers were up.
     async fn check_replicas(&self, is_followed: bool) {
         let found = match self.place().await {
-            // It has no shard yet, and was asked for while the servers did not answer.
+            // The lane has no shards yet. Its fault dates from a check during an outage.
             Err(failure) if failure.is_no_stream() && !is_followed => {
                 self.copies.lock().fault = None;
                 return;
@@ -101,7 +101,7 @@ impl Lane {
 }
 
 impl Engine {
-    /// Those of these new shards whose lanes cannot be reached.
+    /// Returns those of the new shards whose lanes are unreachable.
     pub async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
         let most = self.settings.replicas;
         if most <= 1 {
@@ -119,7 +119,7 @@ impl Engine {
         shards.iter().filter(is_away).map(|spec| spec.shard).collect()
     }
 
-    /// Shards whose copies have been missing for a while.
+    /// Returns the shards whose replicas have been missing for longer than the grace period.
     pub fn missing_copies(&self) -> Vec<MissingCopies> {
         let mut missing: BTreeMap<LaneId, MissingCopies> = BTreeMap::new();
         let settled = self.settings.copies_interval.saturating_mul(GRACE_INTERVALS);
@@ -144,7 +144,7 @@ impl Engine {
     }
 }
 
-/// Looks at the copies of all lanes until the engine is gone.
+/// Checks the replicas of all lanes periodically until the engine is dropped.
 pub(super) async fn watch(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
     loop {
         tokio::select! {
@@ -152,7 +152,7 @@ pub(super) async fn watch(engine: Weak<Engine>, interval: Duration, end: Cancell
             () = tokio::time::sleep(interval) => {}
         }
         let Some(engine) = engine.upgrade() else { return };
-        // Without a connection it is this node that is away.
+        // Without a connection, the fault is this node's and not the replicas'.
         if !engine.jetstream.is_connected() {
             continue;
         }
@@ -185,7 +185,7 @@ mod tests {
             (settings(3, Some(1), 1), [1, 1, 2, 3]),
             (settings(3, Some(1), 2), [2, 2, 2, 3]),
             (settings(3, Some(5), 5), [3, 3, 3, 3]),
-            // As it was before anyone could choose.
+            // The behaviour from before the replica count was configurable.
             (settings(1, Some(3), 3), [1, 1, 2, 9]),
         ] {
             assert_eq!(

@@ -1,4 +1,4 @@
-//! What answers of JetStream mean.
+//! Parses JetStream responses.
 
 use super::frame_header::{self, FrameHeader, HEADER};
 use crate::failure::{ApiError, NO_SUITABLE_PEERS};
@@ -11,7 +11,7 @@ use hstream_store::{ShardId, StoreError};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Codes of the errors that there is no such message, and no such stream.
+/// Error codes for "message not found" and "stream not found".
 const NO_MESSAGE: u32 = 10037;
 pub const NO_STREAM: u32 = 10059;
 
@@ -20,25 +20,25 @@ pub const NO_STREAM: u32 = 10059;
 pub struct Stored {
     /// Its sequence in the stream.
     pub seq: u64,
-    /// Our header, as it stands there.
+    /// The encoded frame header.
     pub frame_header: Option<String>,
-    /// When the servers took it, in milliseconds since 1970; 0 if they do not say.
+    /// Server timestamp in Unix milliseconds; 0 if it is not reported.
     pub taken_ms: u64,
-    /// Its data.
+    /// The payload.
     pub payload: Bytes,
-    /// Messages behind it that were asked for, too, or would have been without a limit; 0 if the servers do not say.
+    /// Number of matching messages after this one, ignoring limits; 0 if it is not reported.
     pub behind: u64,
 }
 
 impl Stored {
-    /// What stands before its batches, with times that are right; `None` if it cannot be read.
+    /// Decodes the frame header and corrects its times. Returns `None` if it is unreadable.
     pub fn frame_header(&self, shard: ShardId) -> Option<FrameHeader> {
         let frame_header = FrameHeader::decode(self.frame_header.as_deref()?, shard)?;
         Some(frame_header::dated(frame_header, self.taken_ms))
     }
 }
 
-/// An answer of the JetStream API.
+/// A response of the JetStream API.
 #[derive(Debug, Deserialize)]
 pub struct Response {
     pub error: Option<ApiError>,
@@ -48,16 +48,16 @@ pub struct Response {
     rest: serde_json::Map<String, Value>,
 }
 
-/// An answer of the JetStream API that says no.
+/// The failure of a JetStream API request.
 #[derive(Debug, Clone)]
 pub enum ApiFailure {
-    /// It may be different in a moment.
+    /// A retry may succeed.
     Transient(String),
-    /// It says what.
+    /// The servers rejected the request with this error.
     Said(ApiError),
 }
 
-/// What an answer of the API says.
+/// Parses an API response.
 pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>, ApiFailure> {
     if let Some(status) = answer.status {
         return Err(ApiFailure::Transient(format!("the answer is {status}")));
@@ -67,7 +67,7 @@ pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>
     };
     match answer.error {
         None => Ok(answer.rest),
-        // A server that is down is no peer for a new stream until it is back.
+        // "No suitable peers" ends when an offline server is back.
         Some(error) if error.is_transient() || error.err_code == NO_SUITABLE_PEERS => {
             Err(ApiFailure::Transient(error.description))
         }
@@ -76,7 +76,7 @@ pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>
 }
 
 impl ApiFailure {
-    /// Whether it may be different in a moment.
+    /// Whether a retry may succeed.
     pub fn is_transient(&self) -> bool {
         matches!(self, ApiFailure::Transient(_))
     }
@@ -109,12 +109,12 @@ impl std::fmt::Display for ApiFailure {
     }
 }
 
-/// Nobody answered, or not in time.
+/// Creates the error for an operation that got no response in time.
 pub fn unreachable(what: &str, reason: &str) -> StoreError {
     StoreError::Unreachable(format!("{what}: {reason}"))
 }
 
-/// A message of a direct answer.
+/// Parses a message from a direct-get response.
 pub fn stored(message: &Message) -> Option<Stored> {
     let headers = message.headers.as_ref()?;
     let seq = headers.get("Nats-Sequence")?.as_str().parse().ok()?;
@@ -135,7 +135,7 @@ fn millis(time: Option<&str>) -> u64 {
     time.and_then(|time| u64::try_from(time.timestamp_millis()).ok()).unwrap_or_default()
 }
 
-/// A message of the leader.
+/// Parses a message from the leader's JSON response.
 pub fn stored_json(message: &Value) -> Option<Stored> {
     let bytes = |name| match message.get(name).and_then(Value::as_str) {
         Some(text) => BASE64.decode(text).ok(),

@@ -1,4 +1,4 @@
-//! What shards lose: trims, age, deletion; and what has to be done about it in time.
+//! Trimming, retention, shard deletion and the background maintenance tasks.
 
 use super::api::{JetStreamApi, PublishError};
 use super::engine::Engine;
@@ -17,20 +17,21 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How often it is asked what the account may still store: with a limit, and without one, as one may be set.
+/// Poll intervals of the account's usage, with and without a limit. A limit may be added at any time.
 const ACCOUNT_POLL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
-/// Shards that are worked on side by side.
+/// Maximum number of shards processed concurrently.
 const MAX_CONCURRENT_SHARDS: usize = 16;
-/// How often quiet shards are looked for whose stamps are to be written down.
+/// Interval between checks for idle shards that need a snapshot of their stamps.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long messages of a shard that nobody knows are kept: it may be on its way.
+/// How long messages of an unknown shard are kept, because its creation may be in progress.
 const UNKNOWN_SHARD_GRACE: Duration = Duration::from_secs(3600);
-/// What a frame lives longer than its shard keeps records, in seconds: at least, at most, and as a part of that.
+/// The margin by which a frame's TTL exceeds the retention: minimum and maximum in seconds, and the divisor of the
+/// retention.
 const LIFETIME_MARGIN: (u64, u64, u64) = (600, 3600, 8);
 
 impl Engine {
-    /// Seconds after which servers remove a frame by themselves. That is later than it may go: until then somebody has to put
-    /// a mark in its place if it is the last one, and to write its stamps down.
+    /// Returns the TTL of a frame in seconds. It exceeds the retention, which leaves time to snapshot the stamps and to
+    /// replace the shard's last frame with a mark.
     pub fn lifetime_secs(&self, shard: &Shard) -> Option<u64> {
         let retention = u64::from(shard.spec.retention_secs);
         let (least, most, part) = LIFETIME_MARGIN;
@@ -47,12 +48,12 @@ impl Engine {
         }
         self.snapshot_stamps(shard).await?;
         let known = shard.known()?;
-        // Also to the end: of a mark nothing is left once two frames are behind it.
+        // Record even a trim to the tail, because no trace of a mark remains once two frames follow it.
         self.record_trim(shard, up_to).await?;
         if up_to >= known.tail && self.mark(shard, Some(known.tail), known.last).await? {
             return Ok(());
         }
-        // The frame that holds `up_to` stays; it may hold more.
+        // Keep the frame that holds `up_to`, because it may hold later batches.
         let (jetstream, stream, subject) =
             (self.jetstream.clone(), shard.lane.stream.clone(), shard.subject());
         let shard = shard.spec.shard;
@@ -87,7 +88,8 @@ impl Engine {
                     }
                     Err(PublishError::Wrong(last)) => {
                         shard.lane.catch_up().await?;
-                        // A record that says nothing, or that the servers have lost. Ours only ever trims more.
+                        // If nothing changed, the last record is unreadable or the servers lost the known one.
+                        // Replacing it only trims more.
                         unreadable = (shard.known()?.trim_seq == known.trim_seq).then_some(last);
                         "others trim at the same time".to_owned()
                     }
@@ -97,7 +99,7 @@ impl Engine {
         }
     }
 
-    /// Puts the first message of a new shard in its place.
+    /// Stores the initial mark of a new shard.
     pub async fn begin(&self, lane: &Lane, shard: ShardId) -> Result<()> {
         let mark = super::frame_header::Mark {
             id: rand::random(),
@@ -111,7 +113,7 @@ impl Engine {
         loop {
             let reason =
                 match lane.jetstream.publish_until(&subject, headers.clone(), Bytes::new(), deadline).await {
-                    // There already: an earlier try of this.
+                    // A failed precondition means that an earlier attempt stored it.
                     Ok(_) | Err(PublishError::Wrong(_)) => return Ok(()),
                     Err(error) => error.passing()?,
                 };
@@ -119,16 +121,17 @@ impl Engine {
         }
     }
 
-    /// Removes the data of a shard that is gone.
+    /// Removes the data of a deleted shard.
     pub async fn purge(&self, lane: &Lane, shard: ShardId) -> Result<()> {
         self.jetstream.purge(&lane.stream, &lane.subject(shard), None).await?;
-        // A node that has not heard of it may send a frame that expects the last message of the lane: that is another one now.
+        // The barrier changes the lane's last message, which rejects frames with a lane precondition from nodes that
+        // missed the deletion.
         lane.catch_up().await?;
         self.jetstream.purge(&lane.stream, &lane.beside(shard), None).await?;
         self.purge_snapshots(shard).await
     }
 
-    /// Puts marks in the place of what went by age, whole shards at a time: what is left goes by itself.
+    /// Replaces the data of fully expired shards with marks. Other expired frames are removed by their TTL.
     pub async fn enforce_retention(&self) {
         let old = |shard: &Arc<Shard>| {
             let known = shard.known();
@@ -140,7 +143,7 @@ impl Engine {
         let trims = futures::stream::iter(old).map(|shard| async move {
             let shard = &*shard;
             let trimmed = async {
-                // A clock that is ahead must not remove what all nodes have.
+                // A node with a fast clock must not delete shared data early.
                 let (ours, servers) = ((self.settings.clock)(), shard.lane.time_ms().await?);
                 if !shard.is_expired(shard.known()?.time_ms, ours.min(servers)) {
                     let ahead = Duration::from_millis(ours.saturating_sub(servers));
@@ -150,7 +153,7 @@ impl Engine {
                     );
                     return Ok(());
                 }
-                // Before the stamps: what comes meanwhile is not covered, and stays.
+                // Read the state before the snapshot: later frames are not covered by it and must stay.
                 let known = shard.known()?;
                 self.snapshot_stamps(shard).await?;
                 if !known.marked && self.is_expired(shard, known.time_ms) {
@@ -166,7 +169,8 @@ impl Engine {
         trims.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
     }
 
-    /// Writes stamps down of shards that have been quiet for so long. Forgets producers, also where only others append.
+    /// Snapshots the stamps of shards that have been idle for `quiet`. Also evicts idle producers, even where only
+    /// other nodes append.
     pub async fn snapshot_idle_shards(&self, quiet: Duration) {
         let now_ms = (self.settings.clock)();
         let due = |shard: &Arc<Shard>| {
@@ -185,7 +189,7 @@ impl Engine {
         snapshots.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
     }
 
-    /// Removes messages of shards that were never finished or are long gone.
+    /// Purges the messages of shards whose creation or deletion did not finish.
     async fn purge_unknown_shards(&self) -> Result<()> {
         let Some(before) = Instant::now().checked_sub(UNKNOWN_SHARD_GRACE) else { return Ok(()) };
         for demux in self.directory.lanes.all() {
@@ -202,7 +206,7 @@ impl Engine {
     }
 }
 
-/// Asks what the account may still store; when to ask again.
+/// Refreshes the account's usage and returns the delay until the next refresh.
 pub async fn refresh_quota(jetstream: &JetStreamApi) -> Duration {
     match jetstream.account().await {
         Ok(account) if jetstream.quota.learn(&account) => {
@@ -216,7 +220,7 @@ pub async fn refresh_quota(jetstream: &JetStreamApi) -> Duration {
     }
 }
 
-/// Asks that again and again.
+/// Refreshes the account's usage periodically.
 pub async fn watch_account(jetstream: JetStreamApi, mut delay: Duration, end: CancellationToken) {
     loop {
         tokio::select! {
@@ -227,7 +231,7 @@ pub async fn watch_account(jetstream: JetStreamApi, mut delay: Duration, end: Ca
     }
 }
 
-/// Looks after an engine until it is gone.
+/// Runs periodic maintenance until the engine is dropped.
 pub async fn run_maintenance(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
     let mut next = Instant::now() + interval;
     loop {

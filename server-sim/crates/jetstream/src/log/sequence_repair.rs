@@ -1,8 +1,8 @@
-//! Going on after the servers have lost the end of what they had acknowledged: all of them lost power between two syncs, or an older
-//! copy of their data was put back.
+//! Prevents the reuse of LSNs after the servers have lost acknowledged messages.
 //!
-//! LSNs are sequences of the lane, which go back with it. Where subscriptions, readers or what is written down of producers are
-//! further than that, the lane is moved up behind them before anything is appended.
+//! That happens when all servers lose power between two syncs, or when older data is restored. LSNs derive from the
+//! lane's sequences and roll back with them. If subscriptions, readers or producer snapshots refer to later LSNs, the
+//! lane is advanced past them before any append.
 
 use super::engine::Engine;
 use super::lane::{Lane, LaneId};
@@ -16,15 +16,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Messages that are stored between two looks how far the lane is.
+/// Number of filler messages between two checks of the lane's sequence.
 const FILL_BATCH_SIZE: u64 = 4096;
-/// Most messages that are stored for nothing: a few minutes.
+/// Maximum number of filler messages, which take a few minutes to store.
 const MAX_FILL_MESSAGES: u64 = 1 << 25;
-/// Marks that are on their way at the same time.
+/// Maximum number of marks written concurrently.
 const MAX_CONCURRENT_MARKS: usize = 64;
 
 impl Engine {
-    /// Makes sure that LSNs from now on are above these.
+    /// Ensures that all future LSNs are above `given_out`.
     pub async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {
         let mut lanes: BTreeMap<LaneId, (Arc<Lane>, u64)> = BTreeMap::new();
         for (id, lsn) in given_out {
@@ -41,18 +41,18 @@ impl Engine {
         Ok(())
     }
 
-    /// The same in a lane.
+    /// Ensures that the lane's sequence has reached `highest`.
     pub async fn repair_lane(&self, lane: &Lane, highest: u64) -> Result<()> {
         let is_reached = || *lane.position.borrow() >= highest;
         if is_reached() {
             return Ok(());
         }
-        // Others may have stored more since this node looked.
+        // Other nodes may have appended since the last observation.
         lane.catch_up().await?;
         if is_reached() { Ok(()) } else { self.move_up(lane, highest).await }
     }
 
-    /// Lets a lane go on behind a sequence that it had reached before.
+    /// Advances a lane past a sequence that it had reached before the loss.
     async fn move_up(&self, lane: &Lane, highest: u64) -> Result<()> {
         let missing = highest.saturating_sub(*lane.position.borrow());
         tracing::error!(
@@ -66,7 +66,7 @@ impl Engine {
         let is_empty =
             |shard: &Arc<Shard>| shard.known().is_ok_and(|known| known.marked && known.trim_seq == 0);
         if shards.iter().all(is_empty) {
-            // Whoever does the same at the same time moves it to the same place: nothing that is appended then is below.
+            // Concurrent repairs purge to the same sequence, so they cannot remove new appends.
             self.jetstream.purge_all(&lane.stream, highest + 1).await?;
             let marked =
                 futures::stream::iter(shards).map(|shard| async move { self.mark(&shard, None, 0).await });

@@ -1,4 +1,4 @@
-//! How a log on JetStream behaves.
+//! Settings of the JetStream log.
 
 use hstream_store::now_ms;
 use hstream_store::producer_table::ProducerLimits;
@@ -6,53 +6,53 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Tells the time in milliseconds since 1970.
+/// A clock that returns milliseconds since the Unix epoch.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// How a [`JetStreamLog`](super::JetStreamLog) behaves; [`LogSettings::new`] is right for a server.
+/// Settings of a [`JetStreamLog`](super::JetStreamLog). [`LogSettings::new`] returns the server's defaults.
 #[derive(Clone)]
 pub struct LogSettings {
-    /// What everything of this store is named after: streams and subjects begin with it.
+    /// The prefix of the store's stream names and subjects.
     pub namespace: String,
-    /// Most copies a shard may have: as many as the metadata have, 1 to 5. More that are asked for are
-    /// not kept.
+    /// Maximum replica count of a shard, 1 to 5, equal to that of the metadata. Higher requests are capped. Default: 1.
     pub replicas: u32,
-    /// Copies of new shards whose creator has not chosen a number. Default: the most.
+    /// Replica count of new shards that do not specify one. Default: the maximum.
     pub default_replicas: Option<u32>,
-    /// Fewest copies of new shards; never above the most. Default 1.
+    /// Minimum replica count of new shards, capped at the maximum. Default: 1.
     pub min_replicas: u32,
-    /// Streams that hold the shards, for each number of copies. Whoever founds the store decides; default 8.
+    /// Number of lanes per replica count. It is fixed when the store is created. Default: 8.
     pub lanes: u32,
-    /// Largest batch, in bytes; messages of the servers must take 4,096 bytes more. Default 1 MiB.
+    /// Maximum batch size in bytes. The servers' `max_payload` must be 4,096 bytes larger. Default: 1 MiB.
     pub max_batch_bytes: usize,
-    /// Batches that came together are stored together up to this many bytes, and up to what the servers take in a message.
-    /// Default 4 MiB.
+    /// Maximum bytes of queued batches combined into one frame, further limited by `max_payload`. Default: 4 MiB.
     pub frame_bytes: usize,
-    /// Batches waiting to be stored may hold this many bytes; who comes then waits. Default 64 MiB.
+    /// Capacity of the append queue in bytes. Appends wait while it is full. Default: 64 MiB.
     pub queue_bytes: usize,
-    /// Memory for batches that were appended or read a moment ago, in bytes. Default 32 MiB.
+    /// Size of the cache of recently appended or read batches, in bytes. Default: 32 MiB.
     pub cache_bytes: usize,
-    /// Bytes that are asked for at a time, over all readers; further reads wait. It has to be well below `max_pending` of the
-    /// servers, and has its use from one frame on. Default 32 MiB.
+    /// Maximum bytes requested at once over all readers; further reads wait. It must be well below the servers'
+    /// `max_pending` and should hold at least one frame. Default: 32 MiB.
     pub read_bytes: usize,
-    /// How long a call goes on trying before it ends with
-    /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable). A change of leaders takes some of it. Default 10 s.
+    /// How long a call retries before it fails with
+    /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable). A leader election uses part of this time.
+    /// Default: 10 s.
     pub timeout: Duration,
-    /// How often shards are looked for whose records are all older than they are kept. Default one minute.
+    /// Interval between checks for shards whose records have all expired. Default: one minute.
     pub retention_interval: Duration,
-    /// How often it is looked whether copies are missing; what is missing for twice as long is told. Default 5 s.
+    /// Interval between replica checks. A replica is reported after it has been missing for two intervals. Default: 5
+    /// s.
     pub copies_interval: Duration,
-    /// By how much the servers' clocks are expected to differ from ours, in milliseconds; more costs time when a time is
-    /// looked up. Default 2,000.
+    /// Expected clock skew between this node and the servers, in milliseconds. A larger skew slows look-ups by time.
+    /// Default: 2,000.
     pub clock_skew_ms: u64,
-    /// Bounds of the memory of producers, per shard.
+    /// Limits of the producer table of each shard.
     pub producers: ProducerLimits,
-    /// Where append times come from. Default the system's clock.
+    /// The source of append times. Default: the system clock.
     pub clock: Clock,
 }
 
 impl LogSettings {
-    /// Those of a server.
+    /// Returns the default settings for a namespace.
     pub fn new(namespace: impl Into<String>) -> Self {
         LogSettings {
             namespace: namespace.into(),
@@ -74,7 +74,7 @@ impl LogSettings {
         }
     }
 
-    /// With values that make sense.
+    /// Clamps the values to their valid ranges.
     pub(super) fn checked(mut self) -> Self {
         self.replicas = self.replicas.clamp(1, 5);
         self.min_replicas = self.min_replicas.clamp(1, self.replicas);

@@ -1,4 +1,4 @@
-//! One shard as a node sees it: what is known of it, who watches it, what is on its way into it.
+//! A node's view of one shard: its observed state, tail watchers and append queue.
 
 use super::append_queue::Writer;
 use super::frame_header::{Frame, FrameHeader};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// What the servers told of their clock is taken for the present state for so long.
+/// How long the last server timestamp counts as current.
 const MAX_SERVER_TIME_AGE: Duration = Duration::from_secs(1);
 
 /// One shard.
@@ -21,25 +21,25 @@ const MAX_SERVER_TIME_AGE: Duration = Duration::from_secs(1);
 pub struct Shard {
     pub spec: ShardSpec,
     pub lane: Arc<Lane>,
-    /// Taken by an append on its first poll and kept until its batch has its place in line.
+    /// Orders appends. Each takes the lock on its first poll and holds it until its batch is queued.
     pub turn: tokio::sync::Mutex<()>,
-    /// Held while stamps are read back.
+    /// Held while the stamps are loaded.
     pub loading: tokio::sync::Mutex<()>,
-    /// Told when something was heard that somebody may wait for.
+    /// Notified when the shard's state changes.
     pub news: Notify,
     state: Mutex<State>,
 }
 
-/// What changes about a shard.
+/// The mutable state of a shard.
 #[derive(Debug)]
 pub struct State {
     pub known: ShardState,
     deleted: bool,
     recent: RecentFrames,
-    /// Records that came by.
+    /// The index of observed records, for computing lag.
     pub lag_index: LagIndex,
     watch: Option<watch::Sender<Lsn>>,
-    /// Present once something was appended from here.
+    /// The append queue, created on first use.
     pub writer: Option<Box<Writer>>,
 }
 
@@ -62,19 +62,20 @@ impl Shard {
         })
     }
 
-    /// Whether what was appended at `time_ms` is older at `now_ms` than this shard keeps it.
+    /// Whether a batch appended at `time_ms` is past the retention at `now_ms`.
     pub fn is_expired(&self, time_ms: u64, now_ms: u64) -> bool {
         let retention_ms = u64::from(self.spec.retention_secs) * 1000;
         retention_ms > 0 && time_ms.saturating_add(retention_ms) <= now_ms
     }
 
-    /// Append time of what follows what is known. The clock of this node may be behind those of others: the servers' counts, too.
+    /// Returns the append time of the next frame. It also considers the servers' time, because this node's clock may be
+    /// slow.
     pub fn time_behind(&self, known: &ShardState, now_ms: u64) -> u64 {
         append_time(known.time_ms, now_ms, now_ms.max(self.lane.told().0))
     }
 
-    /// Brings the servers' time up to date if an append time depends on it: the last one is ahead of our clock, and was not ahead of
-    /// theirs when they were last heard. Either our clock is behind, or both were ahead.
+    /// Refreshes the servers' time if the last append time is ahead of this node's clock but not of the last server
+    /// timestamp. Either this node's clock is slow, or both others were fast.
     pub async fn compare_clocks(&self, now_ms: u64) -> Result<()> {
         let (last_ms, (servers_ms, heard)) = (self.known()?.time_ms, self.lane.told());
         if is_ahead(last_ms, now_ms)
@@ -95,31 +96,31 @@ impl Shard {
         StoreError::ShardNotFound(self.spec.shard)
     }
 
-    /// The state. Held for memory operations only.
+    /// Locks the state. The lock must not be held during I/O.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
-    /// The state of a shard that is there.
+    /// Locks the state, or fails if the shard was deleted.
     pub fn live(&self) -> Result<MutexGuard<'_, State>> {
         let state = self.state();
         if state.deleted { Err(self.not_found()) } else { Ok(state) }
     }
 
-    /// What is known of it.
+    /// Returns the observed state.
     pub fn known(&self) -> Result<ShardState> {
         self.live().map(|state| state.known)
     }
 
-    /// Takes in a message, whether it came by or is the answer to one of ours; `None` for one that cannot be read. Answers who
-    /// waits for its batches.
+    /// Applies an observed or acknowledged message and completes the appends that it holds. `None` stands for an
+    /// unreadable message.
     pub fn apply(&self, seq: u64, frame_header: Option<&FrameHeader>) {
         let mut state = self.state();
         if state.deleted {
             return;
         }
         let before = state.known.tail;
-        // Whether messages between the last one and this one came and went without being seen.
+        // Whether messages between the previous one and this one were not observed.
         let missed = match frame_header {
             Some(FrameHeader::Frame(frame)) => frame.prev != before,
             Some(FrameHeader::Mark(mark)) => mark.tail != Some(before),
@@ -154,18 +155,18 @@ impl Shard {
         self.news.notify_waiters();
     }
 
-    /// What lies from this sequence on, if that is known.
+    /// Returns the size of the frames from `seq` on, if it is known.
     pub fn since(&self, seq: u64) -> Option<RemainingFrames> {
         self.state().recent.since(seq)
     }
 
-    /// Everything up to here was found to be gone.
+    /// Records that a read found the data up to `up_to` to be gone.
     pub fn found_trimmed(&self, up_to: Lsn) {
         let mut state = self.state();
         state.known.trimmed = state.known.trimmed.max(up_to.min(state.known.tail));
     }
 
-    /// Waits until something other than `last` is the last message, or nothing flies any more.
+    /// Waits until `last` is no longer the last message, or no frame is in flight.
     pub async fn moved_on(&self, last: u64) {
         loop {
             let news = self.news.notified();
@@ -182,7 +183,7 @@ impl Shard {
         }
     }
 
-    /// Waits until a message of at least this sequence was heard of.
+    /// Waits until a message with at least this sequence has been observed.
     pub async fn heard(&self, seq: u64) {
         loop {
             let news = self.news.notified();
@@ -198,19 +199,19 @@ impl Shard {
         }
     }
 
-    /// The tail as it moves.
+    /// Returns a receiver for the tail.
     pub fn watch(&self) -> Result<watch::Receiver<Lsn>> {
         let mut state = self.live()?;
         let tail = state.known.tail;
         Ok(state.watch.get_or_insert_with(|| watch::Sender::new(tail)).subscribe())
     }
 
-    /// Ends the shard: who waits for it is told.
+    /// Marks the shard as deleted and fails its waiters.
     pub fn delete(&self) {
         self.end(&self.not_found(), true);
     }
 
-    /// The store is closing.
+    /// Fails the waiters, because the store is closing.
     pub fn close(&self) {
         self.end(&StoreError::Closed, false);
     }
@@ -228,12 +229,12 @@ impl Shard {
 }
 
 impl State {
-    /// The writer, made when first needed.
+    /// Returns the writer, creating it on first use.
     pub fn writer(&mut self) -> &mut Writer {
         self.writer.get_or_insert_with(Box::default)
     }
 
-    /// A frame's place behind what is known, with its append time.
+    /// Returns an empty frame that follows the observed tail.
     pub fn frame(&self, id: u128, time_ms: u64) -> Frame {
         Frame {
             id,

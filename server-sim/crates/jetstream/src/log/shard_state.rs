@@ -1,39 +1,39 @@
-//! What a node knows of a shard from the messages that have come by. Pure.
+//! The state of a shard, derived from its observed messages. It performs no I/O.
 
 use super::frame_header::FrameHeader;
 use super::lsn::{self, EMPTY_TAIL};
 use hstream_store::Lsn;
 
-/// A shard as its messages tell it.
+/// The observed state of a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardState {
-    /// Sequence of its last message: what the next one has to expect. 0 before any was seen.
+    /// Sequence of its last message, which is the next message's precondition. 0 until one is observed.
     pub last: u64,
     /// LSN of its last batch.
     pub tail: Lsn,
     /// Append time of that batch.
     pub time_ms: u64,
-    /// Its last message is a mark: there is no data.
+    /// Whether its last message is a mark, so that it has no data.
     pub marked: bool,
     /// Sequence of its last frame that holds stamps; 0 if there is none.
     pub stamped: u64,
     /// Everything up to this LSN is gone.
     pub trimmed: Lsn,
-    /// Sequence of the message that says so; 0 if there is none.
+    /// Sequence of the trim record; 0 if there is none.
     pub trim_seq: u64,
 }
 
-/// What a message changed.
+/// The effect of a message on the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// Nothing; it was known.
+    /// The message was already known.
     None,
-    /// The next message of the shard; true if stamps between the last one and this one may have been missed.
+    /// The message is the shard's new last one.
     Next {
-        /// Stamps may be unknown.
+        /// Whether stamps before it may have been missed.
         skipped: bool,
     },
-    /// Only what can be read.
+    /// Only the trim point changed.
     Trim,
 }
 
@@ -52,7 +52,7 @@ impl Default for ShardState {
 }
 
 impl ShardState {
-    /// Takes in a message. Those of a shard come in the order of their sequences, perhaps more than once, perhaps not all.
+    /// Applies a message. A shard's messages arrive in sequence order, but may be repeated or skipped.
     pub fn apply(&mut self, seq: u64, frame_header: &FrameHeader) -> Change {
         if let FrameHeader::Trim(up_to) = frame_header {
             if seq <= self.trim_seq {
@@ -66,7 +66,7 @@ impl ShardState {
             if let FrameHeader::Frame(frame) = frame_header
                 && seq == self.last
             {
-                // One of our own that comes by: only now it is known when the servers took it.
+                // This node's own frame, now delivered with its server timestamp.
                 self.time_ms = self.time_ms.min(frame.time_ms);
             }
             return Change::None;
@@ -79,7 +79,7 @@ impl ShardState {
                     self.trimmed = self.trimmed.max(frame.prev);
                 }
                 self.tail = frame.last(seq);
-                // Not the highest of all: a clock may have been ahead.
+                // Not the maximum, because an earlier clock may have been fast.
                 self.time_ms = frame.time_ms;
                 self.marked = false;
                 self.stamped = if frame.is_stamped() { seq } else { before.max(frame.stamped) };
@@ -97,7 +97,7 @@ impl ShardState {
         }
     }
 
-    /// Takes in that a message is there which cannot be read: it may have been a whole frame, with stamps.
+    /// Applies an unreadable message, assuming that it was a full frame with stamps.
     pub fn apply_unreadable(&mut self, seq: u64) -> Change {
         if seq <= self.last {
             return Change::None;
@@ -107,7 +107,7 @@ impl ShardState {
         Change::Next { skipped: true }
     }
 
-    /// Whether anything was ever heard of the shard.
+    /// Whether any message of the shard has been observed.
     pub fn is_initialised(&self) -> bool {
         self.last != 0
     }
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(known.apply(6, &FrameHeader::Trim(lsn::lsn(2, 1))), Change::None);
         assert_eq!(known.apply(7, &FrameHeader::Trim(lsn::lsn(2, 1))), Change::Trim);
         assert_eq!(known, ShardState { trim_seq: 7, ..now });
-        // A mark that was written by somebody who knew less.
+        // A mark from a node with an older view.
         known.apply(9, &mark(Some(EMPTY_TAIL)));
         assert_eq!(known.tail, now.tail);
     }

@@ -5,7 +5,7 @@ use hstream_store::producer_table::ProducerTable;
 use hstream_store::{Lsn, ShardId};
 use serde_json::{Value, json};
 
-/// Bytes of one message of a snapshot.
+/// Maximum bytes of a snapshot per message.
 const MAX_PART_BYTES: usize = 256 << 10;
 const VERSION: u8 = 2;
 
@@ -44,13 +44,13 @@ impl Snapshots {
         format!("{}{shard}.{covers}.>", self.prefix)
     }
 
-    /// Two nodes may write down the same frames at the same time, and not the same table: each has parts of its own, `by` a number
-    /// made by chance.
+    /// Returns the subject of one part. Two nodes may snapshot the same LSN with different tables, so the random number
+    /// `by` keeps their parts apart.
     fn part(&self, shard: ShardId, covers: Lsn, by: u32, part: usize) -> String {
         format!("{}{shard}.{covers}.{by}.{part}", self.prefix)
     }
 
-    /// The shard of a message, and what the snapshot covers that it is of.
+    /// Parses a subject into the shard and the LSN that the snapshot covers.
     pub fn about(&self, subject: &str) -> Option<(ShardId, Lsn)> {
         let mut parts = subject.strip_prefix(&self.prefix)?.split('.');
         Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
@@ -81,7 +81,7 @@ fn encode_part(shard: ShardId, covers: Lsn, by: u32, part: usize, count: usize, 
     Bytes::from(out)
 }
 
-/// What it covers, by whom, its number, how many there are, its part of the table; `None` if it is damaged.
+/// Decodes a part into the covered LSN, writer id, part index, part count and data. Returns `None` if it is corrupt.
 pub fn decode_part(shard: ShardId, payload: &Bytes) -> Option<(Lsn, u32, usize, usize, Bytes)> {
     let (rest, stored) = payload.split_last_chunk::<4>()?;
     if u32::from_le_bytes(*stored) != crc(shard, rest) {

@@ -1,8 +1,8 @@
-//! Producers' stamps of a shard, where they are needed: on the nodes that append to it.
+//! Loads and snapshots a shard's producer stamps on the nodes that append to it.
 //!
-//! They stand in the frames. So that a node need not read a whole shard back, whoever appends writes them down now and then,
-//! to a stream of their own, and always before frames are removed. A frame names the last one before it that holds stamps:
-//! that tells whether a snapshot and the frames behind it are everything.
+//! Stamps are stored in the frames. To avoid replaying a whole shard, appending nodes write snapshots to a separate
+//! stream, periodically and always before frames are removed. Each frame names the last earlier frame with stamps,
+//! which shows whether a snapshot and the later frames are complete.
 
 use super::chunk::LoadedFrame;
 use super::engine::Engine;
@@ -20,19 +20,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Frames with stamps, and bytes, after which they are written down.
+/// A snapshot is due after this many stamped frames, or this many bytes.
 const SNAPSHOT_AFTER_FRAMES: u64 = 256;
 const SNAPSHOT_AFTER_BYTES: usize = 32 << 20;
-/// How long a shard must have been quiet before what is left is written down.
+/// Idle time after which a shard's remaining stamps are snapshotted.
 pub const SNAPSHOT_AFTER_IDLE: Duration = Duration::from_secs(10);
-/// Messages of one shard that are looked at.
+/// Maximum number of snapshot messages read per shard.
 const MAX_PARTS: usize = 1000;
-/// How long stamps that are missing are looked for before they are taken for gone: the server that was asked may be behind.
+/// How long missing stamps are retried before they count as lost. The responding replica may lag.
 const REPLICA_LAG_TIMEOUT: Duration = Duration::from_secs(2);
-/// Times that stamps are read back while others write.
+/// Maximum number of attempts to load the stamps while other nodes append.
 const MAX_LOAD_ATTEMPTS: usize = 4;
 
-/// Ends what [`Writer::gather`](super::append_queue::Writer::gather) began, however reading back ends: nobody else would.
+/// Ends the collection started by [`Writer::gather`](super::append_queue::Writer::gather), even if the load fails or is
+/// cancelled.
 struct GatherGuard<'a>(&'a Shard);
 
 impl Drop for GatherGuard<'_> {
@@ -44,7 +45,7 @@ impl Drop for GatherGuard<'_> {
 }
 
 impl Engine {
-    /// Makes sure that the stamps of a shard can be judged.
+    /// Loads the stamps of a shard, unless they are loaded.
     pub async fn load_stamps(&self, shard: &Shard) -> Result<()> {
         if shard.live()?.writer().is_loaded() {
             return Ok(());
@@ -77,7 +78,7 @@ impl Engine {
                 (covers, table) = found.into_iter().next_back().unwrap_or((EMPTY_TAIL, table));
                 // Sequence of the last frame with stamps that is in the table.
                 let mut last = lsn::seq(covers);
-                // Each frame names the last one before it that has stamps: nothing else is read.
+                // Follow the chain of stamped frames backwards and skip all others.
                 let (mut at, mut parts, mut before) = (known.stamped, Vec::new(), Vec::new());
                 while at > last {
                     if let Some(part) = self.frame_at(shard, at).await? {
@@ -87,7 +88,7 @@ impl Engine {
                     }
                     whole = false;
                     if at_leader {
-                        // Gone, or damaged for good: what comes before it has to be looked for.
+                        // The frame is gone or corrupt, which breaks the chain. Scan for the earlier frames.
                         let from = lsn::lsn(last + 1, 0);
                         let stamped =
                             |part: &LoadedFrame| part.frame.is_stamped().then(|| part.without_bodies());
@@ -101,11 +102,11 @@ impl Engine {
                 }
             }
             if !whole && back_off(&mut backoff, lags_until).await.is_ok() {
-                // It may have been written down, or removed, a moment ago.
+                // The frame may have just been snapshotted or removed.
                 shard.lane.catch_up().await?;
                 continue;
             }
-            // A copy may lag for longer than that; the leader's is what counts.
+            // A replica may lag for longer, so ask the leader.
             if !whole && !std::mem::replace(&mut at_leader, true) {
                 continue;
             }
@@ -120,7 +121,7 @@ impl Engine {
                 let writer = state.writer();
                 let loaded = writer.load(table);
                 if loaded && read_back > 0 {
-                    // Whoever appended them has not written them down, and may be gone.
+                    // The node that appended these frames has not snapshotted them and may have failed.
                     writer.uncovered.frames += read_back;
                     writer.uncovered.since = Some(Instant::now());
                 }
@@ -134,7 +135,7 @@ impl Engine {
         Err(unreachable("reading the stamps of producers", "others write faster than they can be read"))
     }
 
-    /// Writes the stamps of a shard down, in the background, if many came since.
+    /// Starts a background snapshot if enough was appended since the last one.
     pub fn snapshot_if_due(self: &Arc<Self>, shard: &Arc<Shard>) {
         {
             let mut state = shard.state();
@@ -153,7 +154,7 @@ impl Engine {
         });
     }
 
-    /// Makes sure that the stamps of everything that is stored now are written down.
+    /// Ensures that a snapshot covers the stamps of all stored frames.
     pub async fn snapshot_stamps(&self, shard: &Shard) -> Result<()> {
         if shard.known()?.stamped == 0 {
             return Ok(());
@@ -172,7 +173,7 @@ impl Engine {
         if covered { Ok(()) } else { self.snapshot(shard).await }
     }
 
-    /// Writes the stamps of a shard down.
+    /// Writes a snapshot of a shard's stamps.
     pub async fn snapshot(&self, shard: &Shard) -> Result<()> {
         let outcome = self.write_snapshot(shard).await;
         if let Ok(mut state) = shard.live() {
@@ -211,7 +212,7 @@ impl Engine {
             old
         };
         for old in old {
-            // What stays is removed by the next one who reads it.
+            // If this fails, the next node that loads the snapshots removes the old ones.
             self.jetstream.purge(&self.snapshots.stream, &self.snapshots.of(id, old), None).await?;
         }
         Ok(())
@@ -230,14 +231,14 @@ impl Engine {
         }
     }
 
-    /// The snapshots of a shard that are whole, by what they cover, from whatever server has time.
+    /// Reads a shard's complete snapshots from any replica, keyed by the LSN that they cover.
     pub async fn snapshots_of(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let Snapshots { stream, .. } = &self.snapshots;
         let stored = self.jetstream.reads.last_of_each(stream, &self.snapshots.all(shard), MAX_PARTS).await?;
         Ok(assemble(shard, stored))
     }
 
-    /// The same as the leader has them, message by message.
+    /// Reads the snapshots from the leader, one message at a time.
     pub async fn snapshots_at_leader(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let (stream, subjects) = (&self.snapshots.stream, self.snapshots.all(shard));
         let (mut found, mut from) = (Vec::new(), 1);
@@ -250,19 +251,19 @@ impl Engine {
         Ok(assemble(shard, found))
     }
 
-    /// How far the stamps of every shard are written down.
+    /// Returns the shard and covered LSN of every snapshot message.
     pub async fn covered(&self) -> Result<Vec<(ShardId, Lsn)>> {
         let subjects = self.jetstream.subjects(&self.snapshots.stream).await?;
         Ok(subjects.iter().filter_map(|subject| self.snapshots.about(subject)).collect())
     }
 
-    /// Removes everything of a shard that is gone.
+    /// Removes the snapshots of a deleted shard.
     pub async fn purge_snapshots(&self, shard: ShardId) -> Result<()> {
         self.jetstream.purge(&self.snapshots.stream, &self.snapshots.all(shard), None).await
     }
 }
 
-/// Whole snapshots, put together from their messages.
+/// Assembles the complete snapshots from their parts.
 fn assemble(shard: ShardId, stored: Vec<Stored>) -> BTreeMap<Lsn, ProducerTable> {
     let mut parts: BTreeMap<(Lsn, u32), BTreeMap<usize, (usize, Bytes)>> = BTreeMap::new();
     for stored in stored {
@@ -275,14 +276,14 @@ fn assemble(shard: ShardId, stored: Vec<Stored>) -> BTreeMap<Lsn, ProducerTable>
         let bytes: Vec<u8> = parts.values().flat_map(|(_, chunk)| chunk.iter().copied()).collect();
         let whole = parts.len() == count && parts.keys().copied().eq(0..count);
         let mut input = bytes.as_slice();
-        // What is left is of a later release.
+        // Trailing bytes come from a later release.
         Some((covers, whole.then(|| ProducerTable::decode(&mut input)).flatten()?))
     });
     whole.collect()
 }
 
-/// Takes the stamps of a frame into a table that covers everything up to `covers`. `last` is the last frame with stamps that
-/// is in it; a frame that names a later one shows that some are missing.
+/// Adds a frame's stamps to a table that covers the LSNs up to `covers`. `last` is the last stamped frame in the table.
+/// If the frame names a later one, stamps are missing and `whole` is cleared.
 fn record(part: &LoadedFrame, covers: Lsn, table: &mut ProducerTable, last: &mut u64, whole: &mut bool) {
     let frame = &part.frame;
     if part.seq <= lsn::seq(covers) {

@@ -1,8 +1,8 @@
-//! Appending. Per shard one frame is under way at a time; what comes meanwhile is gathered into the next one.
+//! The append path. Each shard has one frame in flight, and batches that arrive meanwhile form the next frame.
 //!
-//! A frame is stored only if the shard's last message is the one that was expected. So whoever appends knows everything
-//! before it, and a frame whose answer was lost does no harm: it has landed, and then it comes by like any other, or another
-//! message takes its place, and then it never can.
+//! A frame is stored only if the shard's last message is the expected one, so the appending node knows everything
+//! before it. A lost acknowledgement is harmless. Either the frame was stored and the follower delivers it, or another
+//! message takes its position and the frame can never be stored.
 
 use super::api::PublishError;
 use super::append_queue::Admission;
@@ -25,41 +25,41 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How long what others have stored may take to come by before it is asked for.
+/// Time to wait for the follower to deliver another node's message before using a barrier.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pauses before a frame goes again that met another message of its shard under way.
+/// Back-off for a frame that met another in-flight message of its shard.
 const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(500));
 
-/// How much longer than its time an append may take, because its batch stands in line with others.
+/// Extra time for an append, because its batch is queued with others.
 const QUEUE_ALLOWANCE: Duration = Duration::from_millis(500);
 
-/// What a frame is given although its batches have waited long already.
+/// Minimum timeout of a frame, even if its batches have already waited long.
 const MIN_FRAME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A frame on its way.
+/// A frame in flight.
 #[derive(Debug)]
 struct InFlightFrame {
     /// Sequence of the shard's last message before it.
     after: u64,
-    /// What the first try expects; later ones expect the shard's last message.
+    /// The precondition of the first attempt. Retries use the shard precondition.
     expected: Precondition,
-    /// Those of its producers.
+    /// The fences of its producers.
     fences: Vec<Fence>,
-    /// Without what it expects.
+    /// The NATS headers, without the precondition.
     headers: HeaderMap,
     payload: Bytes,
     deadline: Instant,
 }
 
-/// What became of a frame.
+/// The outcome of a frame.
 #[derive(Debug)]
 enum FrameOutcome {
-    /// It is stored, at this sequence, and who waits for it was answered.
+    /// The frame was stored at this sequence, and its appends were acknowledged.
     Stored(u64),
-    /// Somebody else's message came first.
+    /// Another node's message came first.
     Overtaken,
-    /// Nothing more is tried.
+    /// The frame failed and is not retried.
     Failed(StoreError),
 }
 
@@ -83,7 +83,7 @@ impl Engine {
         }
     }
 
-    /// Puts a batch in line, or finds out that it is stored. If this fails, nothing was sent.
+    /// Queues a batch, or finds that it is a duplicate. On failure nothing was sent.
     async fn enqueue(
         self: &Arc<Self>,
         shard: &Arc<Shard>,
@@ -91,10 +91,10 @@ impl Engine {
         deadline: Instant,
     ) -> Result<Admission> {
         let crc = crc32c::crc32c(&batch.bytes);
-        // True once everything that others did has been heard of.
+        // True once the lane has been caught up.
         let mut sure = false;
         let (accepted, start) = loop {
-            // Whoever polls first is first in line, also if the scheduler's budget is used up.
+            // Appends are queued in the order of their first poll, even if tokio's cooperative budget is exhausted.
             let turn = match shard.turn.try_lock() {
                 Ok(turn) => turn,
                 Err(_) => {
@@ -116,7 +116,7 @@ impl Engine {
                 let time_ms = shard.time_behind(&state.known, (self.settings.clock)());
                 let writer = state.writer();
                 if batch.producer.is_some() && !writer.is_loaded() {
-                    // Others wrote meanwhile, and more than came by.
+                    // Other nodes appended meanwhile, and some of their stamps were missed.
                     continue;
                 }
                 if let Some(stamp) = &batch.producer {
@@ -128,7 +128,7 @@ impl Engine {
                 }
             };
             drop(turn);
-            // What another node has stored decides, and may not have come by yet.
+            // The rejection may be due to another node's append that has not been observed yet.
             let final_word =
                 matches!(refused, StoreError::Stamp(StampError::Fenced { .. } | StampError::TooOld { .. }));
             if sure || final_word {
@@ -143,7 +143,7 @@ impl Engine {
         Ok(accepted)
     }
 
-    /// Makes sure that the last message of a shard is known.
+    /// Ensures that the last message of a shard is known.
     pub async fn hear(&self, shard: &Shard) -> Result<()> {
         if shard.known()?.is_initialised() {
             return Ok(());
@@ -152,8 +152,8 @@ impl Engine {
         if shard.known()?.is_initialised() {
             return Ok(());
         }
-        // Nothing was ever purged without something in its place, so all of it went by age while no node was there. Stamps that
-        // were written down outlive it.
+        // Purges always leave a mark, so all messages expired while no node was running. Snapshots of the stamps
+        // outlive them.
         let covered = self.snapshots_at_leader(shard.spec.shard).await?.into_keys().next_back();
         if let Some(covered) = covered {
             let mut state = shard.live()?;
@@ -168,7 +168,7 @@ impl Engine {
         ))
     }
 
-    /// Puts a mark in the place of everything up to the last message, if that is `after`; false if it is another one.
+    /// Replaces the shard's messages with a mark if the last one is `after`. Returns false otherwise.
     pub async fn mark(&self, shard: &Shard, tail: Option<Lsn>, after: u64) -> Result<bool> {
         let (time_ms, stamped) = {
             let state = shard.live()?;
@@ -188,7 +188,7 @@ impl Engine {
                     return Ok(true);
                 }
                 Err(PublishError::Wrong(last)) => {
-                    // It may be this mark, whose answer was lost.
+                    // The last message may be this mark, if its acknowledgement was lost.
                     let _ = timeout(DELIVERY_TIMEOUT, shard.heard(last)).await;
                     let known = shard.known()?;
                     if known.last == after {
@@ -208,8 +208,8 @@ impl Engine {
         }
     }
 
-    /// What is left of a shard is said to be nothing: it was deleted, or went by age. If so, a mark takes its place, which lands
-    /// only there.
+    /// Handles a shard that the servers report as empty because it was deleted or has expired. For an expired shard,
+    /// stores a mark on condition that it is still empty.
     async fn mark_if_empty(&self, shard: &Shard) -> Result<()> {
         self.directory.fresh().await?;
         if self.directory.find(shard.spec.shard).is_none() {
@@ -220,14 +220,14 @@ impl Engine {
         self.mark(shard, Some(tail), 0).await.map(|_| ())
     }
 
-    /// Sends one frame until its fate is known.
+    /// Sends one frame, retrying until its outcome is known or the deadline passes.
     async fn publish_frame(&self, shard: &Shard, sent: InFlightFrame, frame: &Frame) -> FrameOutcome {
         let InFlightFrame { after, expected, fences, headers, payload, deadline } = sent;
         let mut expected = Some(expected);
         let id = shard.spec.shard;
         let mut backoff = REQUEST_BACKOFF;
         let mut busy = BUSY_BACKOFF;
-        // Whether an earlier try may have stored it.
+        // Whether an earlier attempt may have stored the frame.
         let mut unclear = false;
         loop {
             if !unclear {
@@ -247,8 +247,8 @@ impl Engine {
             tokio::pin!(sent);
             let outcome = tokio::select! {
                 outcome = &mut sent => outcome,
-                // It came by before the answer did, or somebody else's did: then the answer says nothing new, unless more was
-                // there and is gone again.
+                // This frame or another node's message was observed before the response. The response then matters only
+                // if messages were missed.
                 () = shard.moved_on(after) => {
                     let doubts = shard.state().writer().doubts();
                     if !doubts {
@@ -264,16 +264,16 @@ impl Engine {
                     shard.state().writer().stored_earlier(seq, frame);
                     return self.landed(shard, frame.id);
                 }
-                // It is the last message of another shard, mostly.
+                // Usually another shard has appended to the lane.
                 Err(PublishError::Wrong(_)) if matches!(expected, Precondition::OfLane(_)) => {
-                    // With copies that is no proof, as below.
+                    // With replicas, a rejection does not prove that the frame was not stored; see below.
                     unclear |= self.settings.replicas > 1;
                     continue;
                 }
                 Err(PublishError::Wrong(last)) => {
                     let looked = match last {
                         0 => self.mark_if_empty(shard).await,
-                        // With fences it may be one of them that is another one.
+                        // With fences, the failed precondition may be a fence's.
                         _ if fences.is_empty()
                             && last > after
                             && timeout(DELIVERY_TIMEOUT, shard.heard(last)).await.is_ok() =>
@@ -291,11 +291,11 @@ impl Engine {
                         }
                         return self.landed(shard, frame.id);
                     }
-                    // A producer has taken a higher epoch: this frame, whenever it was sent, cannot land any more.
+                    // A producer has claimed a higher epoch, so no attempt of this frame can be stored any more.
                     if looked.is_ok() && !shard.lane.fences.stand(id, &fences) {
                         return FrameOutcome::Overtaken;
                     }
-                    // Whoever led until a moment ago refuses by what was then, and its successor may take the same message.
+                    // A deposed leader rejects from stale state, and its successor may still store the same message.
                     unclear = true;
                     looked.err().map_or(
                         format!(
@@ -304,7 +304,8 @@ impl Engine {
                         |error| error.to_string(),
                     )
                 }
-                // Mostly our own last frame: a leader answers it a moment before it takes it off its list.
+                // Usually this node's previous frame: the leader acknowledges it just before clearing its in-flight
+                // entry.
                 Err(PublishError::Busy(reason)) => {
                     if timeout(busy.next_delay(), shard.moved_on(after)).await.is_ok() {
                         if !unclear {
@@ -322,7 +323,7 @@ impl Engine {
                     reason
                 }
                 Err(PublishError::NotSent(reason)) => reason,
-                // With copies a majority may have it; the same frame goes again, so that it cannot be there twice.
+                // A majority of the replicas may have the frame. Resending the same frame cannot duplicate it.
                 Err(PublishError::Unsaved(reason)) if shard.lane.id.replicas > 1 => {
                     unclear = true;
                     reason
@@ -352,7 +353,7 @@ impl Engine {
         let Some(writer) = state.writer.as_ref().filter(|writer| !writer.is_in_flight()) else {
             return FrameOutcome::Overtaken;
         };
-        // Who waited has been told already if it is not.
+        // If the frame was not stored, its appends have already been failed.
         writer.landed(id).map_or(FrameOutcome::Failed(StoreError::Closed), FrameOutcome::Stored)
     }
 }
@@ -361,7 +362,7 @@ fn crowded() -> StoreError {
     unreachable("appending", "too much waits to be stored")
 }
 
-/// Adds to an error of servers that do not answer whether the batch may be stored.
+/// Adds to an `Unreachable` error whether the batch may have been stored.
 pub fn with_outcome(error: StoreError, open: bool) -> StoreError {
     let outcome = if open { "it may have been stored" } else { "nothing was stored" };
     match error {
@@ -370,7 +371,7 @@ pub fn with_outcome(error: StoreError, open: bool) -> StoreError {
     }
 }
 
-/// Sends what stands in line until nothing does.
+/// Sends frames until the queue is empty.
 async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
     let stopped = WriterGuard(&shard);
     loop {
@@ -382,7 +383,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         };
         if let Err(error) = prepared.await {
             let mut state = shard.state();
-            // Some of those whose stamps cannot be judged may have been in a frame before.
+            // A stamped batch that cannot be deduplicated may have been sent in an earlier frame.
             let open = state.writer().waits_for_stamps();
             state.writer().fail(&with_outcome(error, open));
         }
@@ -409,7 +410,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
                 break;
             };
             fences.retain(|fence| fence.is_about(&load.batches));
-            // Messages that are stored all or none say what each of them expects of its subject.
+            // Messages of an atomic batch all use subject preconditions.
             let expected = match fences.is_empty() {
                 true => writer.row.next(after, Instant::now()),
                 false => Precondition::OfShard(after),
@@ -421,7 +422,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         let mut headers = HeaderMap::new();
         headers.insert(HEADER, frame_header.encode(shard.spec.shard));
         if frame.first {
-            // The mark goes with this frame: nobody can take it for the last message any more.
+            // The frame removes the mark, so that the mark cannot become the last message again.
             headers.insert("Nats-Rollup", "sub");
         }
         if let Some(secs) = engine.lifetime_secs(&shard) {
@@ -449,7 +450,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             }
             FrameOutcome::Failed(error) => {
                 engine.notice.refused(&error);
-                // Those behind would be judged by what has not happened.
+                // Fail the whole queue: later batches were accepted on the assumption that these would be stored.
                 shard.state().writer().fail(&error);
             }
         }
@@ -467,7 +468,7 @@ fn join(bodies: &[Bytes]) -> Bytes {
     }
 }
 
-/// Whoever waits is told if the task dies.
+/// Fails the queued appends if the writer task dies.
 struct WriterGuard<'a>(&'a Shard);
 
 impl Drop for WriterGuard<'_> {

@@ -1,13 +1,13 @@
-//! Seeing everything that was written before.
+//! Read barriers for the metadata: wait until the mirror reflects all earlier writes.
 //!
-//! Servers answer reads from what they have, which may be old: a follower lags, and one that led until a moment ago does not know
-//! of its successor. So whoever has to see everything writes a mark, which a majority takes and which has a place in the
-//! order of all changes, and waits until that comes out of the consumer. Those who ask at the same time share one.
+//! A server may answer a read from stale state, because a follower lags or a leader was deposed. A reader therefore
+//! writes a mark, which a majority commits in order with all changes, and waits until the consumer delivers it.
+//! Concurrent readers share one mark.
 //!
-//! That a mark came does not say that everything before it did. The servers keep the last change of a key only: what was replaced
-//! before its turn never comes, and what replaced it may stand behind the mark. A missing change is seen by its number, and
-//! what replaced it was stored by then. So the next mark stands behind that. When nothing was missing from the moment a mark was
-//! written until it came, everything before it is there.
+//! The delivery of a mark does not imply that all earlier changes were delivered. The servers keep only the last change
+//! of each key, and the change that replaced an undelivered one may follow the mark. A gap in the sequences reveals
+//! this. The replacement is stored by then, so the next mark follows it. The mirror is complete once no gap appears
+//! between writing a mark and receiving it.
 
 use super::message;
 use super::state::MetaState;
@@ -19,18 +19,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Marks of one node, each of which takes the place of the one so many before it: by then that has come everywhere.
+/// Number of mark subjects that a node cycles through. A mark has reached all nodes before its subject is reused.
 const MAX_MARKS: u64 = 64;
 
-/// Pauses before a mark is written again.
+/// Back-off for writing a mark.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// A mark that does not come out of the consumer for so long says that something is wrong with that.
+/// Minimum wait for the delivery of a mark before the consumer is considered stalled.
 const CONSUMER_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl MetaState {
-    /// Waits until the mirror has everything that was written before this call, by whomever.
+    /// Waits until the mirror reflects every write of any node before this call.
     pub(super) async fn fresh(&self, deadline: Instant) -> Result<(), NoResponse> {
         let number = self.barrier.asked.fetch_add(1, Ordering::SeqCst) + 1;
         let late = |why: &str| NoResponse { sent: false, why: why.to_owned() };
@@ -57,11 +57,11 @@ impl MetaState {
         }
     }
 
-    /// Writes a mark and waits until it comes.
+    /// Writes a mark and waits for its delivery.
     async fn pass(&self, deadline: Instant) -> Result<(), NoResponse> {
         let before = self.mirror.position();
         let mut mark = self.write_mark(deadline).await?;
-        // If all that is missing are marks, the next ones are further.
+        // If only marks were lost, a retry soon passes the observed position.
         while mark <= before {
             if self.mirror.is_ahead() || Instant::now() + MAX_RETRY_DELAY >= deadline {
                 return Err(self.rolled_back());
@@ -69,18 +69,18 @@ impl MetaState {
             tokio::time::sleep(FIRST_RETRY_DELAY).await;
             mark = self.write_mark(deadline).await?;
         }
-        // A consumer that is alive and brings nothing is replaced, mostly in time for a second try.
+        // Replace a stalled consumer early enough for a second attempt.
         let stall_deadline =
             (Instant::now() + CONSUMER_STALL_TIMEOUT.max(self.connection.timeout() / 3)).min(deadline);
         if !self.mirror.reached(mark, stall_deadline).await {
-            // Only one that listens now: the next one must not be taken for it.
+            // Notify only the current consumer. A stored permit would also end its successor.
             self.again.notify_waiters();
             if !self.mirror.reached(mark, deadline).await {
                 let why = "changes of the metadata do not come through".to_owned();
                 return Err(NoResponse { sent: false, why });
             }
         }
-        // Other nodes may have written so much since that marks say nothing of it.
+        // Other nodes may have written so much since a rollback that the mark's sequence does not reveal it.
         if self.mirror.is_ahead() {
             return Err(self.rolled_back());
         }
@@ -94,7 +94,7 @@ impl MetaState {
         NoResponse { sent: false, why: ROLLBACK_MESSAGE.to_owned() }
     }
 
-    /// Writes a mark and returns its place.
+    /// Writes a mark and returns its sequence.
     pub(super) async fn write_mark(&self, deadline: Instant) -> Result<u64, NoResponse> {
         let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
         loop {

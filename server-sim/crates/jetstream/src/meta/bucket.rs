@@ -1,4 +1,4 @@
-//! The bucket that holds the metadata: a stream with the newest message of every key.
+//! Creates and checks the metadata bucket, a stream that keeps the newest message of each key.
 
 use crate::attempt::AttemptError;
 use crate::connection::Connection;
@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The servers know a message that comes twice for this long.
+/// How long the servers deduplicate messages by id.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(60);
-/// Copies in a cluster of servers, unless another number is asked for.
+/// Default number of replicas in a NATS cluster.
 const DEFAULT_REPLICAS: usize = 3;
-/// What marks a stream as ours, and the form of what is in it.
+/// The stream metadata that identifies the bucket and its format version.
 const FORMAT_KEY: &str = "hstream.form";
 const FORMAT: &str = "1";
 
@@ -25,7 +25,7 @@ const STREAM_EXISTS: u32 = 10058;
 pub(super) struct Bucket {
     /// The stream.
     pub(super) stream: String,
-    /// What precedes a key in a subject.
+    /// The subject prefix of its keys.
     pub(super) prefix: String,
 }
 
@@ -35,8 +35,8 @@ impl Bucket {
         Bucket { stream: metadata_stream(name), prefix: format!("$KV.{name}_meta.") }
     }
 
-    /// Makes it if it is missing, with so many copies; one that has fewer gets more. Returns
-    /// how many there are.
+    /// Creates the bucket if it is missing, or raises its replica count if that is too low. Returns the resulting
+    /// count.
     pub(super) async fn ensure(
         &self,
         connection: &Connection,
@@ -53,7 +53,8 @@ impl Bucket {
                 let made = self.create(connection, wanted, deadline).await;
                 let wanted = match made {
                     Ok(()) => wanted,
-                    // It has neighbours that it shares messages with, and no data: a leaf node for one.
+                    // The server routes messages to other servers but has no JetStream cluster, for example a leaf
+                    // node.
                     Err(failure) if replicas.is_none() && is_lone(&failure) => {
                         let made = self.create(connection, 1, deadline).await;
                         made.map_err(|failure| self.refusal(connection, 1, failure))?;
@@ -128,7 +129,7 @@ impl Bucket {
         })
     }
 
-    /// Whether the stream of this name is one that this server made.
+    /// Checks that an existing stream is an HStream bucket in a supported format.
     fn check(&self, connection: &Connection, config: &Value) -> Result<(), OpenError> {
         let form =
             config.get("metadata").and_then(|metadata| metadata.get(FORMAT_KEY)).and_then(Value::as_str);
@@ -149,9 +150,9 @@ impl Bucket {
         let too_few = OpenError::TooFewPeers { url: url.clone(), replicas, reason: error.to_string() };
         match error.err_code {
             NOT_CLUSTERED => AttemptError::Final(too_few),
-            // Others may be on their way up.
+            // Other servers may still be starting.
             NO_SUITABLE_PEERS => AttemptError::Later(too_few),
-            // Another node has asked for it since this one looked.
+            // Another node has just created it.
             STREAM_EXISTS => AttemptError::Again(error.to_string()),
             _ if error.is_transient() => AttemptError::Again(error.to_string()),
             _ => {
@@ -162,7 +163,7 @@ impl Bucket {
     }
 }
 
-/// Whether the server said that it keeps one copy of everything.
+/// Whether the server reported that it supports only one replica.
 fn is_lone(failure: &ApiFailure) -> bool {
     matches!(failure, ApiFailure::Refused(error) if error.err_code == NOT_CLUSTERED)
 }

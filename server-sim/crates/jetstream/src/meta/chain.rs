@@ -1,41 +1,41 @@
-//! Which writes of a key came before its last one.
+//! The recent write history of a key, for resolving writes whose response was lost.
 //!
-//! Every compare-and-set carries the few before it, as its writer knew them. Whoever lost the answer to a write that
-//! others have overwritten since finds out from the last one whether it was stored, however much was missed in between.
+//! Every compare-and-set carries the ids of the last few writes to its key. A node can thus tell from the newest value
+//! whether its own write was stored, even if it never observed that write.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Writes that are carried along.
+/// Maximum number of writes in a chain.
 const MAX_LINKS: usize = 4;
 
-/// The writes of a key between two of its changes, oldest first, without a gap.
+/// Consecutive writes of a key, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// The change before the first one.
+    /// The version before the first link.
     base: u64,
-    /// Each change, and which write it was; 0 if nobody said so.
+    /// The version and write id of each change. The id is 0 if it is unknown.
     links: Vec<(u64, u128)>,
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteOutcome {
-    /// It was stored, as this change.
+    /// The write was stored with this version.
     Stored(u64),
-    /// It was not, and cannot be any more.
+    /// The write was not stored and never can be.
     Refused,
-    /// Too much has happened since.
+    /// The chain does not reach back far enough.
     Unknown,
 }
 
 impl Chain {
-    /// What begins with the change after `base`.
+    /// Creates an empty chain after the version `base`.
     pub(super) fn from(base: u64) -> Chain {
         Chain { base, links: Vec::new() }
     }
 
-    /// The same and one change more.
+    /// Returns the chain extended by one change.
     pub(super) fn then(&self, version: u64, id: Option<u128>) -> Chain {
         let mut next = self.clone();
         next.links.push((version, id.unwrap_or(0)));
@@ -45,7 +45,7 @@ impl Chain {
         next
     }
 
-    /// What became of the write `id`, which expected the change `expected` to be the last one.
+    /// Returns the outcome of the write `id`, which was conditional on the version `expected`.
     pub(super) fn outcome_of(&self, expected: u64, id: u128) -> WriteOutcome {
         if let Some((version, _)) = self.links.iter().find(|(_, link)| *link == id) {
             return WriteOutcome::Stored(*version);
@@ -57,7 +57,7 @@ impl Chain {
     }
 }
 
-/// `base` and then ` version:write` of each.
+/// Formats the chain as `base` followed by ` version:write` for each link.
 impl fmt::Display for Chain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.base)?;

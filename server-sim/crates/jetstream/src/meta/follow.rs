@@ -1,8 +1,8 @@
-//! What keeps the mirror up to date: a consumer of the bucket, made anew whenever something may have been missed.
+//! Keeps the mirror up to date through a consumer of the bucket, which is recreated whenever changes may have been
+//! missed.
 //!
-//! Each consumer first brings the last change of every key and then every new one that still is the last when its turn comes. The
-//! list is complete when a mark of this node comes out of it before which nothing was missing since that was written: see
-//! `barrier`.
+//! Each consumer first lists the last change of every key, then delivers new changes that have not been replaced yet.
+//! The list is complete when a mark of this node arrives with no gap since it was written: see `barrier`.
 
 use super::bucket::{STREAM_NOT_FOUND, nanos};
 use super::message;
@@ -19,21 +19,21 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A consumer that has nothing to tell says so this often.
+/// Idle heartbeat interval of the consumer.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// One that is silent for longer is given up.
+/// Heartbeat timeout, after which the consumer is replaced.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(3500);
-/// Servers that take longer to make a consumer, and then to bring everything there is, are asked again.
+/// Timeouts for creating a consumer and for its initial list.
 const CREATE_CONSUMER_TIMEOUT: Duration = Duration::from_secs(5);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The servers forget a consumer that nobody listens to.
+/// The servers delete a consumer that has had no subscriber for this long.
 const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
-/// Pauses before the next consumer.
+/// Back-off between consumers.
 const CONSUMER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// Interval at which the log repeats that the bucket is deleted.
 const DELETION_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Follows the bucket until it is told to stop.
+/// Follows the bucket until `stop` is cancelled.
 pub(super) async fn follow(meta: Arc<MetaState>, stop: CancellationToken) {
     let mut backoff = CONSUMER_BACKOFF;
     let mut logged: Option<Instant> = None;
@@ -60,7 +60,7 @@ pub(super) async fn follow(meta: Arc<MetaState>, stop: CancellationToken) {
     }
 }
 
-/// Ends with the reason why the consumer is of no use any more.
+/// Runs one consumer and returns why it ended.
 async fn follow_once(meta: &MetaState) -> NoResponse {
     let mut following = match BucketConsumer::begin(meta).await {
         Ok(following) => following,
@@ -78,7 +78,7 @@ enum EndMark<'a> {
 }
 
 impl EndMark<'_> {
-    /// Resolves once, with the place of the mark.
+    /// Returns the mark's sequence once it is written, and never resolves again.
     async fn written(&mut self) -> Result<u64, NoResponse> {
         match self {
             EndMark::Writing(mark) => mark.await,
@@ -93,9 +93,9 @@ struct BucketConsumer<'a> {
     messages: Subscriber,
     /// Number of the last message that this consumer delivered.
     delivered: u64,
-    /// The change that the last message was.
+    /// Stream sequence of the last message.
     position: u64,
-    /// Whether everything has come that was there when this began.
+    /// Whether the initial list is complete.
     listed: bool,
 }
 
@@ -116,7 +116,7 @@ impl BucketConsumer<'_> {
                 "name": consumer,
                 "deliver_subject": inbox,
                 "deliver_policy": "last_per_subject",
-                // With the marks of all nodes: the number that follows a change is that of the next one, or something is missing.
+                // Include the marks of all nodes, so that any gap in the sequences means a missed change.
                 "filter_subject": format!("{}>", meta.bucket.prefix),
                 "ack_policy": "none",
                 "replay_policy": "instant",
@@ -127,7 +127,7 @@ impl BucketConsumer<'_> {
                 "num_replicas": 1,
             }
         });
-        // Before the consumer is there, so that nothing of it is taken for what another one told.
+        // Start the list first, so that none of the new consumer's messages is attributed to the old one.
         meta.mirror.begin_list();
         let verb = format!("CONSUMER.CREATE.{}.{consumer}", meta.bucket.stream);
         let created = connection.api::<Value>(&verb, &request, deadline).await;
@@ -201,7 +201,7 @@ impl BucketConsumer<'_> {
             self.meta.mirror.miss();
         }
         self.position = version;
-        // What is no key is a mark, or not ours.
+        // Other subjects are marks or foreign messages.
         if let Some(key) = message::key_of(&self.meta.bucket, &message.subject) {
             let change = message::read(&key, message.headers.as_ref(), message.payload.clone());
             self.meta.mirror.take(&key, version, change);
@@ -209,7 +209,7 @@ impl BucketConsumer<'_> {
         Ok(())
     }
 
-    /// A sign of life, or a question whether more may come.
+    /// Handles a heartbeat or flow-control request.
     async fn take_status(&mut self, status: u16, message: Message) -> Result<(), String> {
         if status != 100 {
             return Err(message.description.unwrap_or_else(|| format!("status {status}")));
@@ -235,7 +235,7 @@ impl BucketConsumer<'_> {
         Ok(())
     }
 
-    /// Lets the servers forget it at once; otherwise they do so later.
+    /// Deletes the consumer, which would otherwise expire later.
     async fn end(&mut self) {
         let subject = format!("$JS.API.CONSUMER.DELETE.{}.{}", self.meta.bucket.stream, self.consumer);
         let client = self.meta.connection.client();

@@ -1,4 +1,4 @@
-//! Reports the states of the bucket that only an operator can end: it was deleted, or the servers have no storage left.
+//! Reports bucket faults that need an operator: the bucket was deleted, or the servers have no storage left.
 
 use super::message;
 use super::state::MetaState;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const DELETED_AFTER: Duration = Duration::from_secs(2);
 
 impl MetaState {
-    /// Checks that the servers take a message. Without that a node cannot even read the metadata.
+    /// Checks that the servers accept a message. Even reading the metadata needs that.
     pub(super) async fn check_space(&self, replicas: usize) -> Result<(), AttemptError> {
         let sent = self.send(format!("{}.0", self.mark), message::barrier(), Bytes::new(), self.deadline());
         let SendOutcome::Refused(StoreError::DiskFull(reason)) = sent.await else { return Ok(()) };

@@ -1,14 +1,14 @@
-//! Keys of the metadata as keys of a bucket, which take fewer letters.
+//! Escapes metadata keys for the bucket, which allows fewer characters.
 //!
-//! Letters, digits, `/`, `-` and `_` stand for themselves, so that tools show what one expects; every other byte is `=` and two
-//! hexadecimal digits. A key has no dot and thus is one token of a subject.
+//! Letters, digits, `/`, `-` and `_` are unchanged, so keys stay readable in NATS tools. Every other byte becomes `=`
+//! and two hexadecimal digits. An encoded key has no dot, so it is one subject token.
 
 use std::fmt::Write as _;
 
-/// Longest encoded key in bytes: a subject has to fit into the line that announces a message.
+/// Maximum length of an encoded key in bytes. A subject must fit into a NATS protocol line.
 const MAX_LEN: usize = 2048;
 
-/// The key of the bucket; `None` for one that is empty or too long.
+/// Encodes a key. Returns `None` if it is empty or too long.
 pub(super) fn encode(key: &str) -> Option<String> {
     let mut encoded = String::with_capacity(key.len());
     for byte in key.bytes() {
@@ -21,7 +21,7 @@ pub(super) fn encode(key: &str) -> Option<String> {
     (!encoded.is_empty() && encoded.len() <= MAX_LEN).then_some(encoded)
 }
 
-/// The key that was encoded; `None` for what [`encode`] does not make.
+/// Decodes a key. Returns `None` for text that [`encode`] cannot produce.
 pub(super) fn decode(encoded: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(encoded.len());
     let mut rest = encoded.bytes();

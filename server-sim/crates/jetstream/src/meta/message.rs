@@ -1,4 +1,4 @@
-//! One change of a key as a message of the bucket.
+//! Encodes and decodes metadata changes as bucket messages.
 
 use super::bucket::Bucket;
 use super::chain::Chain;
@@ -7,27 +7,27 @@ use async_nats::HeaderMap;
 use bytes::Bytes;
 use std::time::Duration;
 
-/// Which write it is, so that one that comes twice is stored once.
+/// The write id, by which the servers deduplicate retries.
 const ID: &str = "Nats-Msg-Id";
-/// The message of this subject that has to be the last one.
+/// The expected last sequence of the subject.
 const EXPECTED: &str = "Nats-Expected-Last-Subject-Sequence";
-/// The subject that is meant, if it is another one.
+/// Applies the expected sequence to another subject.
 const EXPECTED_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
-/// When the servers remove a message by themselves.
+/// The message's time to live.
 const TTL: &str = "Nats-TTL";
-/// How tools tell a removal.
+/// Marks a deletion, as NATS key-value tools do.
 const OPERATION: &str = "KV-Operation";
-/// The writes of this key that came before; see [`Chain`].
+/// The previous writes of this key; see [`Chain`].
 const CHAIN: &str = "Hstream-Chain";
 /// CRC32C of the key and the value in hexadecimal.
 const CHECKSUM: &str = "Hstream-Crc32c";
 
-/// How long the servers remember removed keys, and so do we.
+/// How long the servers and the mirror keep the tombstones of deleted keys.
 pub(super) const REMOVAL_TTL: Duration = Duration::from_secs(600);
-/// Room that headers of a change take in a message.
+/// Upper bound of a change's header size.
 pub(super) const MAX_HEADER_BYTES: usize = 1024;
 
-/// What a change leaves.
+/// The content of a key after a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Content {
     Value(Bytes),
@@ -40,18 +40,18 @@ pub(super) enum Content {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) content: Content,
-    /// Which write it was, if it was one of ours.
+    /// The write id, if the change has one.
     pub(super) id: Option<u128>,
-    /// What came before it, if its writer knew.
+    /// The previous writes, if the writer knew them.
     pub(super) chain: Option<Chain>,
 }
 
-/// What has to be so when a change is stored.
+/// The precondition of a change.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Condition<'a> {
-    /// The last change of the key itself, and those before that.
+    /// The key's own expected version and its chain.
     Last(u64, &'a Chain),
-    /// The last change of another key.
+    /// The expected version of another key.
     Guard {
         /// The encoded key.
         key: &'a str,
@@ -59,7 +59,7 @@ pub(super) enum Condition<'a> {
     },
 }
 
-/// Headers and payload of a change.
+/// Returns the headers and payload of a change.
 pub(super) fn compose(
     bucket: &Bucket,
     key: &str,
@@ -88,14 +88,14 @@ pub(super) fn compose(
     (headers, value.clone())
 }
 
-/// Headers of a value that a backup had.
+/// Returns the headers of a value that is restored from a backup.
 pub(super) fn put_back(key: &str, value: &[u8]) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(CHECKSUM, format!("{:08x}", checksum(key, value)));
     headers
 }
 
-/// A message without meaning, which only has a place in the order of all.
+/// Returns the headers of a barrier mark.
 pub(super) fn barrier() -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(TTL, format!("{}s", REMOVAL_TTL.as_secs()));
@@ -106,12 +106,12 @@ fn checksum(key: &str, value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key.as_bytes()), value)
 }
 
-/// What a message says, whoever wrote it: tools write a value and nothing else.
+/// Decodes a message. Values written by NATS tools have no id, chain or checksum.
 pub(super) fn read(key: &str, headers: Option<&HeaderMap>, payload: Bytes) -> Change {
     let header = |name: &str| headers.and_then(|headers| headers.get(name)).map(|value| value.as_str());
     let id = header(ID).and_then(|id| u128::from_str_radix(id, 16).ok());
     let chain = header(CHAIN).and_then(|chain| chain.parse().ok());
-    // The second is what a tool says to remove the history, too; the third is left by servers.
+    // `PURGE` is a tool's deletion that also drops the history. The servers themselves write `Nats-Marker-Reason`.
     let removal = header(OPERATION).is_some_and(|operation| matches!(operation, "DEL" | "PURGE"))
         || header("Nats-Marker-Reason").is_some();
     if removal {
@@ -125,7 +125,7 @@ pub(super) fn read(key: &str, headers: Option<&HeaderMap>, payload: Bytes) -> Ch
     Change { content, id, chain }
 }
 
-/// The key of a subject; `None` for what is no key.
+/// Decodes the key of a subject. Returns `None` for other subjects.
 pub(super) fn key_of(bucket: &Bucket, subject: &str) -> Option<String> {
     key::decode(subject.strip_prefix(&bucket.prefix)?)
 }

@@ -1,4 +1,4 @@
-//! All metadata in memory, as far as this node has seen them.
+//! The in-memory mirror of the metadata bucket.
 
 use super::chain::{Chain, WriteOutcome};
 use super::message::{Change, Content, REMOVAL_TTL};
@@ -11,26 +11,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// What every key holds, up to a position in the order of all changes.
+/// The content of every key, up to a position in the bucket's stream.
 #[derive(Debug)]
 pub(super) struct Mirror {
     state: Mutex<State>,
-    /// The changes up to this one have come and were told; 0 until there was a first list.
+    /// All changes up to this sequence have been applied and announced. 0 until the first list is complete.
     position: watch::Sender<u64>,
-    /// How often changes did not come, because others had taken their place.
+    /// Number of gaps seen, where changes were replaced before delivery.
     missed: AtomicU64,
-    /// Those who watch.
+    /// The watchers.
     pub(super) feeds: MetaFeeds,
 }
 
 #[derive(Debug, Default)]
 struct State {
     entries: BTreeMap<String, Entry>,
-    /// Removed keys in the order in which that was seen.
+    /// Tombstones in the order of their arrival.
     removed: VecDeque<(Instant, String, u64)>,
-    /// What came since everything began to be listed again, with its last version; `None` when it is not.
+    /// The keys and versions received during the current list; `None` outside a list.
     listed: Option<HashMap<String, u64>>,
-    /// Something is in here that the servers had and have no more.
+    /// Whether the mirror holds a change that the servers have lost.
     ahead: bool,
 }
 
@@ -41,10 +41,10 @@ struct Entry {
     change: Change,
 }
 
-/// What is known about a key.
+/// The version and presence of a key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct KeyState {
-    /// Its last change; 0 if there is none, or if that was forgotten.
+    /// The version of its last change; 0 if there is none or its tombstone has expired.
     pub(super) version: u64,
     /// Whether it holds a value.
     pub(super) present: bool,
@@ -82,7 +82,7 @@ impl Mirror {
         })
     }
 
-    /// What a write carries that expects this version.
+    /// Returns the chain for a write that expects this version.
     pub(super) fn chain(&self, key: &str, version: u64) -> Chain {
         let state = self.state.lock();
         let entry = state.entries.get(key).filter(|entry| entry.version == version);
@@ -92,7 +92,7 @@ impl Mirror {
         }
     }
 
-    /// What became of a write that expected a version of this key.
+    /// Returns the outcome of a write that expected a version of this key.
     pub(super) fn outcome_of(&self, key: &str, expected: u64, id: u128) -> WriteOutcome {
         let state = self.state.lock();
         let Some(entry) = state.entries.get(key) else { return WriteOutcome::Unknown };
@@ -103,7 +103,7 @@ impl Mirror {
         chain.map_or(WriteOutcome::Unknown, |chain| chain.outcome_of(expected, id))
     }
 
-    /// Takes a change and tells those who watch, unless something later is known of its key.
+    /// Applies a change and notifies the watchers, unless a later version of the key is known.
     pub(super) fn take(&self, key: &str, version: u64, change: Change) {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -116,17 +116,17 @@ impl Mirror {
         self.feeds.tell(told.as_slice());
     }
 
-    /// Everything will come again; what does not is gone.
+    /// Starts a full list. Keys that it omits count as deleted.
     pub(super) fn begin_list(&self) {
         self.state.lock().listed = Some(HashMap::new());
     }
 
-    /// Everything up to `position` has come.
+    /// Ends a list that is complete up to `position`.
     pub(super) fn end_list(&self, position: u64) {
         let now = Instant::now();
         let mut state = self.state.lock();
         let listed = state.listed.take().unwrap_or_default();
-        // What was in here before is older than the end of the list, and what came in it is the last there was by then.
+        // An entry that is newer than the listed version, or than the whole list, was lost by the servers.
         let is_ahead =
             |(key, entry): (&String, &Entry)| entry.version > listed.get(key).copied().unwrap_or(position);
         state.ahead |= state.entries.iter().any(is_ahead);
@@ -135,7 +135,7 @@ impl Mirror {
         let gone: Vec<String> = state.entries.iter().filter(gone).map(|(key, _)| key.clone()).collect();
         let mut told = Vec::new();
         for key in gone {
-            // Removed so long ago that nobody knows when. The position is later than anything the key was.
+            // The key's tombstone has expired. `position` is higher than any version that the key had.
             let absent = Change { content: Content::Absent, id: None, chain: None };
             told.extend(state.take(&key, position, absent, now));
         }
@@ -143,12 +143,13 @@ impl Mirror {
         self.feeds.tell(&told);
     }
 
-    /// Whether the servers have lost something that is in here. That stays so: whoever read it may have acted on it.
+    /// Whether the servers have lost a change that the mirror holds. This is permanent, because readers may have acted
+    /// on it.
     pub(super) fn is_ahead(&self) -> bool {
         self.state.lock().ahead
     }
 
-    /// The changes up to this one have come.
+    /// Records that all changes up to `position` have arrived.
     pub(super) fn reach(&self, position: u64) {
         self.position.send_if_modified(|reached| {
             let further = position > *reached;
@@ -157,7 +158,7 @@ impl Mirror {
         });
     }
 
-    /// Changes are missing before the one that came last.
+    /// Records a gap before the last change.
     pub(super) fn miss(&self) {
         self.missed.fetch_add(1, Ordering::SeqCst);
     }
@@ -170,7 +171,7 @@ impl Mirror {
         *self.position.borrow()
     }
 
-    /// Waits until the changes up to this one have come; false if that takes too long.
+    /// Waits until all changes up to `position` have arrived. Returns false at the deadline.
     pub(super) async fn reached(&self, position: u64, deadline: Instant) -> bool {
         let mut reached = self.position.subscribe();
         let wait = reached.wait_for(|reached| *reached >= position);
@@ -188,7 +189,7 @@ impl State {
         let value = match &change.content {
             Content::Value(value) => Some(Some(value.clone())),
             Content::Absent => was_there.then_some(None),
-            // Those who watch keep what they had; whoever asks is told.
+            // Watchers keep the old value, and reads report the damage.
             Content::Damaged => None,
         };
         if change.content == Content::Absent {
@@ -260,7 +261,7 @@ mod tests {
             seen.push((change.key, change.value.is_some(), change.version));
         }
         assert_eq!(seen, [("c".to_owned(), true, 7), ("a".to_owned(), false, 9)]);
-        // What comes late about it changes nothing, and a new value is one.
+        // A late change to the deleted key is ignored, but a newer value is applied.
         mirror.take("a", 1, value("1"));
         assert_eq!(keys(&mirror), ["b", "c"]);
         mirror.take("a", 10, value("5"));
@@ -279,7 +280,7 @@ mod tests {
             mirror.end_list(position);
             mirror.is_ahead()
         };
-        // One that was removed so long ago that nothing is left of it is not lost.
+        // A key whose tombstone has expired is not a rollback.
         assert!(!list(&[("b", 2), ("a", 3)], 9));
         assert!(!list(&[("b", 2), ("a", 3), ("a", 12)], 13));
         assert!(list(&[("a", 3), ("b", 20)], 21), "and not the change of a");
@@ -339,7 +340,7 @@ mod tests {
         assert_eq!(mirror.outcome_of("a", 10, 2), WriteOutcome::Stored(20));
         assert_eq!(mirror.outcome_of("a", 10, 9), WriteOutcome::Refused);
         assert_eq!(mirror.outcome_of("a", 30, 9), WriteOutcome::Unknown);
-        // Written under a guard, by who did not know what was there.
+        // A guarded write carries no chain.
         mirror.take("a", 40, Change { chain: None, ..change(Content::Absent, 4) });
         assert_eq!(mirror.outcome_of("a", 10, 2), WriteOutcome::Unknown);
         let chain = Some(mirror.chain("a", 40));

@@ -1,21 +1,20 @@
-//! [`MetaStore`] on a key-value bucket of JetStream.
+//! [`MetaStore`] on a JetStream key-value bucket.
 //!
-//! Every node keeps all metadata in memory and follows the bucket; a read writes a mark, waits until that comes out of what it
-//! follows, and answers from memory. Every write is a compare-and-set of the servers, by the number of the last message of its
-//! key or of the guard's; that number is the version. Why, and what happens to writes whose answer is lost:
-//! docs/decisions/0025.
+//! Every node mirrors the whole bucket in memory. A read writes a mark, waits for its delivery and then answers from
+//! the mirror. Every write is a compare-and-set on the last sequence of its key or of its guard, and that sequence is
+//! the version. docs/decisions/0025 gives the reasons and covers writes whose response is lost.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `state` | the state that all parts share |
-//! | `bucket` | the stream behind it |
-//! | `key`, `message` | how keys and changes look in it |
-//! | `mirror` | all of it in memory |
-//! | `follow` | what keeps that up to date |
+//! | `state` | shared state |
+//! | `bucket` | creates and checks the stream |
+//! | `key`, `message` | encode keys and changes |
+//! | `mirror` | the in-memory mirror |
+//! | `follow` | keeps the mirror up to date |
 //! | `health` | reports a deleted bucket and a full account |
-//! | `barrier` | seeing everything that was written before |
-//! | `write` | putting and removing |
-//! | `chain` | what became of a write whose answer was lost |
+//! | `barrier` | read barriers |
+//! | `write` | puts and deletes |
+//! | `chain` | resolves writes whose response was lost |
 
 mod barrier;
 mod bucket;
@@ -48,10 +47,10 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use write::Write;
 
-/// A first list that takes longer is begun anew, with another connection.
+/// Timeout of the first list, after which opening is retried on a new connection.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Metadata in a bucket.
+/// The metadata store in a JetStream bucket.
 #[derive(Debug)]
 pub(super) struct JetStreamMeta {
     meta: Arc<MetaState>,
@@ -61,14 +60,14 @@ pub(super) struct JetStreamMeta {
 }
 
 impl JetStreamMeta {
-    /// Makes the bucket if there is none and reads all of it.
+    /// Creates the bucket if it is missing, and loads all of it.
     pub(super) async fn open(
         connection: Arc<Connection>,
         replicas: Option<usize>,
     ) -> Result<Arc<JetStreamMeta>, AttemptError> {
         let bucket = Bucket::of(&connection);
         let replicas = bucket.ensure(&connection, replicas).await?;
-        // No key has an = before such letters.
+        // This is not a valid escape sequence, so it cannot collide with a key.
         let mark = format!("{}=mark.{:016x}", bucket.prefix, rand::random::<u64>());
         let (mirror, barrier, again) = (Mirror::new(), Barrier::default(), Notify::new());
         let meta = Arc::new(MetaState {
@@ -91,7 +90,7 @@ impl JetStreamMeta {
         Ok(Arc::new(JetStreamMeta { meta, replicas, closed, _end: end }))
     }
 
-    /// How many copies there are.
+    /// Returns the bucket's replica count.
     pub(super) fn replicas(&self) -> usize {
         self.replicas
     }
@@ -110,7 +109,7 @@ impl JetStreamMeta {
         }
     }
 
-    /// Reads when everything is there that was written before.
+    /// Reads from the mirror once it reflects all earlier writes.
     async fn read<T>(&self, what: &str, read: impl FnOnce(&Mirror) -> Result<T>) -> Result<T> {
         let deadline = self.meta.deadline();
         self.unless_closed(async {
@@ -122,14 +121,14 @@ impl JetStreamMeta {
     }
 }
 
-/// Configuration of the stream that holds metadata, with so many copies.
+/// Returns the configuration of the metadata stream for this replica count.
 pub(super) fn stream_config(connection: &Connection, copies: u32) -> serde_json::Value {
     Bucket::of(connection).config(copies as usize)
 }
 
-/// A value as a message that is put back: the end of its subject, and its headers.
+/// Returns the subject suffix and headers of a value that is restored from a backup.
 pub(super) fn as_stored(key: &str, value: &Bytes) -> (String, HeaderMap) {
-    // No other key was ever written.
+    // Every stored key can be encoded.
     (key::encode(key).unwrap_or_default(), message::put_back(key, value))
 }
 
@@ -148,7 +147,7 @@ impl MetaStore for JetStreamMeta {
     }
 
     async fn put_many(&self, values: Vec<(String, Bytes)>, guard: Option<Guard>) -> Result<Written> {
-        // The last value of a key counts.
+        // The last value of a repeated key wins.
         let values: BTreeMap<String, Bytes> = values.into_iter().collect();
         let writes = values.into_iter().map(|(key, value)| Write::put(&key, value));
         let writes = writes.collect::<Result<Vec<_>>>()?;

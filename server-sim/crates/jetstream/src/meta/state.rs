@@ -12,17 +12,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// What calls and the task that follows the bucket share.
+/// The shared state of the metadata store.
 pub(super) struct MetaState {
     pub(super) connection: Arc<Connection>,
     pub(super) bucket: Bucket,
     pub(super) mirror: Mirror,
     pub(super) barrier: Barrier,
-    /// What the subjects of this node's marks start with.
+    /// The subject prefix of this node's marks.
     pub(super) mark: String,
-    /// Asks for a new consumer.
+    /// Tells the follower to replace its consumer.
     pub(super) again: Notify,
-    /// Since when the servers say that the bucket does not exist.
+    /// When the servers first reported the bucket as missing.
     pub(super) missing_since: Mutex<Option<Instant>>,
 }
 
@@ -32,24 +32,24 @@ impl fmt::Debug for MetaState {
     }
 }
 
-/// The turns of those who ask.
+/// The state through which concurrent readers share a barrier.
 #[derive(Debug, Default)]
 pub(super) struct Barrier {
     pub(super) asked: AtomicU64,
-    /// Everybody up to this one is served.
+    /// All requests up to this number have been served.
     pub(super) served: AtomicU64,
     pub(super) turn: tokio::sync::Mutex<()>,
     pub(super) marks: AtomicU64,
-    /// Whether the log says already that the metadata went back.
+    /// Whether the rollback has been logged.
     pub(super) warned: AtomicBool,
 }
 
-/// What is known of a write that was given up.
+/// The possible effect of a failed write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteEffect {
     /// Nothing was written.
     Nothing,
-    /// It may have been written, or may yet be.
+    /// The write may have been applied, or may still be.
     Open,
 }
 

@@ -1,7 +1,7 @@
-//! Changing the metadata.
+//! Writes and deletes metadata.
 //!
-//! A write is sent until it is answered or its time is over, always as the same write: the servers store it once. If it was
-//! refused and an earlier copy of it may have been what changed the key, the key's chain tells.
+//! A write is retried with the same id until it gets a response or times out, so the servers store it once. If a retry
+//! hits a conflict, the key's chain shows whether an earlier attempt was stored.
 
 use super::chain::WriteOutcome;
 use super::key;
@@ -18,44 +18,44 @@ use serde::Deserialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Writes of one call under way at a time.
+/// Maximum number of concurrent writes per call.
 const MAX_CONCURRENT_WRITES: usize = 64;
-/// A write that was stored is answered when this node's watches have it, or after this long.
+/// Maximum wait for a stored write to reach this node's watches before the call returns.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pauses before a write is sent again.
+/// Back-off between the attempts of a write.
 const WRITE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(200));
 
 const WRONG_LAST: u32 = 10071;
-/// The same while another write of the key is on its way.
+/// The expected sequence cannot be checked, because another write of the key is in flight.
 const WRONG_LAST_UNKNOWN: u32 = 10164;
-/// The same message is on its way.
+/// A message with the same id is in flight.
 const DUPLICATE_IN_FLIGHT: u32 = 10158;
 
-/// One value to write, or one key to remove.
+/// A put or delete of one key.
 #[derive(Debug)]
 pub(super) struct Write {
     key: String,
-    /// As the bucket has it.
+    /// The key as encoded for the bucket.
     encoded: String,
-    /// `None` removes it.
+    /// `None` deletes the key.
     value: Option<Bytes>,
     id: u128,
 }
 
-/// What the servers said.
+/// The result of one attempt.
 #[derive(Debug)]
 pub(super) enum SendOutcome {
-    /// Stored, now or by an earlier copy, as this change.
+    /// This or an earlier attempt was stored with this version.
     Stored(u64),
-    /// The condition does not hold; the last change, if they said so.
+    /// The precondition failed. Holds the actual version, if the servers reported it.
     Conflict(Option<u64>),
-    /// No answer, or one that says to try again.
+    /// There was no response, or a transient error.
     Lost(NoResponse),
-    /// It cannot be stored.
+    /// The write was rejected permanently.
     Refused(StoreError),
 }
 
-/// What the servers answer to a message.
+/// The servers' response to a publish.
 #[derive(Deserialize)]
 struct Ack {
     error: Option<ApiError>,
@@ -75,7 +75,7 @@ impl Write {
     fn new(key: &str, value: Option<Bytes>) -> Result<Write> {
         let encoded = key::encode(key)
             .ok_or_else(|| StoreError::Io(format!("the key {key:?} is empty or too long for a bucket")))?;
-        // Never 0, which stands for nobody's.
+        // 0 is reserved for an unknown id.
         Ok(Write { key: key.to_owned(), encoded, value, id: rand::random::<u128>().max(1) })
     }
 
@@ -84,11 +84,11 @@ impl Write {
     }
 }
 
-/// How often, how long and how it went so far.
+/// The retry state of a write.
 struct Attempts {
     deadline: Instant,
     backoff: Backoff,
-    /// An earlier copy may have been stored.
+    /// Whether an earlier attempt may have been stored.
     open: bool,
 }
 
@@ -101,22 +101,22 @@ impl Attempts {
         if self.open { WriteEffect::Open } else { WriteEffect::Nothing }
     }
 
-    /// Waits before the next one; false if there is no time for it.
+    /// Sleeps until the next attempt. Returns false if the deadline does not allow one.
     async fn back_off(&mut self) -> bool {
         back_off(&mut self.backoff, self.deadline).await.is_ok()
     }
 }
 
 impl MetaState {
-    /// Writes if the expectation holds and returns the version; 0 if there was nothing to remove.
+    /// Writes if `expect` holds and returns the version, or 0 if there was nothing to delete.
     pub(super) async fn change(&self, write: Write, expect: Expect) -> Result<u64> {
         let mut attempts = Attempts::until(self.deadline());
         let conflict = || Err(StoreError::Conflict { key: write.key.clone() });
         let mut last = self.mirror.last(&write.key);
-        // Whether there is anything may have changed since this node looked.
+        // The mirror may be stale, so refresh it before deciding without a write.
         let nothing = expect != Expect::Any || write.is_removal();
         let doubtful = match expect {
-            // To expect a removal is to expect a value that is not there.
+            // The version of a tombstone never matches.
             Expect::Version(version) if last == (KeyState { version, present: false }) => return conflict(),
             Expect::Version(_) => false,
             Expect::Absent => last.present || write.is_removal(),
@@ -138,7 +138,7 @@ impl MetaState {
             let chain = self.mirror.chain(&write.key, expected);
             match self.send_write(&write, Condition::Last(expected, &chain), attempts.deadline).await {
                 SendOutcome::Stored(version) => return Ok(self.stored(version, &attempts).await),
-                // An earlier copy may have been stored all the same.
+                // An earlier attempt may still have been stored.
                 SendOutcome::Refused(error) if attempts.open => {
                     let lost = NoResponse { sent: true, why: error.to_string() };
                     return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
@@ -153,9 +153,10 @@ impl MetaState {
                 SendOutcome::Conflict(hint) => {
                     last = self.read_key_state(&write, &attempts).await?;
                     match self.mirror.outcome_of(&write.key, expected, write.id) {
-                        // An earlier copy, or this one: who led until a moment ago refuses what its successor takes.
+                        // An earlier attempt was stored, or this one: a deposed leader can reject a write that its
+                        // successor stores.
                         WriteOutcome::Stored(version) => return Ok(version),
-                        // No copy of it can be stored any more: the last change is a later one for good.
+                        // No attempt can be stored any more, because the key has moved past the expected version.
                         WriteOutcome::Refused => attempts.open = false,
                         WriteOutcome::Unknown if !attempts.open || last.version == expected => {}
                         WriteOutcome::Unknown => {
@@ -170,13 +171,13 @@ impl MetaState {
                         }
                         Expect::Version(_) => {}
                         Expect::Absent | Expect::Any => {
-                            // Removals are forgotten, here and there, and not at the same time.
+                            // Tombstones expire at different times in the mirror and on the servers.
                             if let Some(hint) = hint.filter(|_| !last.present) {
                                 last.version = hint;
                             }
                         }
                     }
-                    // Another write was on its way and may not have come about.
+                    // Another write was in flight and may have failed.
                     if !attempts.back_off().await {
                         let lost = NoResponse { sent: false, why: "others write it all the time".to_owned() };
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
@@ -186,7 +187,7 @@ impl MetaState {
         }
     }
 
-    /// Writes many values, under a guard if there is one.
+    /// Writes several values, under a guard if there is one.
     pub(super) async fn change_many(&self, writes: Vec<Write>, guard: Option<Guard>) -> Result<Written> {
         let guard = guard.as_ref();
         let work = writes.into_iter().map(|write| async move {
@@ -199,8 +200,8 @@ impl MetaState {
         written.try_fold(Written::Once, async |all, one| Ok(all.max(one))).await
     }
 
-    /// Writes if the guard holds. That says nothing of the key itself, and the servers know a copy only by the message that it was
-    /// stored as: once a later value has replaced that and they were started again, a late copy is a new write to them.
+    /// Writes if the guard holds. The key itself has no precondition, and the servers rebuild their duplicate window
+    /// from stored messages. After a newer value and a server restart, a late attempt is therefore stored again.
     async fn change_under(&self, write: Write, guard: &Guard) -> Result<Written> {
         let mut attempts = Attempts::until(self.deadline());
         let conflict = || Err(StoreError::Conflict { key: guard.key.clone() });
@@ -216,7 +217,7 @@ impl MetaState {
                     self.stored(version, &attempts).await;
                     return Ok(if attempts.open { Written::PerhapsAgain } else { Written::Once });
                 }
-                // An earlier copy may have been stored all the same.
+                // An earlier attempt may still have been stored.
                 SendOutcome::Refused(error) if attempts.open => {
                     let lost = NoResponse { sent: true, why: error.to_string() };
                     return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
@@ -230,8 +231,8 @@ impl MetaState {
                 }
                 SendOutcome::Conflict(_) => {
                     self.read_key_state(&write, &attempts).await?;
-                    // Whether a copy was stored before the guard changed matters to nobody: whoever changed it reads
-                    // what is there now.
+                    // It does not matter whether an attempt was stored before the guard changed, because the new owner
+                    // reads the current value.
                     if self.mirror.last(&guard.key) != (KeyState { version, present: true }) {
                         return conflict();
                     }
@@ -244,14 +245,14 @@ impl MetaState {
         }
     }
 
-    /// What the key holds after everything that was written before.
+    /// Returns the key's state after a read barrier.
     async fn read_key_state(&self, write: &Write, attempts: &Attempts) -> Result<KeyState> {
         let fresh = self.fresh(attempts.deadline).await;
         fresh.map_err(|lost| self.unreachable(&write.key, &lost, attempts.outcome()))?;
         Ok(self.mirror.last(&write.key))
     }
 
-    /// Answers once the watches have it, so that whoever is answered finds it in every copy of this node.
+    /// Waits until the write reaches the watches, so that the caller sees it in all of this node's mirrors.
     async fn stored(&self, version: u64, attempts: &Attempts) -> u64 {
         self.mirror.reached(version, attempts.deadline.min(Instant::now() + VISIBILITY_TIMEOUT)).await;
         version
@@ -301,7 +302,7 @@ impl MetaState {
             Some(error) if error.is_full() => SendOutcome::Refused(StoreError::DiskFull(format!(
                 "the NATS servers refuse a write: {error}"
             ))),
-            // Nobody leads, or a proposal was dropped.
+            // There is no leader, or a Raft proposal was dropped.
             Some(error) if error.is_transient() => {
                 SendOutcome::Lost(NoResponse { sent: !error.is_busy(), why: error.to_string() })
             }

@@ -1,4 +1,4 @@
-//! Accounts with limits, tiers and credentials files.
+//! Tests of accounts with limits, tiers and credentials files.
 
 use super::{ask, limited_account, options};
 use crate::{JetStreamOptions, JetStreamStore};

@@ -1,4 +1,4 @@
-//! Stores whose metadata are missing, and stores that are new.
+//! Tests of opening new stores and stores whose metadata is missing.
 
 use super::{ask, options, streams};
 use crate::JetStreamStore;

@@ -1,4 +1,4 @@
-//! Opening a store on real NATS servers.
+//! Tests of opening a store on real NATS servers.
 
 mod accounts;
 mod founding;

@@ -1,4 +1,4 @@
-//! Backups of real NATS servers, and backups that are no longer what was written.
+//! Tests of backups of real NATS servers, and of damaged backups.
 
 mod restoring;
 
@@ -57,7 +57,7 @@ async fn a_store_that_is_written_comes_back_in_other_servers_as_it_was_at_one_mo
     backup.copy().await.unwrap();
     log.delete_shards(&[3]).await.unwrap();
     let moment = backup.moment(|_| false).await.unwrap();
-    // It did not stand still; the others did.
+    // This shard was written to around the snapshot point; the others were idle.
     assert!(!backup.complete(&moment, &[1]).await.unwrap());
     let moment = backup.moment(|_| false).await.unwrap();
     assert!(backup.complete(&moment, &[2, 4]).await.unwrap());
@@ -71,7 +71,7 @@ async fn a_store_that_is_written_comes_back_in_other_servers_as_it_was_at_one_mo
     restore.put_into(&new).await.unwrap();
     let refused = restore.put_into(&new).await.unwrap_err().to_string();
     assert!(refused.contains("has data, and nothing was restored"), "{refused}");
-    // They read again what they have taken.
+    // Restart the peers, so that they reload the restored data from disk.
     for peer in 0..3 {
         peers.stop(peer).unwrap();
     }
@@ -99,7 +99,7 @@ async fn a_store_that_is_written_comes_back_in_other_servers_as_it_was_at_one_mo
     assert_eq!((again.lsn, again.repeat), (tail, true));
     assert!(copy.append(1, stamped((last + 1).to_string(), 7, 0, last + 1)).await.unwrap().lsn > tail);
 
-    // Records with three copies, into as many servers and into fewer.
+    // Restore records with three replicas into three servers and into fewer.
     copy.create_shards(&[ShardSpec { replicas: 3, ..spec(5) }]).await.unwrap();
     let appended = copy.append(5, batch("three times")).await.unwrap();
     let backup = folder.path().join("copies");
@@ -133,7 +133,7 @@ async fn nothing_is_made_where_there_is_no_store_or_a_backup_already() {
     assert!(refused.contains("is not empty"), "{refused}");
 }
 
-/// A backup with one lane that has so many messages.
+/// Writes a backup with one lane of this many messages.
 fn write(folder: &Path, messages: u64) {
     let shards = Bytes::from(r#"[{"first":8,"count":1,"retention_secs":0,"replicas":1}]"#);
     let metadata = Stored { seq: 5, subject: "log/shards/8".into(), payload: shards, ..Stored::default() };

@@ -85,7 +85,7 @@ async fn a_backup_that_does_not_fit_beside_a_cluster_is_refused_and_the_cluster_
         assert!(refused.contains("does not fit") && refused.contains(reason), "{refused}");
         assert_eq!((lines.as_str(), streams(&first).await), ("", before), "nothing was uploaded");
         let store = JetStreamStore::open(first).await.unwrap();
-        // For a moment a new node counts the records that it reads as new ones, which fills so small an account.
+        // A new node briefly counts the records that it reads as new usage, which fills such a small account.
         let append = async || store.log().append(1, batch("next")).await.ok();
         eventually("the first cluster takes records", Duration::from_secs(30), append).await;
     }

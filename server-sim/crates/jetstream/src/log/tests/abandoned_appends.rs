@@ -1,9 +1,9 @@
-//! Appends that have ended before the servers got their frames.
+//! Tests of appends that time out before their frames reach the servers.
 
 use super::*;
 use futures::future::join_all;
 
-/// The client of NATS keeps what it has taken and cannot send, and sends it when it is connected again.
+/// The NATS client buffers unsent messages and sends them after reconnecting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_that_is_sent_after_its_append_was_given_up_lands_once_at_most() {
     const SHARDS: u64 = 8;
@@ -11,14 +11,14 @@ async fn a_frame_that_is_sent_after_its_append_was_given_up_lands_once_at_most()
     const BYTES: usize = 900_000;
     let nats = alone();
     let mut world = World::on(&nats).await;
-    // Time for a second copy of each frame.
+    // Leave time to resend each frame.
     world.settings.timeout = Duration::from_millis(2500);
     let link = Link::start(nats.port(0), 7).await.unwrap();
     let log = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
     let specs: Vec<ShardSpec> = (1..=SHARDS).map(spec).collect();
     log.create_shards(&specs).await.unwrap();
     let given_up = |shard: u64| vec![u8::try_from(shard).unwrap(); BYTES];
-    // The first append to a shard asks where it ends.
+    // The first append to a shard looks up its tail.
     for shard in 1..=SHARDS {
         log.append(shard, batch("before")).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Nodes whose clocks were ahead, over one store.
+//! Tests of nodes with skewed clocks on one store.
 
 use super::super::frame_header::{Batch, Frame, FrameHeader};
 use super::super::lane::Lane;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 const DAY: u64 = 86_400_000;
 
-/// Stores a frame as release 0.6 did after a clock had been ahead: all further frames got that time, too.
+/// Stores a frame as release 0.6 did, in which later frames inherited the time of a fast clock.
 async fn store_as_before(shard: &Shard, text: &'static str, ahead_ms: u64) -> u64 {
     let known = shard.known().unwrap();
     let batch =
@@ -58,7 +58,7 @@ async fn a_shard_whose_times_are_all_ahead_has_the_servers_times_and_goes_on_wit
     }
     assert_eq!(node.find_time(1, next.time_ms + 1).await, Ok(next.lsn + 1));
 
-    // As the servers do it by themselves once it is old enough: no data loss, although the time of what is gone is not known.
+    // Simulate expiry. It must not count as data loss, although the time of the removed frames is unknown.
     node.engine.jetstream.purge(&shard.lane.stream, &shard.subject(), Some(stored[1])).await.unwrap();
     let late = world.node().await;
     let (gaps, batches) = read_all(&*late, 1).await;

@@ -1,4 +1,4 @@
-//! The engine keeps the promises of every log.
+//! Runs the `LogStore` contract tests against the JetStream log.
 
 use super::*;
 use hstream_store::contract;

@@ -1,4 +1,4 @@
-//! What goes wrong.
+//! Tests of the log under network faults, server faults and corruption.
 
 use super::super::api::PublishError;
 use super::super::frame_header::{FrameHeader, Mark};
@@ -16,7 +16,7 @@ use hstream_store::{Appended, Gap};
 use hstream_testkit::sample;
 use tokio::time::{Instant, timeout};
 
-/// A node that reaches a server through a network that can be bad.
+/// Opens a node whose link to the server can inject faults.
 async fn far(nats: &Nats, timeout: Duration) -> (World, Arc<JetStreamLog>, Link) {
     let mut world = World::on(nats).await;
     world.settings.timeout = timeout;
@@ -34,7 +34,7 @@ async fn a_lost_acknowledgement_doubles_nothing() {
     let near = world.node().await;
     let mut tail = near.watch_tail(1).unwrap();
     let mut stored = Vec::new();
-    // Each way to end a connection comes again and again.
+    // Cycle through the ways in which a connection can end.
     for (sequence, round) in (0..).zip(sample::every(4, 0..12)) {
         near.catch_up(&[1]).await.unwrap();
         tail.latest();
@@ -93,7 +93,7 @@ async fn without_servers_appends_end_in_time_and_all_resumes_by_itself() {
     let (gaps, batches) = read_all(&*log, 1).await;
     assert_eq!((gaps.len(), batches.first().map(|batch| batch.lsn)), (0, Some(before.lsn)));
     assert_eq!(batches.last().map(|batch| batch.lsn), Some(after.lsn));
-    // Others see it, too: whoever follows follows again.
+    // Watchers see it too, because the follower resumes.
     let mut watch = log.watch_tail(1).unwrap();
     watch.latest();
     let other = world.node().await;
@@ -129,7 +129,7 @@ async fn a_server_that_lost_what_it_had_acknowledged_is_noticed_and_a_new_node_g
     assert_eq!((gaps.len(), batches.len(), batches[0].lsn), (0, 2, kept.lsn));
 }
 
-/// As after the disk of a lane's only copy was replaced, or its end was lost.
+/// As after the disk of a lane's only replica was replaced, or its end was lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_somebody_remembers_is_never_given_out_again() {
     let nats = alone();
@@ -247,12 +247,12 @@ async fn a_frame_that_lands_late_is_shut_out() {
     assert_eq!(late, Err(PublishError::Wrong(0)));
 }
 
-/// A shard of a lane that no stream keeps: the test is its leader.
+/// A shard in a lane without a stream. The test acts as its leader.
 struct Led {
     shard: Arc<Shard>,
     client: async_nats::Client,
     asked: async_nats::Subscriber,
-    /// The last message for the shard expected the last one of the lane.
+    /// Whether the shard's last message had the lane precondition.
     expects_of_lane: bool,
 }
 
@@ -276,7 +276,7 @@ impl Led {
         Led { shard: Shard::new(spec(1), lane, known), client, asked, expects_of_lane: false }
     }
 
-    /// The next message for the shard, as its header has it. Barriers before it are answered and come by at once.
+    /// Receives the header of the shard's next message. Earlier barriers are acknowledged and delivered immediately.
     async fn next(&mut self) -> (Option<FrameHeader>, async_nats::Subject) {
         loop {
             let message = self.asked.next().await.unwrap();
@@ -306,8 +306,8 @@ impl Led {
     }
 }
 
-/// A server that stood still while another one came to lead answers what waited for it by what it has, and the new leader gets
-/// the same messages.
+/// A deposed leader that was frozen answers its queued messages from stale state, and the new leader receives the same
+/// messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_by_who_led_before_does_not_double_a_batch() {
     let world = World::on(Nats::shared().unwrap()).await;
@@ -342,7 +342,7 @@ async fn a_shard_is_not_empty_because_who_led_before_never_saw_it() {
         led.store(reply, 7).await;
         let (frame, reply) = led.next().await;
         led.refuse(reply, 10071, "wrong last sequence: 0").await;
-        // Whether nothing is there is found out by a message that lands only then.
+        // The node checks that the shard is empty with a mark that is stored only in that case.
         let (mark, reply) = led.next().await;
         assert!(matches!(mark, Some(FrameHeader::Mark(_))), "{mark:?}");
         led.refuse(reply, 10071, "wrong last sequence: 7").await;
@@ -364,7 +364,7 @@ async fn a_batch_that_was_refused_goes_again_also_if_more_happened_than_was_seen
     let shard = Arc::clone(&led.shard);
     let leader = async {
         let (frame, reply) = led.next().await;
-        // Others have appended and trimmed, and appended again: that alone comes by.
+        // Other nodes appended, trimmed and appended again. Only the last append is observed.
         let Some(FrameHeader::Frame(frame)) = frame else { panic!("{frame:?}") };
         let theirs = super::super::frame_header::Frame { id: 1, prev: lsn::lsn(8, 0), ..frame };
         led.shard.apply(9, Some(&FrameHeader::Frame(theirs)));
@@ -376,7 +376,7 @@ async fn a_batch_that_was_refused_goes_again_also_if_more_happened_than_was_seen
     assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
 }
 
-/// As above, but the first refusal says that something else is under way.
+/// As above, but the first rejection reports another message in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_than_was_seen() {
     let world = World::on(Nats::shared().unwrap()).await;
@@ -387,7 +387,7 @@ async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_th
         let (frame, reply) = led.next().await;
         let Some(FrameHeader::Frame(frame)) = frame else { panic!("{frame:?}") };
         led.refuse(reply, 10164, "wrong last sequence").await;
-        // Others have appended and trimmed, and appended again: that alone comes by.
+        // Other nodes appended, trimmed and appended again. Only the last append is observed.
         let theirs = super::super::frame_header::Frame { id: 1, prev: lsn::lsn(8, 0), ..frame };
         led.shard.apply(9, Some(&FrameHeader::Frame(theirs)));
         let (_, reply) = led.next().await;
@@ -397,7 +397,7 @@ async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_th
     assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
 }
 
-/// One of three servers ran full while it applied what the others have stored.
+/// One of three servers runs out of storage while it applies a committed message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
     let world = World::on(Nats::shared().unwrap()).await;
@@ -410,14 +410,14 @@ async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
         led.refuse(reply, 10077, why).await;
         let (again, reply) = led.next().await;
         assert_eq!(again, frame, "another frame could stand beside this one");
-        // Its successor has had it all the time.
+        // The next leader had stored the frame.
         let Some(frame) = frame else { panic!("a frame that cannot be read") };
         led.shard.apply(6, Some(&frame));
         led.refuse(reply, 10071, "wrong last sequence: 6").await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
     assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(6, 0));
-    // Alone it has the last word.
+    // With one replica, the rejection is final.
     let mut led = Led::by_test(&log, 5).await;
     let shard = Arc::clone(&led.shard);
     let leader = async {
@@ -428,7 +428,7 @@ async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
     assert_eq!(timeout(SOON, appended).await.unwrap().0, Err(StoreError::DiskFull(why.into())));
 }
 
-/// A leader of three says so of the message it has just answered, once in some hundred frames.
+/// A leader of three replicas reports its last acknowledged message as in flight, once in a few hundred frames.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_that_finds_the_last_one_still_under_way_goes_again_at_once() {
     let world = World::on(Nats::shared().unwrap()).await;
@@ -534,7 +534,7 @@ async fn a_shard_whose_messages_all_went_by_age_while_nobody_was_there_does_not_
     log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
     let last = log.append(1, batch("a")).await.unwrap().lsn;
     let shard = log.engine.directory.find(1).unwrap();
-    // As the servers do it by themselves.
+    // Simulate expiry by TTL.
     log.engine.jetstream.purge(&shard.lane.stream, &shard.subject(), None).await.unwrap();
     let late = world.node().await;
     let tail = late.tail(1).unwrap();
@@ -602,7 +602,7 @@ async fn a_frame_that_no_server_has_any_more_is_reported_and_what_is_left_is_ser
     assert!(gaps.iter().all(|gap: &Gap| gap.kind == GapKind::DataLoss), "{gaps:?}");
     let covered = |lsn: u64| gaps.iter().any(|gap| gap.from <= lsn && lsn <= gap.to);
     for (at, lsn) in lsns.iter().enumerate() {
-        // The last one was heard of by whoever was there; to a node that comes later it never was.
+        // Only nodes that were running observed the last frame. A later node sees no trace of it.
         assert_eq!(covered(*lsn), [1, 2].contains(&at), "{at}: {gaps:?}");
     }
 }
@@ -623,7 +623,7 @@ async fn a_frame_that_no_server_shows_yet_is_not_called_lost() {
     }];
     let frame_header =
         FrameHeader::Frame(super::super::frame_header::Frame { batches, ..shard.state().frame(1, 0) });
-    // Heard of already; the message between the two is the reader's, who asks for everything that is new.
+    // The frame is observed before it is readable. The sequence in between is the reader's barrier.
     shard.apply(last + 2, Some(&frame_header));
     let reading = tokio::spawn({
         let log = Arc::clone(&log);
@@ -704,12 +704,12 @@ async fn a_damaged_message_costs_itself_and_the_shard_goes_on() {
     log.append(1, batch("a")).await.unwrap();
     let shard = log.engine.directory.find(1).unwrap();
     let after = shard.known().unwrap().last;
-    // A message whose header is none of ours, and one whose body is not what its header says.
+    // One message has a foreign header, and one has a body that does not match its header.
     let mut headers =
         Lane::headers(&FrameHeader::Mark(Mark { id: 1, tail: None, time_ms: 0, stamped: 0 }), 2, after);
     let seq =
         log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"?")).await.unwrap();
-    // An append that is under way then might be that message itself.
+    // Catch up first: an append in flight could be mistaken for that message.
     log.catch_up(&[1]).await.unwrap();
     let next = log.append(1, batch("b")).await.unwrap();
     let mut frame = shard.state().frame(1, 0);
@@ -739,7 +739,7 @@ async fn a_trim_record_that_cannot_be_read_does_not_keep_a_shard_from_being_trim
     let stored = log.append(1, batch("a")).await.unwrap();
     log.append(1, batch("b")).await.unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
-    // Of a later version, or of a tool.
+    // A trim record from a later version or an external tool.
     lane.jetstream.publish(&lane.trim_subject(1), HeaderMap::new(), "?".into()).await.unwrap();
     log.trim(1, stored.lsn).await.unwrap();
     assert_eq!(world.node().await.trim_point(1), Ok(stored.lsn + 1));

@@ -1,4 +1,4 @@
-//! How much is behind a place, for a node that came later.
+//! Tests of lag on a node that started after the appends.
 
 use super::*;
 use hstream_store::Lag;

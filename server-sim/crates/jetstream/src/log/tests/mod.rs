@@ -1,4 +1,4 @@
-//! The log on real NATS servers.
+//! Tests of the log on real NATS servers.
 
 mod abandoned_appends;
 mod clocks;
@@ -24,7 +24,7 @@ use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// A namespace that nobody else has.
+/// Returns a unique namespace.
 fn namespace() -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     format!("t{}_{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed))
@@ -53,7 +53,7 @@ async fn connect(urls: Vec<String>, ping: Duration) -> async_nats::jetstream::Co
     async_nats::jetstream::new(client)
 }
 
-/// Everything that several nodes over the same servers have in common.
+/// The servers, metadata and settings that a test's nodes share.
 struct World {
     urls: Vec<String>,
     /// A connection ends when three pings in a row have no answer.
@@ -71,7 +71,7 @@ impl World {
         World { urls: nats.urls(), ping: Duration::from_secs(1), settings, meta, _store: store }
     }
 
-    /// Another node.
+    /// Opens another node.
     async fn node(&self) -> Arc<JetStreamLog> {
         self.node_at(self.urls.clone()).await
     }

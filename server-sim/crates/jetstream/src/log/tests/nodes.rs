@@ -1,4 +1,4 @@
-//! Several nodes over the same servers.
+//! Tests of several nodes on the same servers.
 
 use super::super::{api, frame_header, lane};
 use super::*;
@@ -54,7 +54,7 @@ async fn nodes_that_append_to_one_shard_lose_nothing_and_double_nothing() {
     let appends = (0..1000u64).map(|number| {
         let log = if number % 2 == 0 { Arc::clone(&one) } else { Arc::clone(&other) };
         tokio::spawn(async move {
-            // In waves, so that frames of both are under way again and again.
+            // Append in waves, so that frames of both nodes are repeatedly in flight.
             tokio::time::sleep(Duration::from_millis(number / 50 * 7)).await;
             let new = if number % 3 == 0 {
                 batch(number.to_string())
@@ -100,8 +100,8 @@ async fn messages_between_the_frames_of_a_row_neither_lose_nor_double_a_batch() 
     interrupted_rows(Nats::shared().unwrap(), spec).await;
 }
 
-/// Most frames of `one` follow each other closely. Now and then comes a message of another node, of another shard of the lane, or a
-/// barrier.
+/// Most frames of `one` are consecutive. Occasionally another node, another shard of the lane or a barrier interrupts
+/// them.
 pub async fn interrupted_rows(nats: &Nats, spec: fn(u64) -> ShardSpec) {
     let world = World::on(nats).await;
     let (one, other) = (world.node().await, world.node().await);
@@ -145,7 +145,7 @@ pub async fn interrupted_rows(nats: &Nats, spec: fn(u64) -> ShardSpec) {
     }
 }
 
-/// Another node does not hear of it at once.
+/// The other node learns of the deletion with a delay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_shard_takes_nothing_also_from_a_node_that_has_just_appended_a_lot() {
     let (_world, one, other) = two().await;
@@ -180,7 +180,7 @@ async fn a_retry_at_another_node_is_a_repeat() {
     let mut stored = Vec::new();
     for sequence in 0..20 {
         stored.push(one.append(1, stamped(sequence.to_string(), 9, 0, sequence)).await.unwrap());
-        // The other node has to have heard of it to judge the stamp.
+        // The other node must observe the append to deduplicate it.
         let again = other.append(1, stamped("again", 9, 0, sequence)).await;
         assert_eq!(again, Ok(Appended { repeat: true, ..stored[sequence as usize] }));
     }
@@ -189,7 +189,7 @@ async fn a_retry_at_another_node_is_a_repeat() {
     one.append(1, stamped("21", 9, 0, 21)).await.unwrap();
     let gap = other.append(1, stamped("x", 9, 0, 23)).await;
     assert_eq!(gap, Err(StoreError::Stamp(StampError::Gap { expected: 22, got: 23 })));
-    // A node that was not there.
+    // A node that started later.
     let third = world.node().await;
     assert_eq!(third.append(1, stamped("again", 9, 0, 3)).await, Ok(Appended { repeat: true, ..stored[3] }));
     third.append(1, stamped("22", 9, 0, 22)).await.unwrap();
@@ -222,7 +222,7 @@ async fn stamps_are_known_after_snapshots_trims_and_restarts() {
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
     let mut last = Vec::new();
-    // More frames than are left without a snapshot.
+    // Enough frames to trigger a snapshot.
     for sequence in 0..400 {
         last.push(log.append(1, stamped("x", 9, 0, sequence)).await.unwrap());
     }
@@ -318,7 +318,7 @@ async fn a_read_of_few_batches_does_not_ask_for_the_frame_again() {
     assert!(asked() - before < 20, "{} requests for a hundred reads", asked() - before);
 }
 
-/// Many short histories of two nodes against what a shard is: batches in order, of which the first ones are trimmed.
+/// Compares random histories of two nodes with a model: an ordered list of batches with a trimmed prefix.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_histories_end_as_a_simple_model_says() {
     use rand::{Rng as _, SeedableRng as _};
@@ -399,7 +399,7 @@ async fn the_trim_point_is_known_after_a_catch_up() {
     assert_eq!(late.trim_point(1), Ok(last + 1));
 }
 
-/// As before it is set after a start.
+/// As before the clock is synchronised after a boot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_clock_is_ahead_does_not_remove_what_all_have() {
     let mut world = World::on(Nats::shared().unwrap()).await;
@@ -413,7 +413,7 @@ async fn a_node_whose_clock_is_ahead_does_not_remove_what_all_have() {
     assert_eq!(texts(&read_all(&*one, 1).await.1), ["a"]);
 }
 
-/// What is removed before it comes by is told by the message that took its place, and that may lie behind the barrier.
+/// A message that is removed before delivery shows only through its replacement, which may follow the barrier.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tail_is_known_after_a_catch_up_also_if_it_was_trimmed_before_it_came_by() {
     let nats = alone();
@@ -426,7 +426,7 @@ async fn the_tail_is_known_after_a_catch_up_also_if_it_was_trimmed_before_it_cam
     let link = Link::start(nats.port(0), 7).await.unwrap();
     let far = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
     far.catch_up(&[1]).await.unwrap();
-    // Its way to the servers takes a while, and it follows the log anew, as after anything odd.
+    // Delay its link and make it recreate its consumer, as after any fault.
     link.set(Way::ToServer, Flow { latency: Duration::from_millis(800), ..Flow::default() });
     let lane = Arc::clone(&far.engine.directory.find(1).unwrap().lane);
     lane.barrier.stalled.notify_waiters();
@@ -466,7 +466,7 @@ async fn a_frame_that_was_sent_before_a_higher_epoch_was_taken_never_lands() {
         let deadline = tokio::time::Instant::now() + SOON;
         let sent = shard.lane.publish_behind(&fences, 1, headers, "late".into(), deadline).await;
         assert!(matches!(sent, Err(api::PublishError::Wrong(_))), "{sent:?}");
-        // This node has not looked since.
+        // This node has not caught up since.
         let refused = one.append(1, stamped("late", 5, epoch, 0)).await;
         let fenced = StampError::Fenced { current: epoch + 1, got: epoch };
         assert_eq!(refused, Err(StoreError::Stamp(fenced)));

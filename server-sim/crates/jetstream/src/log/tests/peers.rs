@@ -1,4 +1,4 @@
-//! Three servers that keep three copies.
+//! Tests with three servers and three replicas.
 
 use super::super::lsn;
 use super::*;
@@ -53,7 +53,7 @@ async fn everything(log: &JetStreamLog) -> Vec<(u64, String)> {
     batches.iter().map(|batch| (batch.lsn, String::from_utf8_lossy(&batch.bytes).into_owned())).collect()
 }
 
-/// Waits until another server leads shard 1, which takes NATS up to nine seconds, and has stored some of what is written.
+/// Waits until shard 1 has a new leader, which takes NATS up to nine seconds, and has stored new appends.
 async fn goes_on(nats: &Nats, log: &JetStreamLog) {
     nats.ready().await.unwrap();
     let mut tail = log.watch_tail(1).unwrap();
@@ -78,14 +78,14 @@ async fn servers_that_are_killed_and_stand_still_in_turn_cost_nothing_that_was_a
             goes_on(&nats, &nodes[0]).await;
             nats.restart(leader).unwrap();
         } else {
-            // What it has received and not read yet it takes up when another one leads.
+            // The paused leader processes its queued messages after another server has taken over.
             nats.pause(leader).unwrap();
             goes_on(&nats, &nodes[0]).await;
             nats.resume(leader).unwrap();
         }
         nats.ready().await.unwrap();
     }
-    // However long a busy machine takes for them.
+    // Wait for progress instead of time, because the machine may be busy.
     let mut tail = nodes[0].watch_tail(1).unwrap();
     for _ in 0..=100 {
         tail.latest();
@@ -120,7 +120,7 @@ async fn a_copy_that_lags_is_not_taken_for_a_gap() {
     for round in 0..5 {
         let leader = nats.leader_of(&stream).unwrap();
         let behind = (leader + 1 + round % 2) % 3;
-        // A reader that has nothing in memory and asks the server that will be behind, and one that does not.
+        // One reader has a cold cache and uses the lagging server; the other does not.
         let others: Vec<usize> = (0..3).filter(|peer| *peer != behind).collect();
         let writer = world.node_at(others.iter().map(|peer| nats.urls()[*peer].clone()).collect()).await;
         let reader = world.node_at(vec![nats.urls()[behind].clone()]).await;
@@ -165,7 +165,7 @@ async fn a_shard_whose_servers_have_no_majority_takes_nothing_and_goes_on_when_t
     assert_eq!(found.last(), Some(&(last.lsn, "c".to_owned())));
 }
 
-/// Otherwise all of them are away with one server.
+/// Otherwise one server failure would take down all lanes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lanes_with_one_copy_are_spread_over_the_servers() {
     let nats = three();
@@ -199,7 +199,7 @@ async fn a_lane_that_is_moved_by_hand_loses_nothing() {
     let writing = write(nodes.clone(), &stop);
     let update = async |copies: u32| {
         lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(copies)).await.unwrap();
-        // The names of the servers that follow, once no change is under way.
+        // Wait for the names of the followers, once the replica set is stable.
         eventually("the copies are there", SOON, || async {
             let info =
                 lane.jetstream.api_once(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.ok()?;
@@ -250,7 +250,7 @@ async fn a_node_starts_without_the_only_server_that_has_some_shards() {
     // Every stream elects a leader of its own.
     eventually("the copied shard is served", SOON, || async { node.append(2, batch("copied")).await.ok() })
         .await;
-    // It is not taken for empty.
+    // The offline shard must not appear empty.
     let mut tail = node.watch_tail(1).unwrap();
     for refused in
         [node.tail(1), node.trim_point(1), node.append(1, batch("x")).await.map(|stored| stored.lsn)]

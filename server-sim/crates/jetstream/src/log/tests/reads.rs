@@ -1,4 +1,4 @@
-//! Many readers at a time, on a way that is slower than the servers.
+//! Tests of many concurrent readers on a slow link.
 
 use super::*;
 use futures::future::join_all;
@@ -10,7 +10,7 @@ const BATCH: usize = 64 << 10;
 /// Batches in a shard.
 const BATCHES: usize = 12;
 
-/// A server that gives up who leaves 4 MB unread, with 24 MiB of records, and a node that reads 60 MB a second.
+/// Starts a server with a `max_pending` of 4 MB and 24 MiB of records, and a node that reads 60 MB a second.
 async fn backlog() -> (Nats, Link, JetStreamLog) {
     let further = "max_payload: 512KB\nmax_pending: 4MB".to_owned();
     let nats = Nats::start(NatsOptions { further, ..NatsOptions::default() }).unwrap();
@@ -50,7 +50,7 @@ async fn readers_that_catch_up_are_not_cut_off_by_the_servers() {
     assert_eq!(connects, 1, "{}", nats.last_words(0).unwrap());
 }
 
-/// The data of a read that was given up still arrive.
+/// The data of a cancelled read still arrives.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_that_are_given_up_take_their_room_until_they_have_come() {
     let (nats, _link, far) = backlog().await;

@@ -1,4 +1,4 @@
-//! Copies that are missing because a server is away.
+//! Tests of replicas that are missing because a server is down.
 
 use super::super::lsn;
 use super::*;
@@ -59,7 +59,7 @@ async fn a_lane_without_shards_takes_some_again_when_the_servers_answer_again() 
     .await;
 }
 
-/// As an operator does it who does not replace a server.
+/// Removes a server from the cluster without replacing it, as an operator would.
 async fn take_out(nats: &Nats, peer: usize) {
     nats.kill(peer).unwrap();
     let options = async_nats::ConnectOptions::with_user_and_password("admin".into(), "b".into());

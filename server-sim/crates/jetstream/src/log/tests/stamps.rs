@@ -1,4 +1,4 @@
-//! Stamps of producers as they are written down and read back.
+//! Tests of snapshotting and loading producer stamps.
 
 use super::super::lsn;
 use super::*;
@@ -52,7 +52,7 @@ async fn stamps_that_a_server_does_not_show_yet_are_not_taken_for_gone() {
     engine.purge_snapshots(1).await.unwrap();
     let late = world.node().await;
     let repeat = tokio::spawn(async move { late.append(1, stamped("a", 9, 0, 0)).await });
-    // Longer than it takes to look a few times.
+    // Longer than the first few retries.
     tokio::time::sleep(Duration::from_millis(500)).await;
     for (covers, table) in &found {
         for (subject, payload) in engine.snapshots.messages(1, *covers, table) {
@@ -84,7 +84,8 @@ async fn a_node_that_could_not_read_stamps_back_does_not_keep_those_of_others_fo
     assert_eq!(far.engine.directory.find(1).unwrap().state().writer().gathered(), None);
 }
 
-/// The node that appended the last stamp was killed before it wrote that down, and others have appended without stamps since.
+/// The node that appended the last stamp was killed before its snapshot, and other nodes have since appended without
+/// stamps.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stamps_are_read_back_without_reading_everything_behind_them() {
     let nats = alone();
@@ -107,8 +108,8 @@ async fn stamps_are_read_back_without_reading_everything_behind_them() {
     assert!(bytes < 1 << 20, "{bytes} bytes were read");
 }
 
-/// What a killed node had not written down is never written down by the others, also not when they close, although they have read
-/// it back. Once the frame goes by age the producer is forgotten.
+/// Nodes must snapshot the stamps that they loaded from a killed node's frames. Otherwise the producer is forgotten
+/// when those frames expire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stamps_that_were_read_back_are_written_down() {
     let world = World::on(Nats::shared().unwrap()).await;
@@ -121,7 +122,7 @@ async fn stamps_that_were_read_back_are_written_down() {
     next.append(1, batch("x")).await.unwrap();
     next.engine.snapshot_idle_shards(Duration::ZERO).await;
     next.close().await;
-    // As the servers do it by themselves.
+    // Simulate expiry by TTL.
     let last = world.node().await;
     let shard = last.engine.directory.find(1).unwrap();
     let stream = last.engine.jetstream.context().get_stream(&shard.lane.stream).await.unwrap();
@@ -130,7 +131,7 @@ async fn stamps_that_were_read_back_are_written_down() {
     assert!(goes_on.is_ok(), "{goes_on:?}");
 }
 
-/// As when the log has lost its end and what is written down of producers has not.
+/// As when the log has lost its end but the producer snapshots have not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stamps_that_outlived_their_frames_do_not_hide_later_ones() {
     let world = World::on(Nats::shared().unwrap()).await;
