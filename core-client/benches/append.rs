@@ -1,4 +1,4 @@
-//! What appending costs: batching alone, over gRPC to a handler that keeps nothing, and to a durable node.
+//! Measures the cost of appending: batching alone, over gRPC to a null handler, and to a durable node.
 //!
 //! `cargo bench -p hstreamdb --bench append [-- SECTION ...]` with sections `batching`, `handler` and `node`; all
 //! without one. Client and server share this process, so CPU in `handler` and `node` is that of both.
@@ -27,7 +27,7 @@ use std::{
 
 /// Records per `append_many`.
 const CALL: u64 = 100;
-/// Calls whose outcome is not awaited yet.
+/// Maximum number of outstanding calls.
 const AHEAD: usize = 1000;
 const SHARDS: u32 = 4;
 
@@ -60,7 +60,7 @@ fn cpu() -> f64 {
     ticks.iter().sum::<f64>() / 100.0
 }
 
-/// What one round took per record, in microseconds: of the clock and of the CPU.
+/// Wall time and CPU time per record in one round, in microseconds.
 #[derive(Debug, Clone, Copy)]
 struct Cost {
     wall: f64,
@@ -88,7 +88,7 @@ fn show(what: &str, costs: Vec<Cost>) -> Cost {
     cost
 }
 
-/// The payload of a record: its number, a check of that, and filling.
+/// Writes a record's payload: its number, a checksum and padding.
 fn payload(number: u64, out: &mut [u8]) {
     out[..8].copy_from_slice(&number.to_le_bytes());
     out[8..16].copy_from_slice(&number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
@@ -163,7 +163,7 @@ async fn batching() {
     }
 }
 
-/// What the caller of `append_many` does before it.
+/// Builds the batches without appending them, to measure the caller's share.
 async fn fill(records: u64, size: usize) {
     let keys = keys();
     let mut bytes = vec![b'x'; size];
@@ -177,7 +177,7 @@ async fn fill(records: u64, size: usize) {
     }
 }
 
-/// Batches about as large as a producer makes them by default, made before, sent with as many in flight as a producer has.
+/// Sends prebuilt batches of about the producer's default size, with the same number in flight as a producer.
 async fn bare_loop(url: &str, records: u64, size: usize) {
     let per_batch = if size <= 100 { 4_000 } else { 500 };
     let record = HStreamRecord {
@@ -264,7 +264,7 @@ async fn to_a_node() {
     }
 }
 
-/// Reads the stream to its end; every record is there once and undamaged.
+/// Reads the whole stream and checks that every record is present once and intact.
 async fn all_are_there(client: &Client, stream: &str, records: u64) {
     let mut seen = vec![false; records as usize];
     for shard in client.list_shards(stream).await.expect("lists") {

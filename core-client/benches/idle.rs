@@ -1,4 +1,4 @@
-//! Many connections, subscriptions and consumers that do nothing, for whoever measures the memory of the server.
+//! Opens many idle connections, subscriptions and consumers, to measure the server's memory use.
 //!
 //! `cargo bench -p hstreamdb --bench idle -- URL NUMBER` opens that many clients with a connection each, then creates that many
 //! subscriptions, then starts a consumer for each of them. After each step it prints its name and waits for a line on stdin.
@@ -6,7 +6,7 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstreamdb::{Client, Result, StreamOptions, SubscriptionOptions};
 
-/// Steps of one kind at the same time.
+/// Number of concurrent requests.
 const AT_ONCE: usize = 16;
 
 #[tokio::main]
@@ -40,7 +40,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Says so, and waits until it was heard.
+/// Prints the name of the step and waits for a line on stdin.
 fn done(step: &str) {
     println!("{step}");
     std::io::stdin().read_line(&mut String::new()).expect("stdin is open");

@@ -1,9 +1,9 @@
-//! How long records take at a fixed rate, until they are stored and until a consumer has them.
+//! Measures append and end-to-end latency at a fixed rate.
 //!
-//! `cargo bench -p hstreamdb --bench latency -- URL RATE SECONDS SIZE` appends that many records of so many bytes a second, a part of them
-//! each millisecond. First it prints the address of the node that takes the records and delivers them, at the end the median, the 99th
-//! percentile and the longest pause of both in milliseconds, as JSON. Time counts from when a record was to be appended, so that a client that
-//! falls behind does not look fast.
+//! `cargo bench -p hstreamdb --bench latency -- URL RATE SECONDS SIZE` appends RATE records of SIZE bytes per
+//! second, spread over each millisecond. It first prints the address of the node that stores and delivers them. At
+//! the end it prints the median, the 99th percentile and the longest stall of both measurements, in milliseconds, as
+//! JSON. Latency counts from a record's scheduled time, which avoids coordinated omission.
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -29,7 +29,7 @@ async fn main() -> Result<()> {
     let client = Client::connect(url).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let stream = format!("latency-{now}");
-    // As many as the store can make: a lone server has one.
+    // Up to three replicas. A single server keeps one.
     client.create_stream(&stream, StreamOptions::new().replication_factor(3)).await?;
     let subscription = subscribe(&client, &stream).await?;
     let consumer = client.consumer(&subscription).start().await?;
@@ -74,7 +74,7 @@ async fn main() -> Result<()> {
     client.close(Duration::from_secs(30)).await
 }
 
-/// A subscription on the node that takes the records, so that one fault stops both; prints the node.
+/// Creates a subscription on the node that takes the appends, so that one fault affects both. Prints the node.
 async fn subscribe(client: &Client, stream: &str) -> Result<String> {
     let shards = client.list_shards(stream).await?;
     let appending = client.lookup_shard(shards[0].id).await?;

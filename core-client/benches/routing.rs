@@ -1,4 +1,4 @@
-//! What finding the shard of a key costs: at most 200 ns, whatever the number of shards.
+//! Measures the lookup of a key's shard. The target is at most 200 ns for any number of shards.
 //!
 //! `cargo bench -p hstreamdb --bench routing`
 
@@ -7,7 +7,7 @@ use hstreamdb::ShardMap;
 use hstreamdb_proto::partition::key_hash;
 use std::hint::black_box;
 
-/// Keys as applications have them: short names with a number, and identifiers of 36 letters.
+/// Typical keys: short numbered names, and 36-character ids.
 fn keys() -> [(&'static str, Vec<String>); 2] {
     let names = (0..4096).map(|n| format!("sensor-{n}")).collect();
     let ids = (0..4096u64).map(|n| {
@@ -33,7 +33,7 @@ fn routing(criterion: &mut Criterion) {
     for (name, keys) in keys() {
         let mut group = criterion.benchmark_group(format!("shard of a key, {name}"));
         group.throughput(Throughput::Elements(keys.len() as u64));
-        // What no router can be faster than, where there are several shards.
+        // The lower bound for routing to more than one shard.
         group.bench_function("the hash alone", |bencher| {
             bencher.iter(|| {
                 for key in &keys {

@@ -1,9 +1,9 @@
-//! The work that the benchmarks of the other languages do, by the core itself: what they are held against.
+//! The Rust baseline for the benchmarks of the bindings. It runs the same workload on the core client.
 //!
-//! `cargo bench -p hstreamdb --bench yardstick -- URL RECORDS SIZE [SHARDS]` appends so many records of so many bytes to a new stream in calls
-//! of many records, appends them to another one with a receipt for each record, consumes them, reads them, and prints for each of these the
-//! records per second and the microseconds of CPU per record of this process, as JSON. With SHARDS every record of the first stream has a key of
-//! its own.
+//! `cargo bench -p hstreamdb --bench yardstick -- URL RECORDS SIZE [SHARDS]` appends RECORDS records of SIZE bytes
+//! to a new stream in batches, and to another stream one by one. It then consumes and reads them. For each step it
+//! prints the records per second and this process's CPU microseconds per record, as JSON. With SHARDS, every record
+//! of the first stream has its own key.
 
 use hstreamdb::{
     Client, Producer, Receipt, Record, RecordBatch, Result, StartFrom, StreamOptions, SubscriptionOptions,
@@ -16,14 +16,14 @@ use std::{
 mod work;
 use work::{CALL, Clock, Received};
 
-/// Groups of as many receipts that are awaited at a time, as in `dev/benches/node/work.mjs`.
+/// Number of receipt groups that are awaited concurrently, as in `dev/benches/node/work.mjs`.
 const WINDOW: usize = 20;
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with("--")).collect();
     let [url, count, size, shards @ ..] = arguments.as_slice() else {
-        // Among all benchmarks of the crate there is nothing to hold against it.
+        // A plain `cargo bench` passes no arguments, so there is nothing to run.
         eprintln!("yardstick: give it URL RECORDS SIZE");
         return Ok(());
     };
@@ -36,7 +36,7 @@ async fn main() -> Result<()> {
     let client = Client::connect(url).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let stream = format!("yardstick-{now}");
-    // As many as the store can make: a lone server has one.
+    // Up to three replicas. A single server keeps one.
     let copies = StreamOptions::new().replication_factor(3);
     client.create_stream(&stream, copies.shard_count(shards.unwrap_or(1))).await?;
     client

@@ -1,4 +1,4 @@
-//! Throughput: large batches, compression, many records per call, and what flow control does when the server is slower.
+//! Appends at high throughput with large batches, compression and many records per call, and shows flow control.
 //!
 //! `cargo run --release --example batching`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 
@@ -25,13 +25,13 @@ pub async fn run(url: &str) -> Result<()> {
 
     let producer = client
         .producer(stream)
-        // A batch leaves when the first of the three limits is reached.
+        // A batch is sent when it reaches any of these three limits.
         .batch_max_records(5_000)
         .batch_max_bytes(512 * 1024)
         .batch_max_age(Duration::from_millis(20))
-        // Zstd is quicker, but published Java and Python clients cannot read it.
+        // Zstd is faster, but the upstream Java and Python clients cannot read it.
         .compression(Compression::Gzip)
-        // At most 64 MiB wait for their acknowledgement; `append_many` waits until there is room.
+        // At most 64 MiB may be unacknowledged. At the limit, `append_many` waits.
         .flow_control_bytes(64 << 20)
         .when_full(WhenFull::Wait)
         .build()
@@ -45,7 +45,7 @@ pub async fn run(url: &str) -> Result<()> {
             let key = format!("sensor-{}", number % 100);
             batch.push(&key, format!(r#"{{"number":{number},"celsius":21.5}}"#).as_bytes());
         }
-        // One receipt for all of them: records that failed are named by their position.
+        // One receipt covers the whole batch. It identifies failed records by their index.
         receipts.push(producer.append_many(batch).await?);
     }
     let mut stored = 0;
@@ -55,7 +55,7 @@ pub async fn run(url: &str) -> Result<()> {
     let seconds = started.elapsed().as_secs_f64();
     println!("{stored} records stored in {seconds:.2} s, {:.0} per second", stored as f64 / seconds);
 
-    // A caller that must not wait is told so instead.
+    // With `WhenFull::Fail`, an append at the limit fails instead of waiting.
     let small = client.producer(stream).flow_control_records(10).when_full(WhenFull::Fail).build().await?;
     let too_many: RecordBatch =
         (0..10).map(|_| hstreamdb::Record::raw("x")).collect::<Vec<_>>().iter().collect();

@@ -1,5 +1,7 @@
-//! Several consumers of one subscription share its shards: each record goes to one of them, and comes again when it is
-//! not acknowledged in time or its consumer is lost.
+//! Shares the shards of one subscription between several consumers.
+//!
+//! Each record goes to one consumer. The server redelivers it if it is not acknowledged in time or the consumer is
+//! lost.
 //!
 //! `cargo run --example consumer_group`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 
@@ -24,7 +26,7 @@ async fn main() -> Result<()> {
 pub async fn run(url: &str) -> Result<()> {
     let client = Client::connect(url).await?;
     let (stream, subscription) = ("consumer-group", "consumer-group-sub");
-    // What an earlier run left; a subscription outlives its stream.
+    // Clean up after an earlier run. A subscription outlives its stream.
     if client.subscription_exists(subscription).await? {
         client.delete_subscription(subscription, true).await?;
     }
@@ -33,21 +35,21 @@ pub async fn run(url: &str) -> Result<()> {
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(60);
     client.create_subscription(subscription, stream, options).await?;
 
-    // In production each of these is a process of its own.
+    // In production, each worker is a separate process.
     let (done, mut numbers) = mpsc::unbounded_channel();
     let mut workers = Vec::new();
     for name in ["worker-1", "worker-2"] {
         let consumer = client.consumer(subscription).name(name).start().await?;
         let (handled, done) = (consumer.clone(), done.clone());
-        // Four shards at a time, one batch of each; a record that fails is tried twice more, and left to come again
-        // after the ack timeout if that does not help.
+        // Handle up to four shards concurrently, one batch per shard. A failed record is retried twice. If it still
+        // fails, the server redelivers it after the ack timeout.
         let options = RunOptions::new().concurrency(4).retries(2);
         let task = tokio::spawn(async move {
             handled
                 .run_records_with(options, move |record, _context| {
                     let done = done.clone();
                     async move {
-                        // The work itself; records of one key come in order. It is acknowledged when this is `Ok`.
+                        // Records with the same key arrive in order. Returning `Ok` acknowledges the record.
                         let number: usize = str::from_utf8(&record.payload)?.parse()?;
                         done.send((name, number))?;
                         Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
@@ -71,14 +73,14 @@ pub async fn run(url: &str) -> Result<()> {
     let mut seen = HashSet::new();
     while seen.len() < RECORDS {
         let Some((worker, number)) = numbers.recv().await else { break };
-        // At least once: after a lost connection a record may come again.
+        // Delivery is at least once: a record may be redelivered after a lost connection.
         if seen.insert(number) {
             *handled.entry(worker).or_default() += 1;
         }
     }
     println!("{handled:?}");
 
-    // Leaving in order: delivery ends, handlers finish, acknowledgements go out, the server confirms.
+    // Stop gracefully: delivery ends, handlers finish, and the server confirms the last acknowledgements.
     for (consumer, task) in workers {
         let report = consumer.stop(Duration::from_secs(10)).await?;
         println!("{} has everything acknowledged: {}", consumer.name(), report.clean);

@@ -1,4 +1,4 @@
-//! What an error tells: what happened, whether to try again, and whether it may have been applied all the same.
+//! Inspects errors: their kind, whether they are retryable, and whether the call may have been applied.
 //!
 //! `cargo run --example errors`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 
@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
 
 /// The example; tests call it too.
 pub async fn run(url: &str) -> Result<()> {
-    // Options and URLs are checked here, with the rule that was broken.
+    // The client validates options and URLs. The error names the violated rule.
     explain(&Client::connect("127.0.0.1:6570").await.expect_err("a URL needs its scheme"));
     explain(&Client::builder().set("request_timeout", 5).expect_err("its name carries the unit"));
 
@@ -21,7 +21,7 @@ pub async fn run(url: &str) -> Result<()> {
     let stream = "errors";
     client.delete_stream(stream, DeleteStreamOptions::new().force(true).ignore_missing(true)).await?;
 
-    // Kinds are for code: the server's status and error code are there too.
+    // Match on the kind. The gRPC status and the server's error code are also available.
     match client.get_stream(stream).await {
         Err(error) if error.kind() == ErrorKind::NotFound => explain(&error),
         Err(error) => return Err(error),
@@ -30,20 +30,20 @@ pub async fn run(url: &str) -> Result<()> {
     client.create_stream(stream, StreamOptions::new()).await?;
     explain(&client.create_stream(stream, StreamOptions::new()).await.expect_err("it exists"));
 
-    // A record no server takes is refused here, and nothing of it is sent.
+    // The client rejects an oversized record without sending it.
     let producer = client.producer(stream).build().await?;
     explain(&producer.append(Record::raw(vec![0; 2 << 20])).await.expect_err("above 1 MiB"));
 
-    // What to do about an append that failed.
+    // Handle a failed append.
     let receipt = producer.append(Record::raw("paid 20")).await?;
     match receipt.await {
         Ok(id) => println!("stored as {id}"),
-        // Look whether it is there before appending it again; against servers of this suite that never happens
-        // while the client lives, because a repeat is recognised.
+        // Check whether the record was stored before you append it again. This repository's server deduplicates
+        // retries, so the case is rare there.
         Err(error) if error.may_have_been_applied() => explain(&error),
-        // It was not stored, and the same call may succeed later.
+        // The record was not stored, and a retry may succeed.
         Err(error) if error.is_retryable() => explain(&error),
-        // It was not stored, and never will be as it is.
+        // The record was not stored, and a retry cannot succeed.
         Err(error) => explain(&error),
     }
     client.close(Duration::from_secs(10)).await?;

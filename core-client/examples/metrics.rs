@@ -1,5 +1,4 @@
-//! Metrics two ways: a snapshot when somebody asks, and a recorder that is told as it happens, here into the registry
-//! of the `prometheus` crate.
+//! Reads client metrics in two ways: as a snapshot, and through a recorder that updates a `prometheus` registry.
 //!
 //! `cargo run --example metrics`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 
@@ -10,7 +9,7 @@ use hstreamdb::{
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, Registry, TextEncoder};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-/// Everything a client measures, as Prometheus metrics named `hstreamdb_…`.
+/// All client metrics, as Prometheus metrics named `hstreamdb_…`.
 #[derive(Debug)]
 pub struct Prometheus {
     registry: Registry,
@@ -20,10 +19,10 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// A registry with every metric of the table, at zero.
+    /// Creates a registry with every client metric, set to zero.
     ///
     /// # Errors
-    /// When a name is taken in the registry already.
+    /// Fails if a name is already registered.
     pub fn new() -> prometheus::Result<Self> {
         let registry = Registry::new();
         let mut metrics = Prometheus {
@@ -51,17 +50,17 @@ impl Prometheus {
                     registry.register(Box::new(seconds.clone()))?;
                     metrics.durations.insert(metric.name, seconds);
                 }
-                // A kind that came with a later version of the client.
+                // A kind that a later version of the client added.
                 _ => {}
             }
         }
         Ok(metrics)
     }
 
-    /// What a scrape gets.
+    /// Returns the metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// When the text cannot be encoded.
+    /// Fails if the metrics cannot be encoded.
     pub fn text(&self) -> prometheus::Result<String> {
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }

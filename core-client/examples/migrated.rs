@@ -1,5 +1,5 @@
-//! A program written for the published crate `hstreamdb` 0.2, moved here: every `hstreamdb::` became
-//! `hstreamdb::compat::`, and nothing else changed. `docs/migrating-from-the-published-rust-client.md` shows both.
+//! A program for the upstream crate `hstreamdb` 0.2, migrated by replacing `hstreamdb::` with `hstreamdb::compat::`.
+//! `docs/migrating-from-the-published-rust-client.md` shows both versions.
 //!
 //! `cargo run --example migrated`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 

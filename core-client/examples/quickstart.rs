@@ -1,4 +1,4 @@
-//! A stream, a record, a subscription, and the record back: the program of `docs/quickstart/rust.md`.
+//! Creates a stream, appends a record and consumes it. This is the program of `docs/quickstart/rust.md`.
 //!
 //! `cargo run -p hstreamdb --example quickstart`, with a server on this machine.
 

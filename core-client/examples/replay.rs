@@ -1,5 +1,5 @@
-//! Reading history: all of it up to now, one key, and going on where an earlier run stopped. Readers keep
-//! nothing on the server and disturb no subscription.
+//! Replays a stream: all existing records, the records of one key, and from a saved position. Readers store no state
+//! on the server and do not affect subscriptions.
 //!
 //! `cargo run --example replay`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 
@@ -28,8 +28,8 @@ pub async fn run(url: &str) -> Result<()> {
         receipt.await?;
     }
 
-    // Everything there is now. The end is fixed when the reader is opened, so this ends although others go on
-    // appending. Records of one key come in order; shards come as they come.
+    // Read all existing records. The end is fixed when the reader opens, so the loop ends even while producers
+    // append. Records with the same key arrive in order; there is no order across shards.
     let mut balances: BTreeMap<String, u64> = BTreeMap::new();
     let reader = client.stream_reader(stream).from(Offset::Earliest).until(Offset::Latest).open().await?;
     while let Some(batch) = reader.next_batch().await? {
@@ -40,7 +40,7 @@ pub async fn run(url: &str) -> Result<()> {
     }
     println!("{balances:?}");
 
-    // Where that ended is text; a later run, of this program or of one in another language, goes on behind it.
+    // Save the position as text. A later run, in any language, can resume from it.
     let kept = reader.position().to_string();
     producer.append(Record::raw("5").with_key("account-3")).await?.await?;
     let since: StreamPosition = kept.parse()?;
@@ -51,7 +51,7 @@ pub async fn run(url: &str) -> Result<()> {
     }
     println!("{later} since then");
 
-    // One key: the server picks its records.
+    // Read one key. The server filters the records.
     let reader = client.key_reader(stream, "account-3").open().await?;
     let mut seen = 0;
     while let Some(batch) = reader.next_batch().await? {
@@ -59,7 +59,7 @@ pub async fn run(url: &str) -> Result<()> {
     }
     println!("account-3 has {seen} records");
 
-    // A part today, the rest tomorrow: a position is a line of text that can be kept anywhere.
+    // Read in two parts, resuming from the saved position.
     let reader = client.stream_reader(stream).max_batches(2).until(Offset::Latest).open().await?;
     let mut today = 0;
     while let Some(batch) = reader.next_batch().await? {

@@ -1,4 +1,5 @@
-//! TLS, a client certificate and a token: they hold for every connection, also to nodes found later.
+//! Connects with TLS, a client certificate and a token. They apply to all connections, including those to nodes
+//! discovered later.
 //!
 //! `HSTREAM_URL=hstreams://db.example:6570 HSTREAM_CA=ca.pem cargo run --example tls`. `HSTREAM_CERT` and `HSTREAM_KEY`
 //! add a client certificate, `HSTREAM_TOKEN` a token. Our server offers all three with
@@ -7,16 +8,16 @@
 use hstreamdb::{Client, Result};
 use std::{env, path::PathBuf, time::Duration};
 
-/// Where the certificates are, and the token.
+/// The certificate paths and the access token.
 #[derive(Debug, Default)]
 pub struct Credentials {
-    /// Authorities that servers must be signed by; the system's when there is none.
+    /// The trusted CA certificates. Default: the system's root certificates.
     pub ca: Option<PathBuf>,
     /// Certificate chain and private key of this client.
     pub identity: Option<(PathBuf, PathBuf)>,
     /// Token of this client.
     pub token: Option<String>,
-    /// Name in the servers' certificates where it is not the one in the URL.
+    /// The host name in the server certificates, if it differs from the one in the URL.
     pub server_name: Option<String>,
 }
 

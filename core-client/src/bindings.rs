@@ -1,5 +1,6 @@
-//! What the packages of other languages need and programs in Rust do not: the tables of calls and options, threads of their own, records
-//! as they lie in memory, and batches whose caller may have left.
+//! Support for language bindings. Rust applications do not need this module.
+//!
+//! It has the tables of calls and options, an owned runtime, zero-copy record access and cancel-safe batch delivery.
 
 #[doc(hidden)]
 pub use crate::deprecated::*;
@@ -27,17 +28,20 @@ use crate::{
     record::{RecordBatch, RecordId},
 };
 
-/// [`Producer::post`] for records in memory of the application, such as buffers of another language: they are written from there into the
-/// batches that are sent, and copied once more only where they wait for room. They have no [`tag`](RecordBatch::with_tag).
+/// Like [`Producer::post`], for records that borrow the application's memory, such as the buffers of another
+/// language.
+///
+/// The records are encoded directly into the outgoing batches. They are copied a second time only if they must wait
+/// for flow control. They have no [`tag`](RecordBatch::with_tag).
 pub fn post_views(producer: &Producer, records: &[RecordView<'_>], done: Completion) -> Posted {
     producer.post_in_place(records, done)
 }
 
-/// Appends records if there is room now, whatever the producer's `when_full` says.
+/// Appends records only if flow control admits them immediately, regardless of the producer's `when_full` option.
 ///
 /// # Errors
-/// Those of [`Producer::append_many`]; `Overloaded` when there is no room, or earlier appends wait for some. `done` was not and will not be
-/// called then.
+/// Those of [`Producer::append_many`], and `Overloaded` if the buffer is full or earlier appends are waiting. On an
+/// error, `done` is returned without being called.
 pub fn append_now(
     producer: &Producer,
     batch: &RecordBatch,
@@ -46,15 +50,15 @@ pub fn append_now(
     producer.append_now(batch, done)
 }
 
-/// Resolves when nothing that was [posted](Producer::post) before waits for room any more.
+/// Waits until flow control no longer holds back any records that were [posted](Producer::post) earlier.
 pub async fn drain(producer: &Producer) {
     producer.posts_passed().await;
 }
 
-/// [`Client::append_batch`] with compression and a number of tries.
+/// Like [`Client::append_batch`], with options for compression and the number of attempts.
 ///
 /// # Errors
-/// When no record was appended, for options that do not fit as `InvalidArgument`.
+/// Fails only if no record was appended. `InvalidArgument` if the options are invalid.
 pub async fn append_batch(
     client: &Client,
     stream: &str,
@@ -64,13 +68,15 @@ pub async fn append_batch(
     client.append_packed(stream, batch, options).await
 }
 
-/// Whether a call that waited for a thread or event loop of another language may still go to the application's handler. If not, the
-/// consumer was stopped meanwhile: the binding ends the call with any result, and the records go back to the server as unseen.
+/// Returns whether a handler call that was queued for another language's thread or event loop may still run.
+///
+/// If not, the consumer has stopped in the meantime. The binding then completes the call with any result, and the
+/// records go back to the server as unseen.
 pub fn admit_handler(context: &HandlerContext) -> bool {
     context.admit()
 }
 
-/// Returns the records of a batch that a sink has got and the application has not looked at. They count as no attempt.
+/// Gives back records that a sink received but the application never saw. They do not count as a delivery attempt.
 pub fn return_unseen(consumer: &Consumer, ids: &[RecordId]) {
     consumer.return_unseen(ids);
 }

@@ -2,24 +2,25 @@
 
 use std::fmt;
 
-/// A path such as `lines[2].price`. It is built from the inside out while an error is returned, so valid values pay nothing for it.
+/// A path such as `lines[2].price`. It is built from the inside out as an error propagates, so it costs nothing for
+/// valid values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldPath(String);
 
 impl FieldPath {
-    /// The same position, seen from the map that has it in this field.
+    /// Prepends a field name to the path.
     #[must_use]
     pub fn in_field(self, name: &str) -> Self {
         FieldPath(format!(".{name}{}", self.0))
     }
 
-    /// The same position, seen from the list that has it at this index.
+    /// Prepends a list index to the path.
     #[must_use]
     pub fn in_item(self, index: usize) -> Self {
         FieldPath(format!("[{index}]{}", self.0))
     }
 
-    /// `field "lines[2].price": REASON`, or the reason alone for the outermost value.
+    /// Formats `field "lines[2].price": REASON`, or just the reason if the path is empty.
     pub fn describe(&self, reason: &str) -> String {
         if self.0.is_empty() { reason.to_owned() } else { format!("field {:?}: {reason}", self.to_string()) }
     }

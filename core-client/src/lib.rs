@@ -57,7 +57,7 @@ pub use record::{
 };
 pub use routing::ShardMap;
 
-/// Earlier paths of what only bindings need.
+/// Former paths of the items in [`bindings`].
 #[doc(hidden)]
 pub use bindings::{
     AppendOptions, ArgumentKind, ArgumentSpec, BatchContent, CallGroup, CallSpec, CancelToken, ConsumerSink,

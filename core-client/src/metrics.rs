@@ -1,4 +1,4 @@
-//! Counters, gauges and durations of a client, over everything made from it, and the way out to a metrics system.
+//! Client metrics: counters, gauges and durations, and the hook that exports them.
 
 use crate::named_enum::named_enum;
 use std::{
@@ -12,35 +12,36 @@ use std::{
 };
 
 named_enum! {
-    /// What a metric measures.
+    /// The type of a metric.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     #[non_exhaustive]
     pub enum MetricKind {
-        /// A number that only grows.
+        /// A value that only increases.
         Counter = "counter",
-        /// A number that goes up and down.
+        /// A value that increases and decreases.
         Gauge = "gauge",
-        /// How long something took.
+        /// A distribution of durations.
         Duration = "duration",
     }
 }
 
-/// One metric.
+/// The description of one metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct MetricSpec {
     /// Name in snake case, the same in every language.
     pub name: &'static str,
-    /// What it measures.
+    /// The type of the metric.
     pub kind: MetricKind,
-    /// What it says, in words.
+    /// A one-sentence description.
     pub doc: &'static str,
 }
 
-/// Takes a client's measurements to a metrics system, as they happen: per call, batch or session, never per record.
+/// Receives a client's measurements as they happen, to export them to a metrics system.
 ///
-/// Methods are called from the client's tasks: they must not block. A panic in one is contained; the recorder is not
-/// called again then. [`metric_table`] names every metric there is, for systems that want them registered first.
+/// The client's tasks call the methods per call, batch or session, never per record. The methods must not block. If
+/// one panics, the client catches the panic and stops calling the recorder. [`metric_table`] lists all metrics, for
+/// systems that require registration.
 ///
 /// ```
 /// use hstreamdb::{MetricSpec, MetricsRecorder};
@@ -58,21 +59,22 @@ pub struct MetricSpec {
 /// }
 /// ```
 pub trait MetricsRecorder: Send + Sync + 'static {
-    /// A counter has grown.
+    /// Called when a counter increases.
     fn count(&self, metric: &'static MetricSpec, by: u64);
 
-    /// A gauge has changed. What is left when a client ends is taken back before its last task is gone.
+    /// Called when a gauge changes. When a client ends, it brings each gauge back to zero before its last task
+    /// exits.
     fn change(&self, metric: &'static MetricSpec, by: i64) {
         let _ = (metric, by);
     }
 
-    /// Something took so long.
+    /// Called with each measured duration.
     fn observe(&self, metric: &'static MetricSpec, took: Duration) {
         let _ = (metric, took);
     }
 }
 
-/// The recorder of a client, called until it panics.
+/// A recorder that is disabled after its first panic.
 struct GuardedRecorder {
     recorder: Arc<dyn MetricsRecorder>,
     broken: AtomicBool,
@@ -83,7 +85,7 @@ impl GuardedRecorder {
         if self.broken.load(Ordering::Relaxed) {
             return;
         }
-        // It is the user's code; our tasks have more to do.
+        // A panic in user code must not end the client's task.
         if catch_unwind(AssertUnwindSafe(|| record(&*self.recorder))).is_err()
             && !self.broken.swap(true, Ordering::Relaxed)
         {
@@ -94,7 +96,7 @@ impl GuardedRecorder {
 
 type SharedRecorder = Option<Arc<GuardedRecorder>>;
 
-/// A number that only grows.
+/// A value that only increases.
 pub(crate) struct Counter {
     value: AtomicU64,
     spec: &'static MetricSpec,
@@ -110,7 +112,7 @@ impl Counter {
     }
 }
 
-/// A number that goes up and down.
+/// A value that increases and decreases.
 pub(crate) struct Gauge {
     value: AtomicI64,
     spec: &'static MetricSpec,
@@ -129,7 +131,7 @@ impl Gauge {
     }
 }
 
-/// How long something takes.
+/// The count, sum and maximum of a duration metric.
 pub(crate) struct Timing {
     count: AtomicU64,
     total_micros: AtomicU64,
@@ -180,7 +182,7 @@ macro_rules! metrics {
 
         static TABLE: &[MetricSpec] = &[$(specs::$counter,)* $(specs::$gauge,)* $(specs::$timing,)*];
 
-        /// All metrics; one row here is all a new one needs.
+        /// All metrics of a client. A new metric needs only a row in `metrics!`.
         pub(crate) struct Metrics {
             $($(#[doc = $counter_doc])* pub $counter: Counter,)*
             $($(#[doc = $gauge_doc])* pub $gauge: Gauge,)*
@@ -223,29 +225,29 @@ macro_rules! metrics {
 
 metrics! {
     counters {
-        /// Unary calls begun.
+        /// Unary calls started.
         calls;
-        /// Tries after the first one.
+        /// Retries of calls.
         call_retries;
-        /// Unary calls that failed for good.
+        /// Unary calls that failed permanently.
         call_failures;
-        /// Connections made.
+        /// Connections opened.
         connects;
-        /// Connections that could not be made.
+        /// Failed connection attempts.
         connect_failures;
         /// Owner lookups sent.
         lookups;
         /// Refreshes of the node list.
         discovery_refreshes;
-        /// Refreshes that no node answered.
+        /// Refreshes of the node list to which no node responded.
         discovery_failures;
         /// Nodes marked as suspect.
         node_suspects;
-        /// Suspect nodes that answered again.
+        /// Suspect nodes that responded again.
         node_trusts;
         /// Probes sent to suspect nodes.
         node_probes;
-        /// Echoes sent over connections that owed an answer and said nothing.
+        /// Liveness probes sent on connections that had an outstanding request but received no data.
         line_checks;
         /// Batches acknowledged by a server.
         append_batches;
@@ -253,11 +255,11 @@ metrics! {
         append_records;
         /// Payload bytes acknowledged by a server.
         append_bytes;
-        /// Batches sent again.
+        /// Retries of batches.
         append_retries;
-        /// Batches that failed for good.
+        /// Batches that failed permanently.
         append_failures;
-        /// Batches that a server had stored already.
+        /// Retried batches that the server had already stored.
         append_repeats;
         /// Batches received by consumers.
         consumer_batches;
@@ -265,45 +267,45 @@ metrics! {
         consumer_records;
         /// Encoded bytes received by consumers.
         consumer_bytes;
-        /// Acknowledgements sent, repeated ones included.
+        /// Acknowledgements sent, including resent ones.
         consumer_acks;
-        /// Sessions of consumers lost, and tries to attach one that failed.
+        /// Lost consumer sessions and failed attempts to attach.
         consumer_reconnects;
-        /// Records delivered to consumers again.
+        /// Records redelivered to consumers.
         consumer_redelivered_records;
-        /// Those of them that had been acknowledged.
+        /// Redelivered records that had already been acknowledged.
         consumer_redelivered_acked_records;
-        /// Batches delivered to consumers that cannot be decoded.
+        /// Batches delivered to consumers that could not be decoded.
         consumer_unreadable_batches;
-        /// Tries of handlers that failed or panicked, and what was not given to one.
+        /// Handler attempts that failed or panicked, plus batches or records rejected before reaching a handler.
         consumer_handler_failures;
-        /// Questions to owners of subscriptions whose sessions had been quiet.
+        /// Probes sent to subscription owners for idle sessions.
         consumer_probes;
         /// Batches received by readers.
         reader_batches;
         /// Records received by readers.
         reader_records;
-        /// Calls of readers that were lost and began anew, behind what had been delivered.
+        /// Reader calls that were lost and resumed after the last delivered batch.
         reader_reconnects;
-        /// Times that records were missing and passed over by readers.
+        /// Gaps of missing records that readers skipped.
         reader_gaps;
-        /// Echoes sent over connections of readers that had been quiet.
+        /// Liveness probes sent on idle reader connections.
         reader_probes;
     }
     gauges {
-        /// Batches that producers have sent and that are not acknowledged yet.
+        /// Batches that producers have sent and the server has not yet acknowledged.
         append_inflight_batches;
-        /// Their encoded payloads, in bytes.
+        /// Encoded size in bytes of the batches in flight.
         append_inflight_bytes;
-        /// Sessions of consumers that are attached.
+        /// Attached consumer sessions.
         consumer_sessions;
-        /// Acknowledgements that are unsent or not known to be safe, records.
+        /// Records whose acknowledgement is unsent or not yet known to be durable.
         consumer_pending_acks;
     }
     durations {
-        /// Unary calls, tries and pauses included.
+        /// Duration of unary calls, including retries and back-off.
         call_duration;
-        /// Batches from their first record to their acknowledgement.
+        /// Time from the first record of a batch to the batch's acknowledgement.
         append_duration;
     }
 }
@@ -320,47 +322,47 @@ impl fmt::Debug for Metrics {
     }
 }
 
-/// Every metric of a client, always in the same order.
+/// Returns the descriptions of all client metrics, in a fixed order.
 pub fn metric_table() -> &'static [MetricSpec] {
     TABLE
 }
 
-/// Durations of one kind, summed up.
+/// A summary of one duration metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct DurationSummary {
-    /// How many there were.
+    /// Number of measurements.
     pub count: u64,
-    /// What they took together.
+    /// Sum of all measurements.
     pub total: Duration,
-    /// The longest.
+    /// The longest measurement.
     pub longest: Duration,
 }
 
-/// The metrics at one moment; names are those of [`metric_table`], always in the same order.
+/// A snapshot of a client's metrics, with the names and the order of [`metric_table`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MetricsSnapshot {
-    /// Name and value of what only grows.
+    /// Name and value of each counter.
     pub counters: Vec<(&'static str, u64)>,
-    /// Name and value of what goes up and down.
+    /// Name and value of each gauge.
     pub gauges: Vec<(&'static str, i64)>,
-    /// Name and sums of what takes time.
+    /// Name and summary of each duration metric.
     pub durations: Vec<(&'static str, DurationSummary)>,
 }
 
 impl MetricsSnapshot {
-    /// The value of a counter; `None` for a name that is none.
+    /// Returns the value of a counter, or `None` if the name is unknown.
     pub fn get(&self, name: &str) -> Option<u64> {
         find(&self.counters, name)
     }
 
-    /// The value of a gauge; `None` for a name that is none.
+    /// Returns the value of a gauge, or `None` if the name is unknown.
     pub fn gauge(&self, name: &str) -> Option<i64> {
         find(&self.gauges, name)
     }
 
-    /// The sums of a duration; `None` for a name that is none.
+    /// Returns the summary of a duration metric, or `None` if the name is unknown.
     pub fn duration(&self, name: &str) -> Option<DurationSummary> {
         find(&self.durations, name)
     }

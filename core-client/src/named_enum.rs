@@ -1,6 +1,6 @@
-//! Enums whose variants have names, as options, logs and other languages show them.
+//! A macro for enums whose variants have string names, used in options, logs and bindings.
 
-/// Defines such an enum.
+/// Defines an enum with a `name` method and lists of its variants and names.
 macro_rules! named_enum {
     (
         $(#[$attribute:meta])*
@@ -18,7 +18,7 @@ macro_rules! named_enum {
             pub(crate) const VARIANTS: &'static [$type] = &[$($type::$variant),+];
             pub(crate) const NAMES: &'static [&'static str] = &[$($name),+];
 
-            /// Name in snake case.
+            /// Returns the name in snake case.
             pub fn name(self) -> &'static str {
                 match self {
                     $($type::$variant => $name,)+

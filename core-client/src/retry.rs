@@ -1,16 +1,16 @@
-//! When a failed call is tried again, and how long after.
+//! The retry policy: which failed calls are retried, and with what back-off.
 
 use crate::error::{Error, ErrorKind};
 use std::time::Duration;
 
-/// Shape of the pauses between tries.
+/// The parameters of an exponential back-off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RetryPolicy {
-    /// Tries altogether, at least 1.
+    /// Number of attempts including the first, at least 1.
     pub max_attempts: u32,
-    /// Longest pause before the second try; doubles with each further one.
+    /// Maximum delay before the second attempt. It doubles with each further attempt.
     pub base: Duration,
-    /// Longest pause.
+    /// Upper limit of the delay.
     pub max: Duration,
 }
 
@@ -21,19 +21,21 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The pauses; `random` gives numbers in `0.0..1.0`.
+    /// Returns an iterator over the delays. `random` must return numbers in `0.0..1.0`.
     pub(crate) fn backoff<R: FnMut() -> f64>(self, random: R) -> Backoff<R> {
         Backoff { policy: self, left: self.max_attempts.saturating_sub(1), next: self.base, random }
     }
 
-    /// The same pauses without an end, for reconnecting.
+    /// Removes the limit on attempts, for reconnecting.
     pub(crate) fn unlimited(self) -> Self {
         RetryPolicy { max_attempts: u32::MAX, ..self }
     }
 }
 
-/// Pauses between tries: each is random between half and all of its step, steps double up to a maximum, and the
-/// iterator ends when no try is left. Pure: it neither sleeps nor reads a clock.
+/// An iterator over the delays between attempts. It ends when no attempt is left.
+///
+/// The step doubles up to a maximum, and each delay is random, between 50% and 100% of the step. The iterator
+/// neither sleeps nor reads a clock.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff<R> {
     policy: RetryPolicy,
@@ -66,29 +68,29 @@ impl<R: FnMut() -> f64> Iterator for Backoff<R> {
         }
         let step = self.next.min(self.policy.max);
         self.next = step.saturating_mul(2);
-        // Half fixed: pure full jitter now and then retries at once, into the same failure.
+        // Keep half fixed. Full jitter sometimes retries immediately and hits the same failure.
         let share = 0.5 + 0.5 * (self.random)().clamp(0.0, 1.0);
         Some(step.mul_f64(share))
     }
 }
 
-/// What repeating a call would do.
+/// The side effects of a call, which determine whether a retry is safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Changes nothing.
+    /// No side effects.
     Read,
-    /// Changes something, but doing it twice is doing it once.
+    /// Idempotent.
     Repeatable,
-    /// Doing it twice is different from doing it once.
+    /// Not idempotent.
     Once,
 }
 
-/// A call's name in errors, what repeating it would do, and how long the server needs at least.
+/// A call's name in errors, its side effects and its minimum timeout.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Operation {
     pub name: &'static str,
     pub effect: Effect,
-    /// A try is given this long where the request timeout is shorter.
+    /// Overrides the request timeout if that is shorter.
     pub min_timeout: Duration,
 }
 
@@ -105,20 +107,20 @@ impl Operation {
         Operation { name, effect: Effect::Once, min_timeout: Duration::ZERO }
     }
 
-    /// For calls behind which the server runs something that takes its time.
+    /// Sets the minimum timeout, for calls that take long on the server.
     pub(crate) const fn with_min_timeout(self, min_timeout: Duration) -> Self {
         Operation { min_timeout, ..self }
     }
 }
 
-/// What to do about a failed try.
+/// The action after a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// Try again, preferably elsewhere.
+    /// Retry, preferably on another node.
     Retry,
-    /// Look the owner up again, then try again.
+    /// Look up the owner again, then retry.
     RefreshRoute,
-    /// Give the error to the caller.
+    /// Return the error to the caller.
     Fail,
 }
 
@@ -135,14 +137,13 @@ pub(crate) fn decide(effect: Effect, error: &Error) -> Decision {
     }
 }
 
-/// The error as the caller sees it: reads cannot have been applied, and what is open about a call that must not
-/// be repeated is said by its kind.
+/// Adjusts the final error for the caller. A read is never marked as applied. A non-idempotent call that may have
+/// been applied becomes `OutcomeUnknown`.
 pub(crate) fn conclude(effect: Effect, error: Error) -> Error {
     match effect {
         Effect::Read => error.with_may_have_been_applied(false),
         Effect::Repeatable => error,
-        // What a server said it failed with, and that the client was closed, stay what they are; the predicate says
-        // that it is open.
+        // Server failures and `Closed` keep their kind. `may_have_been_applied` still reports the uncertainty.
         Effect::Once if matches!(error.kind(), ErrorKind::Internal | ErrorKind::Closed) => error,
         Effect::Once if error.may_have_been_applied() => error.with_kind(ErrorKind::OutcomeUnknown),
         Effect::Once => error,

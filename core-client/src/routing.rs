@@ -1,10 +1,10 @@
-//! Key to shard: the shards' hash ranges, parsed once and searched by halves.
+//! Maps partition keys to shards by searching the shards' hash ranges.
 
 use crate::error::{Error, ErrorKind, Result};
 use hstreamdb_proto::{api, partition::key_hash};
 use std::ops::RangeInclusive;
 
-/// A shard and the hashes that belong to it, both ends inclusive.
+/// A shard and its inclusive range of key hashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShardRange {
     pub start: u128,
@@ -12,11 +12,10 @@ pub(crate) struct ShardRange {
     pub id: u64,
 }
 
-/// Most bits of a hash that are looked up instead of searched for: 256 KiB of table.
+/// Maximum number of top hash bits that index the bucket table, which then takes 256 KiB.
 const MAX_BUCKET_BITS: u32 = 16;
 
-/// Which shard of a stream takes which key: a value, as of the moment it was fetched. Producers have their own and
-/// keep it up to date.
+/// A snapshot of a stream's mapping from keys to shards. Producers keep their own map up to date.
 ///
 /// ```
 /// # fn main() -> hstreamdb::Result<()> {
@@ -27,21 +26,21 @@ const MAX_BUCKET_BITS: u32 = 16;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardMap {
-    /// Ascending by range. Servers list them by name, which is another order.
+    /// Sorted by range. Servers list shards by name, which is a different order.
     ranges: Vec<ShardRange>,
-    /// For every value of a hash's top bits the range that its lowest hash is in or comes after; one more at the end.
-    /// Streams split the hashes evenly, so there are one or two ranges between neighbours here.
+    /// For each value of a hash's top bits, the index of the last range that starts at or before the bucket's lowest
+    /// hash, plus a final sentinel. Shards split the hashes evenly, so a bucket spans one or two ranges.
     buckets: Vec<u32>,
-    /// How far a hash is shifted to its bucket.
+    /// The right shift that turns a hash into a bucket index.
     shift: u32,
     complete: bool,
 }
 
 impl ShardMap {
-    /// A map of these shards: id and hashes, both ends inclusive, in any order.
+    /// Creates a map from shard ids and their inclusive hash ranges, in any order.
     ///
     /// # Errors
-    /// `NotFound` when there is no shard.
+    /// `NotFound` if `shards` is empty.
     pub fn new(shards: impl IntoIterator<Item = (u64, RangeInclusive<u128>)>) -> Result<Self> {
         let range = |(id, hashes): (u64, RangeInclusive<u128>)| ShardRange {
             start: *hashes.start(),
@@ -51,7 +50,7 @@ impl ShardMap {
         ShardMap::of(shards.into_iter().map(range).collect())
     }
 
-    /// The map of a `ListShards` answer.
+    /// Creates a map from a `ListShards` response.
     ///
     /// # Errors
     /// `Codec` when a range is not a pair of decimal numbers, `NotFound` when there is no shard.
@@ -98,12 +97,12 @@ impl ShardMap {
         Ok(ShardMap { ranges, buckets, shift, complete })
     }
 
-    /// The shard that takes a key; `None` when none does, which healthy streams never have.
+    /// Returns the shard for a key, or `None` if no shard covers it. The shards of a healthy stream cover every key.
     pub fn shard_for_key(&self, key: &str) -> Option<u64> {
         self.index_for_key(key).and_then(|index| self.ranges.get(index)).map(|range| range.id)
     }
 
-    /// The shards' ids, ascending by the hashes they take.
+    /// Returns the shard ids in ascending order of hash range.
     pub fn shard_ids(&self) -> impl ExactSizeIterator<Item = u64> + '_ {
         self.ranges.iter().map(|range| range.id)
     }
@@ -113,7 +112,7 @@ impl ShardMap {
         &self.ranges
     }
 
-    /// Whether there is a shard of this id.
+    /// Whether a shard with this id exists.
     pub(crate) fn has_shard(&self, id: u64) -> bool {
         self.ranges.iter().any(|range| range.id == id)
     }
@@ -128,7 +127,7 @@ impl ShardMap {
         if self.is_of_one() { Some(0) } else { self.index_for_hash(key_hash(key)) }
     }
 
-    /// The same for each of many keys.
+    /// Like [`index_for_key`](Self::index_for_key), for many keys.
     pub(crate) fn indexes_for_keys<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Vec<Option<usize>> {
         if self.is_of_one() {
             return keys.map(|_| Some(0)).collect();
@@ -144,11 +143,11 @@ impl ShardMap {
             last = Some((key, hash));
             hashes.push(hash);
         }
-        // With nothing else in between, the processor looks up several at the same time.
+        // A separate tight loop lets the CPU overlap the lookups.
         hashes.into_iter().map(|hash| self.index_for_hash(hash)).collect()
     }
 
-    /// Whether one shard takes every key.
+    /// Whether a single shard covers every key.
     fn is_of_one(&self) -> bool {
         matches!(self.ranges.as_slice(), [only] if (only.start, only.end) == (0, u128::MAX))
     }
@@ -232,7 +231,7 @@ mod tests {
             holes in any::<u64>(),
             hashes in prop::collection::vec(any::<u128>(), 1..50),
         ) {
-            // Far apart, or all in one bucket.
+            // Spread the boundaries out, or put them all in one bucket.
             cuts.iter_mut().for_each(|cut| *cut >>= narrow);
             cuts.extend([0, u128::MAX]);
             cuts.sort_unstable();

@@ -1,32 +1,34 @@
-//! How error texts name options: as their reader types them.
+//! Spells option names in error messages as the user's language or program does.
 
 use std::{borrow::Cow, sync::OnceLock};
 
-/// How the users of a program or package type the names of options.
+/// The naming convention for options in error messages.
 #[derive(Debug, Clone, Copy, Default)]
 pub enum Spelling {
-    /// `tls_ca_path`, as in the table of options.
+    /// `tls_ca_path`, as in the option table.
     #[default]
     Snake,
     /// `tlsCaPath`.
     Camel,
-    /// Names of a program, such as `--tls-ca`; `None` for an option that it does not have.
+    /// A program's own names, such as `--tls-ca`. The function returns `None` for an option that the program lacks.
     Own(fn(&str) -> Option<&'static str>),
 }
 
 static SPELLING: OnceLock<Spelling> = OnceLock::new();
 
-/// Error texts of this process name options in this spelling. Only the first call has an effect; call it before any other.
+/// Sets the spelling of options in the error messages of this process. Call it before using the client. Only the
+/// first call has an effect.
 pub fn spell_options(spelling: Spelling) {
     let _ = SPELLING.set(spelling);
 }
 
-/// The name of an option or argument as the reader types it.
+/// Returns the name of an option or argument in the configured spelling.
 pub(crate) fn typed(option: &str) -> String {
     spelling().name(option).unwrap_or(Cow::Borrowed(option)).into_owned()
 }
 
-/// A text with names of options in braces. A part in brackets is left out if the reader's program lacks an option that it names.
+/// Expands the `{option}` names in a template. A `[bracketed]` part is omitted if it names an option that the
+/// program lacks.
 pub(crate) fn advice(template: &str) -> String {
     spelling().fill(template)
 }

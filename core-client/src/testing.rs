@@ -1,4 +1,4 @@
-//! A server for your tests.
+//! Starts a local `hstream-server` for your tests.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -9,8 +9,9 @@
 //! # }
 //! ```
 //!
-//! Each server listens on a free port, keeps its data in a temporary folder and ends when its [`Server`] is dropped, or with this process,
-//! however that ends. The program `hstream-server` does all that; this module starts it and tells it what to do.
+//! Each server listens on a free port and stores its data in a temporary directory. It stops when its [`Server`] is
+//! dropped, or when this process exits or is killed. The `hstream-server` program implements this; the module only
+//! starts it and sends it commands.
 
 use crate::lock::Mutex;
 use std::ffi::OsString;
@@ -19,19 +20,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::Arc;
 
-/// Names the program.
+/// Environment variable with the path of the server binary.
 const BINARY: &str = "HSTREAM_SERVER_BINARY";
 
-/// A server process; dropping it ends the server and removes its temporary folder.
+/// A running test server. Dropping it stops the server and removes its temporary directory.
 ///
-/// What is written survives [`Server::kill`], but no power loss: the server waits for no disk.
+/// Stored data survives [`Server::kill`], but not a power loss, because the server does not sync to disk.
 #[derive(Debug)]
 pub struct Server {
     supervisor: Arc<Mutex<Supervisor>>,
     place: ServerInfo,
 }
 
-/// How a server differs from the one that [`Server::start`] starts.
+/// Configures and starts a test [`Server`].
 #[derive(Debug, Clone, Default)]
 pub struct ServerBuilder {
     port: u16,
@@ -40,7 +41,7 @@ pub struct ServerBuilder {
     binary: Option<PathBuf>,
 }
 
-/// What the server has said of itself.
+/// The addresses and paths that the server reports when it starts.
 #[derive(Debug, Default)]
 struct ServerInfo {
     url: String,
@@ -51,44 +52,44 @@ struct ServerInfo {
     log: PathBuf,
 }
 
-/// The process that keeps port and folder and has the server as its child.
+/// The parent process of the server. It holds the port and the directory across restarts.
 #[derive(Debug)]
 struct Supervisor {
     process: Child,
-    /// `None` once it was told to stop.
+    /// `None` once the supervisor has been told to stop.
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
 }
 
 impl ServerBuilder {
-    /// Port for clients; default 0, a free one.
+    /// Sets the port for clients. Default: 0, which selects a free port.
     pub fn port(mut self, port: u16) -> Self {
         self.port = port;
         self
     }
 
-    /// Folder of the data, which then stays when the server ends; default a temporary one.
+    /// Sets the data directory, which is then kept after the server stops. Default: a temporary directory.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(path.into());
         self
     }
 
-    /// Further flags of `hstream-server`, `["--nodes", "3"]` for example; default none.
+    /// Adds command-line arguments for `hstream-server`, for example `["--nodes", "3"]`.
     pub fn args(mut self, args: impl IntoIterator<Item = impl Into<OsString>>) -> Self {
         self.args.extend(args.into_iter().map(Into::into));
         self
     }
 
-    /// The program; default what `HSTREAM_SERVER_BINARY` names, or `hstream-server` on the `PATH`.
+    /// Sets the path of the server binary. Default: `$HSTREAM_SERVER_BINARY`, or `hstream-server` on the `PATH`.
     pub fn binary(mut self, path: impl Into<PathBuf>) -> Self {
         self.binary = Some(path.into());
         self
     }
 
-    /// Starts the server and returns when it serves.
+    /// Starts the server and waits until it is ready.
     ///
     /// # Errors
-    /// Why it cannot be started, with the end of its log.
+    /// Fails if the server cannot start. The error includes the end of the server's log.
     pub async fn start(self) -> Result<Server> {
         let starting = tokio::task::spawn_blocking(move || self.start_now());
         starting.await.map_err(Error::other)?
@@ -117,7 +118,7 @@ impl ServerBuilder {
 }
 
 impl Server {
-    /// Starts a server on a free port with its data in a temporary folder; returns when it serves.
+    /// Starts a server on a free port with a temporary data directory, and waits until it is ready.
     ///
     /// # Errors
     /// As [`ServerBuilder::start`].
@@ -125,69 +126,69 @@ impl Server {
         Server::builder().start().await
     }
 
-    /// To start one that differs from [`Server::start`].
+    /// Returns a builder for a server with custom settings.
     pub fn builder() -> ServerBuilder {
         ServerBuilder::default()
     }
 
-    /// URL for clients; stays the same when the server is restarted.
+    /// Returns the URL for clients. It does not change when the server restarts.
     pub fn url(&self) -> &str {
         &self.place.url
     }
 
-    /// Port of [`Server::url`].
+    /// Returns the port of [`Server::url`].
     pub fn port(&self) -> u16 {
         self.place.port
     }
 
-    /// URL for REST calls, metrics and the console, unless `args` turn them off.
+    /// Returns the URL of the REST API, the metrics and the console, or `None` if `args` disabled them.
     pub fn http_url(&self) -> Option<&str> {
         self.place.http_url.as_deref()
     }
 
-    /// Number of the server's process.
+    /// Returns the server's process id.
     pub fn pid(&self) -> u32 {
         self.place.pid
     }
 
-    /// Where its data are.
+    /// Returns the data directory.
     pub fn data_dir(&self) -> &Path {
         &self.place.data_dir
     }
 
-    /// What the server has logged since it was first started.
+    /// Returns the server's log since its first start.
     ///
     /// # Errors
-    /// Why the log cannot be read.
+    /// Fails if the log file cannot be read.
     pub fn log(&self) -> Result<String> {
         std::fs::read(&self.place.log).map(|log| String::from_utf8_lossy(&log).into_owned())
     }
 
-    /// Ends the server at once (SIGKILL), as a crash does; connections are refused until [`Server::restart`].
+    /// Kills the server (SIGKILL) to simulate a crash. Connections are refused until [`Server::restart`].
     ///
     /// # Errors
-    /// Why it cannot be killed.
+    /// Fails if the server cannot be killed.
     pub async fn kill(&self) -> Result<()> {
         self.send_command("kill").await.map(drop)
     }
 
-    /// Stops the server's threads (SIGSTOP): its connections stay open and nothing is answered until [`Server::resume`].
+    /// Suspends the server (SIGSTOP). Its connections stay open, but it does not respond until [`Server::resume`].
     ///
     /// # Errors
-    /// When the server does not run.
+    /// Fails if the server is not running.
     pub async fn pause(&self) -> Result<()> {
         self.send_command("pause").await.map(drop)
     }
 
-    /// Lets a paused server go on.
+    /// Resumes a paused server.
     ///
     /// # Errors
-    /// When the server does not run.
+    /// Fails if the server is not running.
     pub async fn resume(&self) -> Result<()> {
         self.send_command("resume").await.map(drop)
     }
 
-    /// Starts the server again on the same port and data; one that runs is stopped in order first.
+    /// Restarts the server with the same port and data. A running server is stopped gracefully first.
     ///
     /// # Errors
     /// As [`ServerBuilder::start`].
@@ -196,15 +197,16 @@ impl Server {
         Ok(())
     }
 
-    /// Ends the server and removes its temporary folder, as dropping does, and says what went wrong.
+    /// Stops the server and removes its temporary directory. Unlike dropping, this reports errors.
     ///
     /// # Errors
-    /// Why that was not possible.
+    /// Fails if the server cannot be stopped or its directory cannot be removed.
     pub async fn stop(self) -> Result<()> {
         self.send_command("stop").await.map(drop)
     }
 
-    /// On another thread: a client in the same test may have to answer before a server can stop.
+    /// Runs on the blocking pool, because the server may need a client on this runtime to respond before it can
+    /// stop.
     async fn send_command(&self, command: &'static str) -> Result<Vec<String>> {
         let supervisor = self.supervisor.clone();
         let telling = tokio::task::spawn_blocking(move || supervisor.lock().send_command(command));
@@ -213,7 +215,7 @@ impl Server {
 }
 
 impl ServerInfo {
-    /// From lines with a name and a value each.
+    /// Parses lines of the form `name value`.
     fn of(lines: Vec<String>) -> ServerInfo {
         let mut place = ServerInfo::default();
         for (name, value) in lines.iter().filter_map(|line| line.split_once(' ')) {
@@ -238,7 +240,8 @@ impl Supervisor {
         self.answer()
     }
 
-    /// The lines before `ok`; whatever comes before another end is an error.
+    /// Reads one response and returns the lines before `ok`. If it ends otherwise, the lines become the error
+    /// message.
     fn answer(&mut self) -> Result<Vec<String>> {
         let mut said = Vec::new();
         for line in self.output.by_ref().lines() {
@@ -252,7 +255,7 @@ impl Supervisor {
         if said.is_empty()
             && let Some(mut stderr) = self.process.stderr.take()
         {
-            // What the loader says, or the refusal of a flag.
+            // For example, an error from the dynamic loader or an unknown flag.
             let mut text = String::new();
             stderr.read_to_string(&mut text)?;
             said.push(text.trim_end().to_owned());
@@ -263,7 +266,7 @@ impl Supervisor {
 
 impl Drop for Supervisor {
     fn drop(&mut self) {
-        // It ends the server and then itself when its stdin is closed.
+        // When its stdin is closed, the supervisor stops the server and exits.
         drop(self.input.take());
         let _ = self.process.wait();
     }

@@ -1,5 +1,4 @@
-//! A batch on the wire without copying it: counting and slicing the records of a `BatchHStreamRecords`
-//! whose bytes stay where they are.
+//! Splits an encoded `BatchHStreamRecords` into its records without copying.
 
 use bytes::{Buf as _, Bytes};
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -28,11 +27,11 @@ pub fn split_records(content: &Bytes) -> Result<Vec<Bytes>, MalformedBatch> {
     }
 }
 
-/// As [`split_records`], for a batch that says how many records it has. It takes no more memory than so many records need,
-/// whatever the content holds.
+/// Like [`split_records`], for a batch with a declared number of records. Memory use is bounded by `records`,
+/// whatever the content.
 ///
 /// # Errors
-/// Those of [`split_records`], and when there are more or fewer records.
+/// Those of [`split_records`], and [`MalformedBatch`] if the number of records differs.
 pub fn split_exactly(content: &Bytes, records: usize) -> Result<Vec<Bytes>, MalformedBatch> {
     let mut found = Vec::new();
     let mut rest = content.clone();
@@ -53,8 +52,7 @@ pub fn split_exactly(content: &Bytes, records: usize) -> Result<Vec<Bytes>, Malf
     Ok(found)
 }
 
-/// As [`split_records`], for readers that take what there is: the records in front of the first byte that cannot
-/// be read, and what is wrong with it.
+/// Like [`split_records`], but returns the records before the first malformed field together with the error.
 pub fn split_readable(content: &Bytes) -> (Vec<Bytes>, Option<MalformedBatch>) {
     let mut records = Vec::new();
     let mut rest = content.clone();
@@ -68,7 +66,7 @@ pub fn split_readable(content: &Bytes) -> (Vec<Bytes>, Option<MalformedBatch>) {
     (records, None)
 }
 
-/// Takes one field off the front; `None` if it is no record.
+/// Consumes one field. Returns `None` if it is not a record.
 fn next_record(rest: &mut Bytes) -> Result<Option<Bytes>, &'static str> {
     let (field, wire_type) = decode_key(rest).map_err(|_| "no field key")?;
     match wire_type {
@@ -137,7 +135,7 @@ mod tests {
                 Ok(slices) => assert!(slices.len() < 2),
                 Err(error) => assert!(error.to_string().contains("at byte")),
             }
-            // What lies in front of the cut is still to be had.
+            // The records before the cut are still readable.
             let whole = split_records(&content).unwrap();
             assert!(whole.starts_with(&split_readable(&cut).0));
         }

@@ -1,47 +1,47 @@
 //! Compression of a batch's payload.
 //!
-//! Every published client and server reads our gzip. Our zstd is read by published servers and by the Go, Rust and Erlang
-//! clients. Python clients refuse zstd, and Java clients fail on every batch that it made smaller: they decompress into a
-//! buffer of the compressed length.
+//! All upstream clients and servers read our gzip. Upstream servers and the Go, Rust and Erlang clients read our
+//! zstd. The upstream Python client rejects zstd. The Java client fails on every batch that zstd made smaller,
+//! because it decompresses into a buffer of the compressed length.
 //!
-//! Two writers of the field poison others: zstd frames without a content size decode to nothing in the
-//! original server, and gzip members without their trailer are refused by most readers. Writing is therefore
-//! one-shot with a content size and complete members; reading accepts both kinds, with a cap on the output.
+//! Some existing writers produce payloads that others cannot read. The upstream server decodes a zstd frame without
+//! a content size as empty, and most readers reject a gzip member without its trailer. This module therefore always
+//! writes the content size and complete members. It reads both defective forms, with a limit on the output size.
 
 use crate::api::CompressionType;
 use bytes::Bytes;
 use std::io::{self, Read as _, Write as _};
 
-/// Level of zstd when none is given.
+/// The default zstd compression level.
 pub const DEFAULT_ZSTD_LEVEL: i32 = 3;
-/// Level of gzip when none is given.
+/// The default gzip compression level.
 pub const DEFAULT_GZIP_LEVEL: u32 = 6;
 
-/// What went wrong with a payload.
+/// An error from compressing or decompressing a payload.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
-    /// The bytes are not what the batch says they are.
+    /// The payload is not valid for its compression type.
     #[error("payload is not valid {kind}: {reason}")]
     Corrupt {
         /// `gzip` or `zstd`.
         kind: &'static str,
-        /// The decoder's words.
+        /// The decoder's error message.
         reason: String,
     },
-    /// The content would be larger than the caller allows; protects against small batches that explode.
+    /// The content exceeds the caller's limit, which protects against decompression bombs.
     #[error("payload decompresses to more than {limit} bytes")]
     TooLarge {
         /// The caller's limit in bytes.
         limit: usize,
     },
-    /// The encoder refused, which means an invalid level.
+    /// The compression level is invalid.
     #[error("cannot compress with {kind} at level {level}: {reason}")]
     Level {
         /// `gzip` or `zstd`.
         kind: &'static str,
-        /// The level asked for.
+        /// The requested level.
         level: i32,
-        /// The encoder's words.
+        /// The encoder's error message.
         reason: String,
     },
 }
@@ -84,9 +84,9 @@ fn gzip(level: Option<i32>, content: &[u8]) -> Result<Bytes, CompressionError> {
     encoder.finish().map(Bytes::from).map_err(|e| refuse(e.to_string()))
 }
 
-/// Decompresses a payload, at most `limit` bytes of content. Uncompressed payloads are returned as they are.
+/// Decompresses a payload to at most `limit` bytes. An uncompressed payload is returned unchanged.
 ///
-/// A gzip member that ends before its trailer gives what it holds, and a zstd frame needs no content size.
+/// A gzip member without its trailer and a zstd frame without a content size are accepted.
 ///
 /// # Errors
 /// [`CompressionError::Corrupt`] or [`CompressionError::TooLarge`].
@@ -100,7 +100,7 @@ pub fn decompress(kind: CompressionType, payload: &Bytes, limit: usize) -> Resul
                 payload.len(),
                 limit,
                 |error, held| {
-                    // A writer that flushed but never closed: everything is there except the trailer.
+                    // The writer flushed but did not close, so only the trailer is missing.
                     if error.kind() == io::ErrorKind::UnexpectedEof && held > 0 {
                         return Ok(());
                     }
@@ -117,12 +117,13 @@ pub fn decompress(kind: CompressionType, payload: &Bytes, limit: usize) -> Resul
     }
 }
 
-/// The length of the content as the payload states it; `None` if it does not. The payload may state anything, so this is for planning:
-/// [`decompress`] with it as the limit.
+/// Returns the content length that the payload declares, if any.
+///
+/// The value is untrusted. Use it to reserve memory, and pass it to [`decompress`] as the limit.
 pub fn stated_len(kind: CompressionType, payload: &[u8]) -> Option<usize> {
     match kind {
         CompressionType::None => Some(payload.len()),
-        // The last four bytes of a member. Those in front of it have their own.
+        // The last four bytes hold the size of the last member only.
         CompressionType::Gzip => {
             payload.last_chunk().and_then(|len| usize::try_from(u32::from_le_bytes(*len)).ok())
         }
@@ -139,7 +140,7 @@ fn read_capped(
     limit: usize,
     on_error: impl FnOnce(io::Error, usize) -> Result<(), CompressionError>,
 ) -> Result<Bytes, CompressionError> {
-    // The first allocation follows what was received, not what a header promises.
+    // Size the first allocation from the received length, not from an untrusted header.
     let mut content = Vec::with_capacity(compressed_len.saturating_mul(4).min(limit).max(64));
     // One byte beyond the limit tells "exactly full" from "too large".
     let result = reader.take(limit as u64 + 1).read_to_end(&mut content);

@@ -1,11 +1,12 @@
-//! Directives of the `delivery-reports` extension: entries among the record ids of a `StreamingFetch` that name no record.
+//! Directives of the `delivery-reports` extension: control entries among the record ids of a `StreamingFetch`.
 //!
-//! A directive has shard 0, its kind as the batch index, and its argument plus one as the batch id. It applies to the ids behind it, up
-//! to the next directive. Directives are not fields of their own, because relaying nodes of earlier releases drop unknown fields.
+//! A directive has shard 0, its kind as the batch index, and its argument plus one as the batch id. It applies to
+//! the ids that follow it, up to the next directive. Directives are not separate protobuf fields, because relaying
+//! nodes of earlier releases drop unknown fields.
 
 use crate::api::RecordId;
 
-/// Most entries of a message from its first directive on. The server ignores further ones.
+/// Maximum number of entries in a message, counted from its first directive. The server ignores the rest.
 pub const MAX_ENTRIES: usize = 4096;
 
 /// A statement about the ids that follow, or about the call.
@@ -13,7 +14,7 @@ pub const MAX_ENTRIES: usize = 4096;
 pub enum Directive {
     /// From the consumer: the records were handed to the application.
     Started,
-    /// From the consumer: as [`Started`](Self::Started), and the application works on no other record.
+    /// From the consumer: like [`Started`](Self::Started), and the application is processing no other record.
     StartedAlone,
     /// From the consumer: the application did not see the records, and will not.
     Returned,
@@ -21,16 +22,16 @@ pub enum Directive {
     Ready,
     /// From the consumer: a request for a receipt with this number. From the server: everything up to that request was applied.
     Receipt(u64),
-    /// From the server, with a batch: an earlier consumer ended while it had these records.
+    /// From the server, with a batch: an earlier consumer terminated while it was processing these records.
     Suspect,
     /// From the server, with a batch: as [`Suspect`](Self::Suspect), and this is the last attempt.
     LastAttempt,
-    /// From the server: the records of these shards that were not started go to another consumer.
+    /// From the server: the unstarted records of these shards are reassigned to another consumer.
     Revoked,
 }
 
 impl Directive {
-    /// The entry on the wire.
+    /// Encodes the directive as an entry of the id list.
     pub fn entry(self) -> RecordId {
         let (batch_index, argument) = match self {
             Directive::Started => (1, 0),
@@ -64,12 +65,12 @@ fn is_directive(id: &RecordId) -> bool {
     id.shard_id == 0 && id.batch_id > 0 && id.batch_index > 0
 }
 
-/// The number of entries in front of the first directive.
+/// Returns the number of entries before the first directive.
 pub fn start(ids: &[RecordId]) -> usize {
     ids.iter().position(is_directive).unwrap_or(ids.len())
 }
 
-/// The directives of a message, each with its ids. Skips kinds that this release does not know.
+/// Returns the directives of a message, each with its ids. Skips unknown kinds.
 pub fn parse(ids: &[RecordId]) -> impl Iterator<Item = (Directive, &[RecordId])> {
     ids.chunk_by(|_, next| !is_directive(next)).filter_map(|group| {
         let (entry, ids) = group.split_first().filter(|(entry, _)| is_directive(entry))?;

@@ -1,7 +1,7 @@
-//! The JSON object a failed call carries in its status message.
+//! The JSON error body in the status message of a failed call.
 //!
-//! Published clients parse `{"error": <ErrorCode>, "message": <class>, "extra": <detail>}` out of
-//! `grpc-message`; whether a message is such an object at all decides which exception they raise.
+//! Upstream clients parse `{"error": <ErrorCode>, "message": <class>, "extra": <detail>}` from `grpc-message`. They
+//! raise a different exception if the message is not such an object.
 
 use crate::api::ErrorCode;
 use serde::{Deserialize, Serialize};
@@ -10,9 +10,9 @@ use serde_json::Value;
 /// Body of a failed call.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// Numeric [`ErrorCode`]; 0 where no code of its own exists.
+    /// The numeric [`ErrorCode`], or 0 if the error has no specific code.
     pub error: i32,
-    /// Name of the error class, for a few errors a fixed phrase.
+    /// The name of the error class, or a fixed phrase for a few errors.
     pub message: String,
     /// Detail: text, number, object or null.
     #[serde(default)]
@@ -20,22 +20,22 @@ pub struct ErrorBody {
 }
 
 impl ErrorBody {
-    /// A body with its code, class name and detail.
+    /// Creates a body from a code, a class name and a detail.
     pub fn new(code: ErrorCode, message: impl Into<String>, extra: impl Into<Value>) -> Self {
         ErrorBody { error: code as i32, message: message.into(), extra: extra.into() }
     }
 
-    /// Reads a status message; `None` when it is plain text.
+    /// Parses a status message. Returns `None` if it is plain text.
     pub fn parse(status_message: &str) -> Option<Self> {
         serde_json::from_str(status_message).ok()
     }
 
-    /// The code as the enum; `None` for a number this version does not know.
+    /// Returns the code as an enum, or `None` if this version does not know the number.
     pub fn code(&self) -> Option<ErrorCode> {
         ErrorCode::try_from(self.error).ok()
     }
 
-    /// Compact JSON, members in alphabetical order as published servers write them.
+    /// Returns compact JSON with the fields in alphabetical order, as upstream servers write it.
     pub fn to_json(&self) -> String {
         // serde_json's map is sorted by key, and none of the three values can fail to serialise.
         serde_json::json!({ "error": self.error, "extra": self.extra, "message": self.message }).to_string()

@@ -1,29 +1,32 @@
-//! Record ids in short: a run of neighbours in a batch is the id of the first and a mark that says how many follow.
+//! Run-length encoding of record ids.
 //!
-//! A mark is an id of shard 0, which does not exist, and of batch 0. `docs/protocol.md` says who may send it.
+//! A run of consecutive records in a batch is encoded as the first id and a marker with the number of records that
+//! follow. A marker is an id with batch 0 and shard 0, which does not exist. `docs/protocol.md` says when it may be
+//! sent.
 
 use crate::api::RecordId;
 
-/// Most records that a message may name in short: what it takes to go through them grows with what it claims.
+/// Maximum number of records that the runs of one message may cover. This bounds the work that a small message can
+/// cause.
 pub const MAX_RECORDS: u32 = 1 << 20;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `MAX_RECORDS`")]
 pub const MOST_RECORDS: u32 = MAX_RECORDS;
 
-/// Neighbours in one batch.
+/// Consecutive records in one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run {
-    /// Their shard.
+    /// The shard id.
     pub shard_id: u64,
-    /// Their batch.
+    /// The batch id.
     pub batch_id: u64,
-    /// Index of the first.
+    /// Index of the first record.
     pub first: u32,
-    /// Index of the last.
+    /// Index of the last record, inclusive.
     pub last: u32,
 }
 
-/// How many records follow the id before, if this is a mark.
+/// If `id` is a marker, returns the number of records that follow the previous id.
 fn following(id: &RecordId) -> Option<u32> {
     ((id.shard_id, id.batch_id) == (0, 0) && id.batch_index > 0).then_some(id.batch_index)
 }
@@ -37,7 +40,7 @@ pub fn push(ids: &mut Vec<RecordId>, run: Run) {
     }
 }
 
-/// The runs of these ids, be they in short or not. Those behind [`MAX_RECORDS`] are left out.
+/// Groups ids, run-length encoded or not, into runs. Records beyond [`MAX_RECORDS`] are omitted.
 pub fn runs(ids: &[RecordId]) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     let mut left = MAX_RECORDS;
@@ -54,7 +57,7 @@ pub fn runs(ids: &[RecordId]) -> Vec<Run> {
             {
                 run.last = run.last.saturating_add(more);
             }
-            // There is nothing that it could follow.
+            // Ignore a marker without a preceding id.
             _ if is_mark => {}
             _ => {
                 let RecordId { shard_id, batch_id, batch_index } = *id;
@@ -65,12 +68,12 @@ pub fn runs(ids: &[RecordId]) -> Vec<Run> {
     runs
 }
 
-/// How many records these ids name.
+/// Returns the number of records that the ids cover.
 pub fn count(ids: &[RecordId]) -> usize {
     ids.iter().map(|id| following(id).map_or(1, |more| more as usize)).sum()
 }
 
-/// The same ids one by one. Those behind [`MAX_RECORDS`] are left out.
+/// Expands runs into individual ids. If there are markers, records beyond [`MAX_RECORDS`] are omitted.
 pub fn expanded(ids: Vec<RecordId>) -> Vec<RecordId> {
     if ids.iter().all(|id| following(id).is_none()) {
         return ids;

@@ -1,9 +1,13 @@
-//! The HStreamDB wire protocol: generated message and service types, and the few rules that client and
-//! server must agree on to the byte — record ids as text, error bodies, key hashing, batch compression,
-//! JSON objects as protobuf Structs and the metadata keys of our extensions — and how users write times, numbers, sizes,
-//! names and texts.
+//! The HStreamDB wire protocol, shared by the client and the server.
 //!
-//! The `.proto` text lies in `hstream/`; `cargo test` writes `src/generated` from it.
+//! The crate contains:
+//!
+//! - the generated message and service types
+//! - the encodings that both sides must agree on: record ids as text, error bodies, key hashing, batch compression,
+//!   JSON objects as protobuf `Struct`s, and the metadata keys of our extensions
+//! - parsers for user input: times, numbers, sizes, names and text
+//!
+//! The `.proto` files are in `hstream/`. `cargo test` regenerates `src/generated` from them.
 #![warn(missing_docs)]
 
 pub mod batch;
@@ -28,14 +32,14 @@ pub mod api {
     include!("generated/hstream.server.rs");
 }
 
-/// Messages of calls beyond the published protocol; `docs/protocol.md` describes them.
+/// Messages of the calls that extend the upstream protocol. `docs/protocol.md` describes them.
 #[allow(missing_docs, clippy::all, rust_2018_idioms)]
 pub mod extension {
     include!("generated/hstream.extension.rs");
 
     /// Path of the call that appends batches to several shards.
     pub const APPEND_BATCHES: &str = "/hstream.server.HStreamApi/AppendBatches";
-    /// Most batches of one such call.
+    /// Maximum number of batches in one `AppendBatches` call.
     pub const MAX_BATCHES: usize = 1024;
     #[doc(hidden)]
     #[deprecated(note = "renamed to `MAX_BATCHES`")]
@@ -43,7 +47,7 @@ pub mod extension {
 
     /// Path of the call that reads several shards.
     pub const READ_SHARDS: &str = "/hstream.server.HStreamApi/ReadShards";
-    /// Most shards of one such call.
+    /// Maximum number of shards in one `ReadShards` call.
     pub const MAX_READS: usize = 128;
     #[doc(hidden)]
     #[deprecated(note = "renamed to `MAX_READS`")]
@@ -53,14 +57,14 @@ pub mod extension {
     pub const PUSH_QUERY: &str = "/hstream.server.HStreamApi/PushQuery";
 }
 
-/// What nodes of one cluster ask each other: `hstream.internal.Node`.
+/// The node-to-node service `hstream.internal.Node`.
 #[allow(missing_docs, missing_debug_implementations, clippy::all, rust_2018_idioms)]
 pub mod internal {
     include!("generated/hstream.internal.rs");
 }
 
-/// Serialized `FileDescriptorSet` of the `.proto` text, for reflection and for comparing with other releases.
+/// The serialised `FileDescriptorSet` of the `.proto` files, for reflection and for comparing releases.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
-/// Port clients connect to when a URL names none.
+/// The port that clients connect to if a URL has none.
 pub const DEFAULT_PORT: u16 = 6570;

@@ -1,105 +1,112 @@
-//! Metadata keys of what our client and our server say to each other beyond the published messages.
+//! The gRPC metadata keys of our extensions to the upstream protocol.
 //!
-//! Unknown metadata is ignored on both sides of the published wire, so old and new parts mix freely.
-//! `docs/protocol.md` describes the exchange.
+//! Clients and servers ignore unknown metadata, so versions with and without an extension interoperate.
+//! `docs/protocol.md` describes the exchanges.
 
-/// Response metadata: comma-separated names of what the server can do beyond the published protocol.
+/// Response metadata: the comma-separated names of the extensions that the server supports.
 ///
-/// Sent with every answer of `DescribeCluster`, `Echo`, `Append` and in the headers of `StreamingFetch`.
+/// Sent with every response to `DescribeCluster`, `Echo` and `Append`, and in the headers of `StreamingFetch`.
 pub const CAPABILITIES: &str = "x-hstream-capabilities";
 
 /// Identity of a cluster: 32 lower-case hexadecimal digits.
 ///
-/// The response metadata of `DescribeCluster` has that of the answering node. In the request metadata of any call it is the
-/// cluster that the call is meant for; a node of another one refuses the call with [`OTHER_CLUSTER`].
+/// In the response metadata of `DescribeCluster`, it identifies the responding node's cluster. In the request
+/// metadata of any call, it identifies the intended cluster; a node of another cluster rejects the call with
+/// [`OTHER_CLUSTER`].
 pub const CLUSTER_ID: &str = "x-hstream-cluster-id";
 
-/// `message` member of the error body, code 0, in the UNAVAILABLE status of a node that is not of the named cluster. Nothing
-/// was done.
+/// The `message` field of the error body (UNAVAILABLE, code 0) from a node that is not in the requested cluster. The
+/// call had no effect.
 pub const OTHER_CLUSTER: &str = "OtherCluster";
 
 /// Capability: the server deduplicates and orders appends by producer id, epoch and per-shard sequence.
 pub const CAPABILITY_PRODUCER_SEQUENCE: &str = "producer-sequence";
 
-/// Capability: the server tells a consumer that asks which acknowledgements are durable.
+/// Capability: on request, the server tells a consumer which acknowledgements are durable.
 pub const CAPABILITY_ACK_CONFIRMATION: &str = "ack-confirmation";
 
-/// Capability: the server takes a policy of redelivery with a subscription.
+/// Capability: the server accepts a redelivery policy for a subscription.
 pub const CAPABILITY_SUBSCRIPTION_POLICY: &str = "subscription-policy";
 
-/// Capability: the server sends a consumer no more batches than it was allowed.
+/// Capability: the server sends a consumer only as many batches as it has credit for.
 pub const CAPABILITY_BATCH_CREDIT: &str = "batch-credit";
 
 /// Capability: the server counts an attempt, and starts its ack timeout, when a consumer reports that the application has the record.
 pub const CAPABILITY_DELIVERY_REPORTS: &str = "delivery-reports";
 
-/// Capability: the server has the call `AppendBatches`.
+/// Capability: the server supports `AppendBatches`.
 pub const CAPABILITY_APPEND_BATCHES: &str = "append-batches";
 
-/// Capability: the server has the call `ReadShards`.
+/// Capability: the server supports `ReadShards`.
 pub const CAPABILITY_READ_SHARDS: &str = "read-shards";
 
-/// Capability: the server has the call `PushQuery`.
+/// Capability: the server supports `PushQuery`.
 pub const CAPABILITY_PUSH_QUERY: &str = "push-query";
 
-/// `StreamingFetch` request metadata: decimal `u32`; batches the server may send in the call before the consumer allows
-/// more.
+/// `StreamingFetch` request metadata: decimal `u32`. The number of batches that the server may send before the
+/// consumer grants more credit.
 pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";
 
-/// `StreamingFetch` request metadata: the highest version of [`directives`](crate::directives) that the consumer speaks, from `1`. The
-/// response metadata has the version of the call, if the server takes reports. It requires [`ID_RUNS`].
+/// `StreamingFetch` request metadata: the highest version of [`directives`](crate::directives) that the consumer
+/// supports, starting at `1`. If the server accepts reports, the response metadata has the negotiated version.
+/// Requires [`ID_RUNS`].
 pub const DELIVERY_REPORTS: &str = "x-hstream-delivery-reports";
 
-/// `StreamingFetch` request metadata: decimal `u32`; records the consumer takes in the call altogether. With 0 the call
-/// acknowledges what its first message names, and ends.
+/// `StreamingFetch` request metadata: decimal `u32`. The total number of records that the consumer accepts in this
+/// call. With 0, the call acknowledges the ids in its first message and ends.
 pub const RECORD_LIMIT: &str = "x-hstream-record-limit";
 
-/// `StreamingFetch` request metadata: `1` when the consumer wants messages without a record whose ids are durable
-/// checkpoints.
+/// `StreamingFetch` request metadata: `1` to request ack confirmations. These are messages without a record, whose
+/// ids are durable checkpoints.
 pub const ACK_CONFIRMATION: &str = "x-hstream-ack-confirmation";
 
-/// `Append`, `StreamingFetch` and the streamed reads but for `ReadStreamByKey`, request metadata: `1` when the client
-/// understands ids in short. In the response metadata of `StreamingFetch` it allows the consumer to acknowledge so.
+/// Request metadata of `Append`, `StreamingFetch` and the streaming reads except `ReadStreamByKey`: `1` if the
+/// client understands run-length encoded ids. In the response metadata of `StreamingFetch`, it allows the consumer
+/// to encode its acknowledgements that way.
 pub const ID_RUNS: &str = "x-hstream-id-runs";
 
-/// `StreamingFetch` request metadata: what tells one consumer from all others for as long as it lives, at most 64 bytes. A
-/// call under the name of an attached consumer takes its place if both say the same; otherwise the name is taken.
+/// `StreamingFetch` request metadata: a unique id of the consumer instance, at most 64 bytes. A call with the name
+/// of an attached consumer replaces that consumer if the ids match. Otherwise the server reports that the name is in
+/// use.
 pub const CONSUMER_INSTANCE: &str = "x-hstream-consumer-instance";
 
-/// `StreamingFetch` response metadata: decimal `u64` that changes whenever the subscription is another one of the
-/// same name or was moved to another position. Acknowledgements given under another value mean nothing.
+/// `StreamingFetch` response metadata: a decimal `u64` that changes when the subscription is recreated or moved to
+/// another position. Acknowledgements from another incarnation are invalid.
 pub const SUBSCRIPTION_INCARNATION: &str = "x-hstream-subscription-incarnation";
 
-/// `StreamingFetch` response metadata: `host:port` of the owner of the subscription, IPv6 in brackets, when another node
-/// passes the call on to it and the client can reach it.
+/// `StreamingFetch` response metadata: the `host:port` of the subscription's owner, with IPv6 addresses in brackets.
+/// Sent if another node relays the call and the client can reach the owner directly.
 pub const SUBSCRIPTION_OWNER: &str = "x-hstream-subscription-owner";
 
-/// Streamed reads, request metadata: `1` when the reader wants to be told what is missing. The response metadata of a server that
-/// tells has the same key and value.
+/// Request metadata of streaming reads: `1` to request gap reports. A server that supports them returns the same key
+/// and value in its response metadata.
 pub const READ_GAPS: &str = "x-hstream-read-gaps";
 
-/// `TrimShards` request metadata: a time in milliseconds since 1970, decimal `i64`. The server deletes the records before it. Ids of the
-/// request name shards by their batch 0; without ids the call is about all shards.
+/// `TrimShards` request metadata: milliseconds since the Unix epoch, as a decimal `i64`. The server deletes the
+/// records before that time. Ids with batch 0 in the request select the shards; without ids, the call applies to all
+/// shards.
 pub const TRIM_BEFORE: &str = "x-hstream-trim-before";
 
-/// `CreateShardReader` request metadata: `1` when a record offset means that record and not its whole batch.
+/// `CreateShardReader` request metadata: `1` to start at the exact record of a record offset instead of at its
+/// batch.
 pub const EXACT_START: &str = "x-hstream-exact-start";
 
-/// `CreateStream` request metadata: `1` when `replicationFactor` was chosen. Released clients send 1 there when nobody has chosen.
+/// `CreateStream` request metadata: `1` if the user set `replicationFactor` explicitly. Released clients send a
+/// factor of 1 by default.
 pub const REPLICATION_CHOSEN: &str = "x-hstream-replication-chosen";
 
-/// Batch index of the first id in a message about a gap: the records were acknowledged and cannot be read any more.
+/// Batch index of the first id in a gap report: the records were acknowledged but can no longer be read.
 pub const GAP_LOST: u32 = 0;
 
-/// Batch index of the first id in a message about a gap: the records were trimmed or outlived their retention.
+/// Batch index of the first id in a gap report: the records were trimmed or have expired.
 pub const GAP_TRIMMED: u32 = 1;
 
-/// `CreateSubscription` request metadata: `true` or `false`; whether what a departed consumer has not acknowledged
-/// goes to others at once.
+/// `CreateSubscription` request metadata: `true` to redeliver a consumer's unacknowledged records as soon as it
+/// disconnects, otherwise `false`.
 pub const REDELIVER_ON_DISCONNECT: &str = "x-hstream-redeliver-on-disconnect";
 
-/// `CreateSubscription` request metadata: decimal `u32`; deliveries of a record before it goes to the dead-letter
-/// stream.
+/// `CreateSubscription` request metadata: decimal `u32`. The number of deliveries after which a record moves to the
+/// dead-letter stream.
 pub const MAX_DELIVERIES: &str = "x-hstream-max-deliveries";
 
 /// `CreateSubscription` request metadata: UTF-8 name of the dead-letter stream.
@@ -112,28 +119,29 @@ pub const PRODUCER_ID: &str = "x-hstream-producer-id";
 /// on that shard and restarts its sequence at 0.
 pub const PRODUCER_EPOCH: &str = "x-hstream-producer-epoch";
 
-/// `Append` request metadata: sequence of this batch among all batches of this producer epoch on this shard,
-/// decimal `u64`, starting at 0 and growing by one.
+/// `Append` request metadata: the batch's sequence number within this producer epoch and shard. A decimal `u64` that
+/// starts at 0 and increases by one.
 pub const PRODUCER_SEQUENCE: &str = "x-hstream-producer-sequence";
 
-/// `Append` response metadata: `1` when the batch had been stored by an earlier call and these are its first ids.
+/// `Append` response metadata: `1` if an earlier call already stored the batch. The response has the original ids.
 pub const PRODUCER_REPEAT: &str = "x-hstream-producer-repeat";
 
-/// Largest distance between the newest stored sequence of a producer and one whose ids are still known.
-/// A client keeps at most this many batches of one shard in flight.
+/// The deduplication window: the server remembers the ids of this many sequence numbers before a producer's newest
+/// one. A client keeps at most this many batches per shard in flight.
 pub const PRODUCER_WINDOW: u64 = 64;
 
-/// `message` members of the error bodies that answer a producer's stamp. All carry code 0.
+/// The `message` fields of the error bodies for rejected producer sequences. All have code 0.
 pub mod producer_error {
-    /// ABORTED. The batch before this one has not arrived; nothing was stored, send the missing ones first.
+    /// ABORTED. The previous batch has not arrived, and nothing was stored. Send the missing batches first.
     pub const SEQUENCE_GAP: &str = "ProducerSequenceGap";
-    /// FAILED_PRECONDITION. A producer with a higher epoch has written; nothing was stored, and never will be.
+    /// FAILED_PRECONDITION. A producer with a higher epoch has written. Nothing was stored, and a retry cannot
+    /// succeed.
     pub const FENCED: &str = "ProducerFenced";
-    /// FAILED_PRECONDITION. The batch was stored once, but so long ago that its ids are no longer known.
+    /// FAILED_PRECONDITION. The batch was already stored, but the server no longer remembers its ids.
     pub const SEQUENCE_TOO_OLD: &str = "ProducerSequenceTooOld";
-    /// FAILED_PRECONDITION. The server no longer remembers this producer, so it cannot tell a repeat from
-    /// a new batch; nothing was stored by this call.
+    /// FAILED_PRECONDITION. The server no longer remembers this producer and cannot detect duplicates. This call
+    /// stored nothing.
     pub const EXPIRED: &str = "ProducerExpired";
-    /// RESOURCE_EXHAUSTED. The table of producers is full of live ones; nothing was stored.
+    /// RESOURCE_EXHAUSTED. The producer table is full of active producers. Nothing was stored.
     pub const TABLE_FULL: &str = "ProducerTableFull";
 }

@@ -1,14 +1,13 @@
-//! Key to shard: MD5 over the key's UTF-8 bytes, read as one big-endian unsigned 128-bit integer, and the
-//! even split of that key space that a fresh stream gets.
+//! Key hashing, and the even split of the hash space between the shards of a new stream.
 
 use md5::{Digest as _, Md5};
 
-/// The point of a partition key in the 128-bit key space. The empty key is a key like any other.
+/// Returns the MD5 of the key's UTF-8 bytes as a big-endian 128-bit integer. The empty key is not special.
 pub fn key_hash(key: &str) -> u128 {
     u128::from_be_bytes(Md5::digest(key.as_bytes()).into())
 }
 
-/// The range of shard `index` of `count`, both ends inclusive.
+/// Returns the inclusive hash range of shard `index` out of `count`.
 ///
 /// The width is floor((2^128 − 1) / count), not 2^128 / count, and the last shard takes the remainder; the
 /// boundary of two shards is therefore 2^127 − 1.

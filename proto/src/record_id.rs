@@ -1,9 +1,10 @@
-//! `RecordId` as text: `<shard>-<batch>-<index>`, decimal, the form every client, tool and trim call uses.
+//! The text form of a `RecordId`: `<shard>-<batch>-<index>` in decimal, as used by all clients, tools and trim
+//! calls.
 
 use crate::api::RecordId;
 use std::{cmp::Ordering, fmt, str::FromStr};
 
-/// A text that is not `<shard>-<batch>-<index>`.
+/// The error for text that is not `<shard>-<batch>-<index>`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a record id: expected <shard>-<batch>-<index>, three decimal numbers")]
 pub struct ParseRecordIdError {

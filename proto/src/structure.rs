@@ -1,4 +1,4 @@
-//! JSON objects as `google.protobuf.Struct`, the payload of a record under the JSON flag, and back.
+//! Converts between JSON objects and `google.protobuf.Struct`, the payload of a record with the JSON flag.
 
 use crate::parse::number::{self, Rounded};
 use prost_types::{ListValue, Struct, Value, value::Kind};
@@ -7,25 +7,26 @@ use serde_json::{Map, Value as Json};
 use std::fmt;
 use std::ops::Range;
 
-/// Deepest nesting that is written. Each level costs three levels of protobuf messages, of which decoders accept 100.
+/// Maximum nesting depth. Each level takes three levels of protobuf messages, and decoders accept 100.
 pub const MAX_DEPTH: usize = 30;
 
-/// Doubles that are integers of 64 bits, if they are whole.
+/// The ranges in which a whole double fits a 64-bit integer.
 const I64: Range<f64> = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
 const U64: Range<f64> = 0.0..18_446_744_073_709_551_616.0;
 
-/// Why a text has no Struct.
+/// The reason why JSON cannot be converted to a `Struct`.
 #[derive(Debug)]
 pub enum Refused {
-    /// It is not JSON, or has a number that is larger than any double.
+    /// The text is not JSON, or has a number that overflows a double.
     NotJson(serde_json::Error),
-    /// It has a number that is larger than any double. The JSON library refuses those itself, unless a program has it keep all digits.
+    /// A number overflows a double. `serde_json` rejects such numbers itself, unless `arbitrary_precision` is
+    /// enabled.
     OutOfRange(Rounded),
-    /// It is JSON, but not an object.
+    /// The JSON is not an object.
     NotObject,
-    /// It is nested deeper than [`MAX_DEPTH`].
+    /// The object is nested deeper than [`MAX_DEPTH`].
     TooDeep,
-    /// It has a whole number that a double does not hold.
+    /// A double cannot represent one of the integers exactly.
     Rounded(Rounded),
 }
 
@@ -47,36 +48,37 @@ impl fmt::Display for Refused {
 
 impl std::error::Error for Refused {}
 
-/// The Struct of a text that is a JSON object.
+/// Parses the text of a JSON object into a `Struct`.
 ///
 /// # Errors
-/// If it has none, or one with other numbers.
+/// [`Refused`] if the text cannot be converted, or an integer would be rounded.
 pub fn parse(text: &str) -> Result<Struct, Refused> {
     match number::rounded(text) {
-        // What stands in a text that is not JSON may be anything.
+        // Report a syntax error first, because the scan for numbers assumes valid JSON.
         Some(rounded) => parse_rounding(text).and(Err(Refused::Rounded(rounded))),
         None => parse_rounding(text),
     }
 }
 
-/// The same for texts of programs whose numbers are doubles: they write those above 2^53 with other digits at the end.
+/// Like [`parse`], but allows rounding. For programs whose numbers are already doubles, which print integers above
+/// 2^53 with inexact trailing digits.
 ///
 /// # Errors
-/// If it has none.
+/// [`Refused`] if the text cannot be converted.
 pub fn parse_rounding(text: &str) -> Result<Struct, Refused> {
     match serde_json::from_str(text) {
         Ok(Json::Object(members)) => of_object(members),
         Ok(_) => Err(Refused::NotObject),
-        // The library has a limit of its own, which is higher, and no other way to tell of it.
+        // `serde_json` has its own, higher depth limit, and reports it only in the message.
         Err(error) if error.to_string().starts_with("recursion limit") => Err(Refused::TooDeep),
         Err(error) => Err(Refused::NotJson(error)),
     }
 }
 
-/// The Struct of an object.
+/// Converts a JSON object to a `Struct`.
 ///
 /// # Errors
-/// If it has none, or one with other numbers.
+/// [`Refused`] if the object cannot be converted, or an integer would be rounded.
 pub fn of_exact(members: Map<String, Json>) -> Result<Struct, Refused> {
     match members.iter().find_map(|(name, value)| changed(name, value)) {
         Some(rounded) => Err(Refused::Rounded(rounded)),
@@ -84,7 +86,7 @@ pub fn of_exact(members: Map<String, Json>) -> Result<Struct, Refused> {
     }
 }
 
-/// A number in a value that a double does not hold.
+/// Finds an integer in `value` that a double cannot represent exactly.
 fn changed(member: &str, value: &Json) -> Option<Rounded> {
     match value {
         Json::Number(number) if !number.is_f64() => {
@@ -97,7 +99,7 @@ fn changed(member: &str, value: &Json) -> Option<Rounded> {
     }
 }
 
-/// The Struct of an object. Its numbers become doubles.
+/// Converts a JSON object to a `Struct`, rounding its numbers to doubles.
 fn of_object(members: Map<String, Json>) -> Result<Struct, Refused> {
     of_members(members, MAX_DEPTH)
 }
@@ -138,7 +140,7 @@ fn of_value(json: Json, depth: usize) -> Result<Value, Refused> {
     Ok(Value { kind: Some(kind) })
 }
 
-/// Whether JSON can say every number of a Struct.
+/// Returns whether all numbers in a `Struct` are finite, as JSON requires.
 pub fn is_finite(fields: &Struct) -> bool {
     fields.fields.values().all(has_finite_numbers)
 }
@@ -152,8 +154,8 @@ fn has_finite_numbers(value: &Value) -> bool {
     }
 }
 
-/// A Struct that serialises as the object it holds: members in alphabetical order, whole numbers without a fraction, and null
-/// for numbers that JSON cannot say.
+/// Serialises a `Struct` as a JSON object, with fields in alphabetical order, whole numbers without a fraction, and
+/// null for non-finite numbers.
 #[derive(Debug, Clone, Copy)]
 pub struct Object<'a>(pub &'a Struct);
 
@@ -171,7 +173,8 @@ impl Serialize for Member<'_> {
             None | Some(Kind::NullValue(_)) => serializer.serialize_unit(),
             Some(Kind::BoolValue(value)) => serializer.serialize_bool(*value),
             Some(Kind::NumberValue(number)) => {
-                // As digits, also where a double has a shorter text with an exponent: other programs read that as no integer.
+                // Write whole numbers as digits. Other programs would not read the shorter exponent form as an
+                // integer.
                 let is_whole = number.fract() == 0.0 && !(*number == 0.0 && number.is_sign_negative());
                 match *number {
                     number if is_whole && I64.contains(&number) => serializer.serialize_i64(number as i64),

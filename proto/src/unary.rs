@@ -1,7 +1,7 @@
-//! Calls with one request and one response pass tonic without the types of their messages.
+//! A type-erased codec for unary calls, which reduces compile time and code size.
 //!
-//! The compiler makes one copy of tonic's code for each pair of types, and the protocol has 66 such calls. With this module the generated
-//! clients and servers share one copy. `tests/generated.rs` makes them use it.
+//! tonic's code is monomorphised for each pair of request and response types, and the protocol has 66 unary calls.
+//! With this module the generated clients and servers share one copy. `tests/generated.rs` rewrites them to use it.
 
 use bytes::{Buf as _, Bytes};
 use prost::{EncodeError, Message};
@@ -11,10 +11,10 @@ use tonic::codegen::BoxFuture;
 use tonic::server::UnaryService;
 use tonic::{Request, Response, Status};
 
-/// A message of any type that is to be sent.
+/// An outgoing message of any type.
 pub(crate) type Outgoing = Box<dyn Encode>;
 
-/// The part of [`Message`] that a trait object can have.
+/// The dyn-compatible part of [`Message`].
 pub(crate) trait Encode: Send + Sync {
     fn write_to(&self, buffer: &mut EncodeBuf<'_>) -> Result<(), EncodeError>;
 }
@@ -25,7 +25,7 @@ impl<M: Message> Encode for M {
     }
 }
 
-/// Encodes any message, and leaves received ones encoded. It copies no more than a codec with types.
+/// A codec that encodes any message and leaves received messages encoded. It copies no more than a typed codec.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Untyped;
 
@@ -62,18 +62,18 @@ impl Decoder for Untyped {
     }
 }
 
-/// The request of a client, for [`Untyped`].
+/// Erases the type of a client's request for [`Untyped`].
 pub(crate) fn request<M: Message + 'static>(request: Request<M>) -> Request<Outgoing> {
     request.map(|message| Box::new(message) as Outgoing)
 }
 
-/// The response that a client has received through [`Untyped`].
+/// Decodes a response that a client received through [`Untyped`].
 pub(crate) fn response<M: Message + Default>(response: Response<Bytes>) -> Result<Response<M>, Status> {
     let (metadata, encoded, extensions) = response.into_parts();
     Ok(Response::from_parts(metadata, decode(encoded)?, extensions))
 }
 
-/// What answers one call of a server, for [`Untyped`].
+/// The type-erased server handler of one call, for [`Untyped`].
 pub(crate) struct Handler(Box<dyn FnMut(Request<Bytes>) -> Answer + Send>);
 
 type Answer = BoxFuture<Response<Outgoing>, Status>;
@@ -108,7 +108,7 @@ fn refusal(status: Status) -> Answer {
     Box::pin(ready(Err(status)))
 }
 
-/// gRPC has INTERNAL for a message that cannot be parsed.
+/// Decodes a message. gRPC specifies INTERNAL for a message that cannot be parsed.
 fn decode<M: Message + Default>(encoded: Bytes) -> Result<M, Status> {
     M::decode(encoded).map_err(|error| Status::internal(error.to_string()))
 }

@@ -1,16 +1,18 @@
-//! `src/generated` is what the `.proto` text says. It is kept, because the crates that make it take longer to build than the client's own code.
+//! Checks that `src/generated` matches the `.proto` files.
+//!
+//! The generated code is committed, because the generator crates take longer to build than the client itself.
 
 use prost::Message as _;
 use std::path::Path;
 
-/// What each file has to hold.
+/// Generates the expected files in `folder`.
 fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     let published = protox::compile(["hstream/server/api.proto"], ["."])?;
     std::fs::write(folder.join("descriptors.bin"), published.encode_to_vec())?;
     // Payloads stay slices of the received buffer instead of being copied into vectors.
     let written = || tonic_prost_build::configure().bytes(".").out_dir(folder).emit_rerun_if_changed(false);
     written().compile_fds(published)?;
-    // Apart, so that the published descriptors hold nothing of ours.
+    // Compile our extensions separately, to keep them out of the upstream descriptors.
     let ours = || written().extern_path(".hstream.server", "crate::api");
     ours().compile_fds(protox::compile(["hstream/internal/node.proto"], ["."])?)?;
     ours().compile_fds(protox::compile(
@@ -28,7 +30,7 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Leads calls with one request and one response through `src/unary.rs`. The code of each call begins with its codec.
+/// Rewrites unary calls to use `src/unary.rs`. The code of each call begins with its codec.
 fn with_shared_unary_calls(code: &str) -> String {
     const CODEC: &str = "let codec = tonic_prost::ProstCodec::default();";
     const CALLS: [(&str, &str); 2] = [

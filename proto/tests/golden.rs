@@ -1,4 +1,4 @@
-//! The golden vectors every language is held to, against the rules of this crate.
+//! Checks this crate against the golden vectors that all languages share.
 
 use bytes::Bytes;
 use hstreamdb_proto::{

@@ -1,13 +1,13 @@
-//! Our wire description against the one inside the PyPI package `hstreamdb-api` 0.6.1.
+//! Compares our protocol descriptors with those in the upstream PyPI package `hstreamdb-api` 0.6.1.
 //!
-//! `make setup` extracts the published descriptor; without it (plain `cargo test` on a fresh clone) the
-//! comparison says so and ends.
+//! `make setup` extracts the upstream descriptors. Without them, as on a fresh clone, the test prints a note and
+//! skips the comparison.
 
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, FileDescriptorSet};
 use std::collections::BTreeMap;
 
-/// What our description has beyond the published release, in order; a line too many fails the test.
+/// The elements that we have and the upstream release lacks, in order. A stale entry fails the test.
 const NEWER: &[&str] = &[
     "enum CacheStoreStats.CSAppendFailed",
     "enum CacheStoreStats.CSAppendInBytes",
@@ -44,7 +44,7 @@ const NEWER: &[&str] = &[
     "rpc HStreamApi.TrimShards",
 ];
 
-/// Flat picture of a description: path of each element -> what must agree.
+/// A flattened descriptor: maps each element's path to the properties that must match.
 type Picture = BTreeMap<String, String>;
 
 fn add_enum(picture: &mut Picture, prefix: &str, item: &EnumDescriptorProto) {

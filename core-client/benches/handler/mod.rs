@@ -1,4 +1,4 @@
-//! A server of the protocol that keeps nothing: what is left is gRPC.
+//! A server that discards all records, to measure the cost of gRPC alone.
 
 use hstreamdb_proto::{
     api::{
@@ -58,7 +58,7 @@ impl NullHandler {
         format!("hstream://127.0.0.1:{}", self.state.port)
     }
 
-    /// Records of all appends so far.
+    /// Number of records appended so far.
     pub fn records(&self) -> u64 {
         self.state.records.load(Relaxed)
     }
@@ -165,7 +165,7 @@ impl State {
     }
 }
 
-/// An answer of a server that can order batches, so that several are in flight.
+/// Adds the capability for ordered batches to a response, so that producers keep several batches in flight.
 fn announced<T>(answer: T) -> Result<Response<T>, Status> {
     let mut response = Response::new(answer);
     response.metadata_mut().insert(CAPABILITIES, MetadataValue::from_static(CAPABILITY_PRODUCER_SEQUENCE));

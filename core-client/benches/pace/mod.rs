@@ -1,13 +1,14 @@
-//! Records at a fixed rate: when each is due, how long it takes, and the longest time in which none came.
-//! `dev/benches/compare/peers` uses it, too, so it needs no crate.
+//! Schedules records at a fixed rate, and records their latency and the longest stall.
+//!
+//! `dev/benches/compare/peers` also includes this file, so it has no dependencies.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// Ticks at the beginning that are not counted.
+/// Number of warm-up ticks, which are not measured.
 const WARM_UP: u64 = 500;
 
-/// A part of the records is due each millisecond.
+/// A schedule with an equal share of the records due each millisecond.
 #[derive(Clone, Copy)]
 pub struct Pace {
     began: Instant,
@@ -16,7 +17,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// So many records a second, from now on.
+    /// Starts a schedule of `rate` records per second.
     pub fn start(rate: u64, seconds: u64) -> Self {
         Pace { began: Instant::now(), per_tick: rate.div_ceil(1000), ticks: WARM_UP + seconds * 1000 }
     }
@@ -34,19 +35,19 @@ impl Pace {
 /// Bytes of a record's number.
 pub const NUMBER: usize = size_of::<u64>();
 
-/// Its number, and filling.
+/// Builds a payload from the record's number and padding.
 pub fn payload(number: u64, size: usize) -> Vec<u8> {
     let mut bytes = number.to_le_bytes().to_vec();
     bytes.resize(size.max(NUMBER), b'x');
     bytes
 }
 
-/// Panics if the payload is too short for one.
+/// Returns the number in a payload. Panics if the payload is too short.
 pub fn number_of(payload: &[u8]) -> u64 {
     u64::from_le_bytes(*payload.first_chunk().expect("it begins with its number"))
 }
 
-/// Records as they are stored, or as they are delivered.
+/// The latencies of stored or delivered records.
 pub struct Arrivals {
     pace: Pace,
     came: Vec<bool>,
@@ -57,14 +58,14 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    /// None of these yet.
+    /// Starts with no arrivals.
     pub fn of(pace: Pace) -> Self {
         let count = (pace.per_tick * pace.ticks) as usize;
         let (came, took) = (vec![false; count], Vec::with_capacity(count));
         Arrivals { pace, came, left: count, took, latest: None, pause: Duration::ZERO }
     }
 
-    /// The record has come now. It counts once: after a fault some are delivered again.
+    /// Records an arrival. Redeliveries after a fault are ignored.
     pub fn add(&mut self, number: u64) {
         if std::mem::replace(&mut self.came[number as usize], true) {
             return;
@@ -79,7 +80,7 @@ impl Arrivals {
         }
     }
 
-    /// How many have not come.
+    /// Number of records that have not arrived.
     pub fn left(&self) -> usize {
         self.left
     }

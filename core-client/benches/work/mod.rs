@@ -1,25 +1,27 @@
-//! Records that can be checked, and the clock. `dev/benches/compare/peers` uses it, too, so it needs no crate.
+//! Verifiable payloads and a CPU timer for benchmarks.
+//!
+//! `dev/benches/compare/peers` also includes this file, so it has no dependencies.
 
 use std::time::Instant;
 
-/// Records per call that appends many, as in the other languages.
+/// Records per batch append, as in the benchmarks of the other languages.
 pub const CALL: usize = 500;
 
 pub fn payloads(count: usize, size: usize) -> Vec<Vec<u8>> {
     (0..count).map(|number| payload(number, size)).collect()
 }
 
-/// Of a record's number.
+/// Digits in a record's number.
 const DIGITS: usize = 10;
 
-/// Its number, and filling.
+/// Builds a payload from the record's number and padding.
 fn payload(number: usize, size: usize) -> Vec<u8> {
     let mut bytes = format!("{number:010}:").into_bytes();
     bytes.resize(size, b'x');
     bytes
 }
 
-/// Checks records as they come. To keep them would be measured as well, and is no work of a client.
+/// Verifies records as they arrive. Storing them for a later check would distort the measurement.
 pub struct Received {
     filling: Vec<u8>,
     seen: Vec<bool>,
@@ -27,13 +29,13 @@ pub struct Received {
 }
 
 impl Received {
-    /// None of these yet.
+    /// Starts with no records received.
     pub fn of(payloads: &[Vec<u8>]) -> Self {
         let filling = payloads.first().map(|first| first[DIGITS..].to_vec()).unwrap_or_default();
         Received { filling, seen: vec![false; payloads.len()], left: payloads.len() }
     }
 
-    /// Panics if the record is none that was appended, or came before.
+    /// Panics if the record was never appended or is a duplicate.
     pub fn add(&mut self, payload: &[u8]) {
         let (number, filling) = payload.split_at(DIGITS);
         assert!(filling == self.filling, "a record was changed");
@@ -42,13 +44,13 @@ impl Received {
         self.left -= 1;
     }
 
-    /// How many have not come.
+    /// Number of records that have not arrived.
     pub fn left(&self) -> usize {
         self.left
     }
 }
 
-/// Process ids of the servers, with commas: what they use is told, too.
+/// Environment variable with the comma-separated process ids of the servers, whose CPU time is also reported.
 const SERVERS: &str = "BENCH_SERVERS";
 
 pub struct Clock {
@@ -70,7 +72,7 @@ impl Clock {
     }
 }
 
-/// Of this process, and of all servers together.
+/// CPU seconds of this process, and of all servers together.
 fn cpu_of_all() -> Vec<f64> {
     let servers = std::env::var(SERVERS).ok();
     let servers = servers.map(|servers| servers.split(',').map(cpu).sum());

@@ -1,10 +1,10 @@
-//! What a command of the operator's command line answers.
+//! The parsed response to an admin command.
 
 use crate::error::{Error, ErrorKind};
 use serde::Deserialize;
 use std::str::FromStr;
 
-/// The answer to [`admin_command`](crate::Client::admin_command), read from its JSON text with [`str::parse`].
+/// The response to [`admin_command`](crate::Client::admin_command). Parse it from the JSON text with [`str::parse`].
 ///
 /// ```
 /// use hstreamdb::AdminAnswer;
@@ -16,16 +16,16 @@ use std::str::FromStr;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "type", content = "content", rename_all = "lowercase")]
 pub enum AdminAnswer {
-    /// Rows of texts under headers.
+    /// A table of strings.
     Table {
-        /// One per column.
+        /// The column names.
         headers: Vec<String>,
-        /// One text per column in each.
+        /// The rows, each with one string per column.
         rows: Vec<Vec<String>>,
     },
-    /// A sentence.
+    /// A plain message.
     Plain(String),
-    /// Why there is no answer.
+    /// An error message.
     Error(String),
 }
 
@@ -33,7 +33,7 @@ impl FromStr for AdminAnswer {
     type Err = Error;
 
     /// # Errors
-    /// `Codec` for text that is no such answer.
+    /// `Codec` if the text is not a valid response.
     fn from_str(text: &str) -> Result<Self, Error> {
         serde_json::from_str(text).map_err(|error| {
             Error::new(ErrorKind::Codec, "read admin answer")

@@ -1,4 +1,4 @@
-//! The cluster as a whole: who is in it, does it answer, and its operator's command line.
+//! Cluster-wide calls: membership, echo and admin commands.
 
 use crate::{
     client::Client,
@@ -10,12 +10,12 @@ use crate::{
 use hstreamdb_proto::api::{AdminCommandRequest, EchoRequest};
 
 described! {
-    /// What a node says about its cluster.
+    /// A cluster, as one of its nodes reports it.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct ClusterDescription {
-        /// Version of the protocol the cluster speaks.
+        /// The cluster's protocol version.
         pub protocol_version: String,
-        /// All nodes, those that are not running included.
+        /// All nodes, including those that are not running.
         pub nodes: Vec<Node>,
         /// Seconds since the cluster started.
         pub uptime_secs: u64 as Count,
@@ -23,7 +23,7 @@ described! {
 }
 
 impl Client {
-    /// Asks a node who is in the cluster; [`nodes`](Client::nodes) gives the last known answer without asking.
+    /// Asks a node to describe the cluster. [`nodes`](Client::nodes) returns the cached node list without a request.
     ///
     /// # Errors
     /// `Unavailable` or `Timeout` when no node answers, `Closed`.
@@ -36,7 +36,7 @@ impl Client {
         })
     }
 
-    /// Sends a text to a node, which sends it back.
+    /// Sends a message to a node and returns the node's echo.
     ///
     /// # Errors
     /// As [`describe_cluster`](Client::describe_cluster).
@@ -53,16 +53,18 @@ impl Client {
         Ok(response.into_inner().msg)
     }
 
-    /// Runs a command of the operator's command line, such as `server stats stream_counter appends`, at any node; the
-    /// answer is JSON text, to be read as [`AdminAnswer`](crate::AdminAnswer). It is not repeated when its outcome is open.
+    /// Runs an admin command, such as `server stats stream_counter appends`, on any node.
+    ///
+    /// The response is JSON text that parses as an [`AdminAnswer`](crate::AdminAnswer). The client does not retry
+    /// the command if the outcome is unknown.
     ///
     /// # Errors
-    /// `Internal` with the usage for a command that is none, `OutcomeUnknown`, and what the command itself raises.
+    /// `Internal` with the usage text if the command is unknown, `OutcomeUnknown`, or the command's own errors.
     pub async fn admin_command(&self, command: &str) -> Result<String> {
         self.run_admin_command(command, Target::Any).await
     }
 
-    /// The same at one node: statistics are those of the node that is asked.
+    /// Runs an admin command on the given node. Statistics commands report on that node only.
     ///
     /// # Errors
     /// As [`admin_command`](Client::admin_command).
@@ -85,7 +87,8 @@ impl Client {
     }
 }
 
-/// Servers answer a command that they cannot read with INTERNAL and the usage. They have done nothing then.
+/// Marks a usage error as not applied. Servers respond to a command that they cannot parse with INTERNAL and the
+/// usage text.
 fn unread(error: Error) -> Error {
     let text = error.message();
     let is_usage = error.kind() == ErrorKind::Internal

@@ -1,4 +1,4 @@
-//! Connectors: programs that the cluster runs to bring records in from other systems and out to them.
+//! Management of connectors, the programs that the cluster runs to import and export records.
 
 use super::{
     names,
@@ -15,12 +15,14 @@ use crate::{
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
 use std::{fmt, time::Duration};
 
-/// Longest wait for a server that has a connector's program do something: describe itself, check its configuration, end in order. The
-/// server limits the time of the program, as its operator says (`answer-within`), and answers then. So this is only for one that does
-/// not: a shorter wait would end before the answer, and lose the reason of a refusal. If the connection breaks, the call ends at once.
+/// Timeout for calls that wait for a connector program to describe itself, validate its configuration or shut down.
+///
+/// The server limits the program's time (`answer-within`) and then responds, so this is only a fallback. A shorter
+/// timeout could expire first and lose the reason for a rejection. A broken connection still ends the call
+/// immediately.
 const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// Which way a connector moves records.
+/// The direction in which a connector moves records.
 #[non_exhaustive]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ConnectorKind {
@@ -28,7 +30,7 @@ pub enum ConnectorKind {
     Source,
     /// Out of streams into another system.
     Sink,
-    /// What the server says and this version does not know.
+    /// A kind that this client version does not know.
     Unknown(String),
 }
 
@@ -41,7 +43,7 @@ impl ConnectorKind {
         }
     }
 
-    /// The kind of that [`name`](Self::name), in any letter case; `None` for one that this version does not know.
+    /// Returns the kind with this [`name`](Self::name), case-insensitive, or `None` if the name is unknown.
     pub fn from_name(name: &str) -> Option<Self> {
         match ConnectorKind::from_wire(name.to_owned()) {
             ConnectorKind::Unknown(_) => None,
@@ -49,7 +51,7 @@ impl ConnectorKind {
         }
     }
 
-    /// `SOURCE` or `SINK`, or what the server said.
+    /// Returns `SOURCE`, `SINK`, or the server's name for an unknown kind.
     pub fn name(&self) -> &str {
         match self {
             ConnectorKind::Source => "SOURCE",
@@ -59,23 +61,23 @@ impl ConnectorKind {
     }
 }
 
-/// What a connector is doing.
+/// The state of a connector.
 #[non_exhaustive]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ConnectorState {
-    /// Stored, not started yet.
+    /// Created but not yet started.
     New,
-    /// At work.
+    /// Running.
     Running,
     /// Stopped on request.
     Stopped,
-    /// Its program ended with an error.
+    /// The connector program exited with an error.
     Failed,
-    /// Its program is done.
+    /// The connector program finished successfully.
     Completed,
     /// Deleted.
     Deleted,
-    /// What the server says and this version does not know.
+    /// A state that this client version does not know.
     Unknown(String),
 }
 
@@ -92,7 +94,7 @@ impl ConnectorState {
         }
     }
 
-    /// In capitals, as servers write it.
+    /// Returns the name in upper case, as servers send it.
     pub fn name(&self) -> &str {
         match self {
             ConnectorState::New => "NEW",
@@ -123,31 +125,31 @@ impl IntoValue for ConnectorState {
 }
 
 described! {
-    /// A connector.
+    /// The configuration and the state of a connector.
     #[non_exhaustive]
     #[derive(Clone, PartialEq)]
     pub struct ConnectorInfo {
         /// Name, unique in the cluster.
         pub name: String,
-        /// Which way it moves records: `SOURCE` or `SINK`.
+        /// The direction: `SOURCE` or `SINK`.
         pub kind: ConnectorKind,
-        /// The other system, such as `mysql`.
+        /// The external system, such as `mysql`.
         pub target: String,
-        /// Creation in milliseconds since 1970, when the server says it.
+        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
         pub created_ms: Option<i64>,
         /// `NEW`, `RUNNING`, `STOPPED`, `FAILED`, `COMPLETED` or `DELETED`.
         pub state: ConnectorState,
-        /// Its configuration, JSON text. May hold secrets.
+        /// The configuration as JSON text. It may contain secrets.
         pub config: String,
-        /// How far it has come, as its program reports it.
+        /// The connector's progress, as its program reports it.
         pub offsets: Vec<Row>,
-        /// Number of its run.
+        /// Id of the connector's task.
         pub task_id: String,
-        /// The node it runs on, as the server names it.
+        /// The node that runs the connector, as the server reports it.
         pub node: String,
-        /// State of its container.
+        /// State of the connector's container.
         pub docker_status: String,
-        /// Image of its container.
+        /// Image of the connector's container.
         pub image: String,
     }
 }
@@ -196,16 +198,20 @@ fn owner(name: &str) -> Target<'_> {
 }
 
 impl Client {
-    /// Creates and starts a connector to a system such as `mysql`; `config` is the JSON text that its program asks for,
-    /// see [`connector_spec`](Self::connector_spec). The server answers when the program has
-    /// checked it, which can take a minute. The server limits that time; the call waits for its answer, unless `total_timeout_ms` is
-    /// set, up to an hour.
+    /// Creates and starts a connector for an external system such as `mysql`.
+    ///
+    /// `config` is the JSON configuration of the connector program; see [`connector_spec`](Self::connector_spec).
+    /// The server responds after the program has validated it, which can take a minute. The server limits that time.
+    /// The client waits up to an hour, unless `total_timeout_ms` is set.
     ///
     /// # Errors
-    /// `AlreadyExists` (601), `InvalidArgument` for the name (603) or kind (602), `FailedPrecondition` (604) with what the
-    /// program says about the configuration in [`extra`](crate::Error::extra), `Unimplemented` (605) for a system that
-    /// the server has no program for, or a server without connectors; `OutcomeUnknown` when the connection broke after
-    /// the call was sent: it is not repeated then, [`get_connector`](Self::get_connector) tells.
+    /// - `AlreadyExists` (601).
+    /// - `InvalidArgument` if the name (603) or the kind (602) is invalid.
+    /// - `FailedPrecondition` (604) if the program rejects the configuration. [`extra`](crate::Error::extra) has the
+    ///   reason.
+    /// - `Unimplemented` (605) if the server has no program for the system, or does not support connectors.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. The client does not retry; check with
+    ///   [`get_connector`](Self::get_connector).
     pub async fn create_connector(
         &self,
         name: &str,
@@ -226,10 +232,10 @@ impl Client {
         Ok(connector.into())
     }
 
-    /// All connectors that were not deleted.
+    /// Lists all connectors, except deleted ones.
     ///
     /// # Errors
-    /// `Unimplemented` where the server has no connectors, `Unavailable`, `Timeout`, `Closed`.
+    /// `Unimplemented` if the server does not support connectors, `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_connectors(&self) -> Result<Vec<ConnectorInfo>> {
         let operation = Operation::read("list connectors");
         let request = api::ListConnectorsRequest {};
@@ -237,10 +243,11 @@ impl Client {
         Ok(response.connectors.into_iter().map(ConnectorInfo::from).collect())
     }
 
-    /// Describes a connector.
+    /// Returns the configuration and the state of a connector.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a name that is none, and as [`list_connectors`](Self::list_connectors).
+    /// `NotFound`, `InvalidArgument` if the name is invalid, and the errors of
+    /// [`list_connectors`](Self::list_connectors).
     pub async fn get_connector(&self, name: &str) -> Result<ConnectorInfo> {
         check("get connector", name)?;
         let request = api::GetConnectorRequest { name: name.to_owned() };
@@ -251,11 +258,11 @@ impl Client {
         Ok(connector.into())
     }
 
-    /// What the program for a system takes as configuration: a JSON schema, as text. Waits as
-    /// [`create_connector`](Self::create_connector) does.
+    /// Returns the JSON schema of the configuration for a target system, as text. The same time limits apply as for
+    /// [`create_connector`](Self::create_connector).
     ///
     /// # Errors
-    /// `Unimplemented` (605) for a system that the server has no program for, and as
+    /// `Unimplemented` (605) if the server has no program for the system, and the errors of
     /// [`list_connectors`](Self::list_connectors).
     pub async fn connector_spec(&self, kind: ConnectorKind, target: &str) -> Result<String> {
         let request =
@@ -265,10 +272,11 @@ impl Client {
         Ok(response.spec)
     }
 
-    /// Lines of a connector's log: `count` from line `begin` on; the first line is 1.
+    /// Returns `count` lines of a connector's log, starting at line `begin`. Lines are numbered from 1.
     ///
     /// # Errors
-    /// `InvalidArgument` for line 0 or a number beyond 2^31 - 1, and as [`get_connector`](Self::get_connector).
+    /// `InvalidArgument` if `begin` is 0 or a number exceeds 2^31 - 1, and the errors of
+    /// [`get_connector`](Self::get_connector).
     pub async fn connector_logs(&self, name: &str, begin: u32, count: u32) -> Result<String> {
         check("get connector logs", name)?;
         let (Some(begin), Ok(count)) =
@@ -286,8 +294,10 @@ impl Client {
         Ok(response.logs)
     }
 
-    /// Changes a connector's configuration: members of `config`, JSON text, replace those of the same name, and the
-    /// connector starts again. Waits as [`create_connector`](Self::create_connector) does.
+    /// Changes the configuration of a connector and restarts it.
+    ///
+    /// The fields of the JSON object `config` replace the existing fields of the same name. The same time limits
+    /// apply as for [`create_connector`](Self::create_connector).
     ///
     /// # Errors
     /// `NotFound`, `FailedPrecondition` (604) as for [`create_connector`](Self::create_connector), `Unimplemented`,
@@ -299,8 +309,8 @@ impl Client {
         unary!(self.cluster, alter_connector_config(request), operation, Some(name), owner(name)).await
     }
 
-    /// Stops a connector; it keeps its place. The program has some time to end. Waits as
-    /// [`create_connector`](Self::create_connector) does.
+    /// Pauses a connector, which keeps its position. The program gets a grace period to exit. The same time limits
+    /// apply as for [`create_connector`](Self::create_connector).
     ///
     /// # Errors
     /// `NotFound`, `Unimplemented`, `OutcomeUnknown` as for [`create_connector`](Self::create_connector).
@@ -311,7 +321,7 @@ impl Client {
         unary!(self.cluster, pause_connector(request), operation, Some(name), owner(name)).await
     }
 
-    /// Starts a connector again where it stopped.
+    /// Resumes a connector from the position where it stopped.
     ///
     /// # Errors
     /// As [`pause_connector`](Self::pause_connector).
@@ -322,7 +332,7 @@ impl Client {
         unary!(self.cluster, resume_connector(request), operation, Some(name), owner(name)).await
     }
 
-    /// Stops and deletes a connector. What it wrote stays.
+    /// Stops and deletes a connector. The data that it has written is kept.
     ///
     /// # Errors
     /// As [`pause_connector`](Self::pause_connector).
@@ -333,8 +343,8 @@ impl Client {
         unary!(self.cluster, delete_connector(request), operation, Some(name), owner(name)).await
     }
 
-    /// The owner, looked up anew: these calls are answered from a node's own memory, and one that no longer owns the
-    /// connector says that there is none.
+    /// Targets the connector's owner, bypassing the cache. Nodes serve these calls from memory, so a former owner
+    /// would report that the connector does not exist.
     fn fresh_owner<'a>(&self, name: &'a str) -> Target<'a> {
         self.cluster.forget_owner(&Resource::Named(ResourceType::ResConnector, name.to_owned()));
         owner(name)

@@ -1,4 +1,4 @@
-//! Which node owns what.
+//! Lookups of the node that owns a resource.
 
 use crate::{
     client::Client,
@@ -13,7 +13,7 @@ use hstreamdb_proto::api::{
 };
 
 named_enum! {
-    /// Kinds of things that have an owner.
+    /// A kind of resource that is owned by a node.
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum ResourceKind {
@@ -38,7 +38,7 @@ impl ResourceKind {
     /// All kinds.
     pub const ALL: &'static [ResourceKind] = Self::VARIANTS;
 
-    /// The kind of that [`name`](Self::name).
+    /// Returns the kind with this [`name`](Self::name).
     pub fn from_name(name: &str) -> Option<ResourceKind> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
     }
@@ -57,10 +57,10 @@ impl ResourceKind {
 }
 
 impl Client {
-    /// The node a shard's load is put on.
+    /// Returns the node that owns a shard.
     ///
     /// # Errors
-    /// `NotFound` when no such shard exists, `Unavailable`, `Timeout`, `Closed`; so for all lookups.
+    /// `NotFound` if the resource does not exist, `Unavailable`, `Timeout`, `Closed`.
     pub async fn lookup_shard(&self, shard_id: u64) -> Result<Node> {
         let request = LookupShardRequest { shard_id };
         let response = unary!(
@@ -73,7 +73,7 @@ impl Client {
         self.owner(response.server_node)
     }
 
-    /// The node that owns a subscription.
+    /// Returns the node that owns a subscription.
     ///
     /// # Errors
     /// As [`lookup_shard`](Client::lookup_shard).
@@ -89,8 +89,10 @@ impl Client {
         self.owner(response.server_node)
     }
 
-    /// The node that a polled shard reader is placed on. Published servers keep that place for ever, whether such a
-    /// reader exists or not; so for subscriptions and [`lookup_resource`](Client::lookup_resource).
+    /// Returns the node that owns a polled reader.
+    ///
+    /// Upstream servers store the assignment permanently, even if the reader does not exist. The same applies to
+    /// subscriptions and to [`lookup_resource`](Client::lookup_resource).
     ///
     /// # Errors
     /// As [`lookup_shard`](Client::lookup_shard).
@@ -101,7 +103,7 @@ impl Client {
         self.owner(response.server_node)
     }
 
-    /// The node that a key is placed on.
+    /// Returns the node that a key is assigned to.
     ///
     /// # Errors
     /// As [`lookup_shard`](Client::lookup_shard).
@@ -112,7 +114,7 @@ impl Client {
         self.owner(Some(response))
     }
 
-    /// The node that owns a resource.
+    /// Returns the node that owns a resource.
     ///
     /// # Errors
     /// As [`lookup_shard`](Client::lookup_shard).
@@ -131,7 +133,7 @@ impl Client {
         Ok(Node {
             id: node.id,
             address,
-            // Lookups name running nodes only.
+            // Lookups return only running nodes.
             state: NodeState::Running,
             version: version.version,
             commit: version.commit,

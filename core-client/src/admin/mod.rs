@@ -1,5 +1,4 @@
-//! Calls that manage: streams, subscriptions, trims, queries, views, schemas, connectors, lookups, statistics, the
-//! cluster itself.
+//! Management calls for streams, subscriptions, queries, views, schemas, connectors, statistics and the cluster.
 
 mod answer;
 mod cluster;
@@ -35,13 +34,13 @@ pub use views::ViewInfo;
 
 use prost_types::Timestamp;
 
-/// Milliseconds since 1970; `None` when the server sent no time.
+/// Converts a timestamp to milliseconds since the Unix epoch.
 fn timestamp_ms(time: Option<Timestamp>) -> Option<i64> {
     let time = time?;
     Some(time.seconds.saturating_mul(1000).saturating_add(i64::from(time.nanos) / 1_000_000))
 }
 
-/// Milliseconds since 1970 out of seconds; `None` when the server sent none.
+/// Converts Unix seconds to milliseconds. Returns `None` if the server sent no time.
 fn positive_secs_as_ms(seconds: i64) -> Option<i64> {
     (seconds > 0).then(|| seconds.saturating_mul(1000))
 }

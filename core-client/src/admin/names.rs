@@ -1,4 +1,4 @@
-//! Names as servers accept them.
+//! Client-side validation of resource names.
 
 use crate::error::{Error, ErrorKind, Result};
 use hstreamdb_proto::api::ErrorCode;
@@ -6,13 +6,13 @@ use hstreamdb_proto::api::ErrorCode;
 /// Longest name, in characters.
 const MAX_LENGTH: usize = 255;
 
-/// Refuses a name that no server accepts, before anything is sent.
+/// Rejects a name that no server accepts, without sending a request.
 ///
-/// Calls that look their node up first check here: servers keep a place for whatever is looked up, for ever and whether
-/// it exists or not.
+/// Calls that look up an owner check the name first. Servers permanently store an assignment for every name that is
+/// looked up, even if the resource does not exist.
 ///
 /// # Errors
-/// `InvalidArgument` with `code`, as the server would say it.
+/// `InvalidArgument` with `code`, as the server would return it.
 pub(super) fn check(operation: &'static str, code: ErrorCode, name: &str) -> Result<()> {
     let Some(reason) = fault(name) else { return Ok(()) };
     let shown: String = name.chars().take(80).collect();
@@ -23,7 +23,7 @@ pub(super) fn check(operation: &'static str, code: ErrorCode, name: &str) -> Res
 }
 
 fn fault(name: &str) -> Option<String> {
-    // Counting stops where it is clear, however long the text is.
+    // Stop counting at the limit, because the name may be very long.
     if !(1..=MAX_LENGTH).contains(&name.chars().take(MAX_LENGTH + 1).count()) {
         return Some(format!("a name has 1 to {MAX_LENGTH} characters"));
     }

@@ -1,4 +1,4 @@
-//! Queries that run for ever: from create to delete, and statements that are carried out at once.
+//! Management of continuous queries, and one-off SQL statements.
 
 use super::{
     names, positive_secs_as_ms,
@@ -13,23 +13,23 @@ use crate::{
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
 
-/// What a query, or the query behind a view, is doing.
+/// The state of a query, or of the query that maintains a view.
 #[non_exhaustive]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TaskState {
-    /// Being started.
+    /// Starting.
     Creating,
-    /// At work.
+    /// Running.
     Running,
-    /// Ended by an error; it can be resumed.
+    /// Stopped by an error. The query can be resumed.
     Aborted,
     /// Paused.
     Paused,
-    /// Being started again.
+    /// Resuming.
     Resuming,
-    /// Ended on request; it can be deleted.
+    /// Terminated on request. The query can be deleted.
     Terminated,
-    /// The server does not know, or says a number that this version does not.
+    /// The server does not know the state, or this client version does not know the number.
     Unknown(i32),
 }
 
@@ -46,7 +46,7 @@ impl TaskState {
         }
     }
 
-    /// Name in lower case.
+    /// Returns the name in lower case.
     pub fn name(self) -> &'static str {
         match self {
             TaskState::Creating => "creating",
@@ -60,7 +60,7 @@ impl TaskState {
     }
 }
 
-/// What a query makes.
+/// The kind of output that a query produces.
 #[non_exhaustive]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum QueryKind {
@@ -68,7 +68,7 @@ pub enum QueryKind {
     Stream,
     /// A view: `CREATE VIEW … AS`.
     View,
-    /// A number that this version does not know.
+    /// A kind that this client version does not know.
     Unknown(i32),
 }
 
@@ -81,7 +81,7 @@ impl QueryKind {
         }
     }
 
-    /// Name in lower case.
+    /// Returns the name in lower case.
     pub fn name(self) -> &'static str {
         match self {
             QueryKind::Stream => "stream",
@@ -97,25 +97,25 @@ words! {
 }
 
 described! {
-    /// A query.
+    /// The definition and the state of a query.
     #[non_exhaustive]
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct QueryInfo {
         /// Name, unique in the cluster.
         pub id: String,
-        /// What it is doing.
+        /// The current state.
         pub state: TaskState,
-        /// Creation in milliseconds since 1970, when the server says it.
+        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
         pub created_ms: Option<i64>,
-        /// Its statement.
+        /// The SQL statement.
         pub sql: String,
-        /// The streams it reads.
+        /// The streams that the query reads.
         pub sources: Vec<String>,
-        /// The stream or view it fills.
+        /// The stream or view that the query writes to.
         pub result: String,
-        /// What it makes.
+        /// Whether the query writes to a stream or a view.
         pub kind: QueryKind,
-        /// Number of the node it runs on.
+        /// Id of the node that runs the query.
         pub node_id: u32,
     }
 }
@@ -135,16 +135,16 @@ impl From<api::Query> for QueryInfo {
     }
 }
 
-/// What a statement is, as the server reads it.
+/// The kind of a SQL statement, as the server parsed it.
 #[non_exhaustive]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ParsedSql {
-    /// A select from a view, for [`Client::execute_view_query`].
+    /// A `SELECT` from a view. Run it with [`Client::execute_view_query`].
     ViewSelect {
         /// The view's name.
         view: String,
     },
-    /// Something that this version does not know.
+    /// A kind of statement that this client version does not know.
     Unknown,
 }
 
@@ -157,14 +157,18 @@ fn owner(id: &str) -> Target<'_> {
 }
 
 impl Client {
-    /// Starts a query that runs until it is terminated: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or
-    /// `CREATE VIEW … AS SELECT …`. It sees what is appended from now on.
+    /// Starts a continuous query, which processes the records appended from now on until it is terminated.
+    ///
+    /// `sql` is `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW … AS SELECT …`.
     ///
     /// # Errors
-    /// `AlreadyExists` (code 401; 201 or 501 for its stream or view), `InvalidArgument` for the name (404) or the
-    /// statement (402), `NotFound` (200) when a stream it reads does not exist, `FailedPrecondition` for a statement that
-    /// makes no such query, `Unimplemented` where the server has no queries; `OutcomeUnknown` when the connection broke
-    /// after the call was sent: it is not repeated then, [`get_query`](Self::get_query) tells.
+    /// - `AlreadyExists` if the query (401), its stream (201) or its view (501) exists.
+    /// - `InvalidArgument` if the name (404) or the statement (402) is invalid.
+    /// - `NotFound` (200) if a source stream does not exist.
+    /// - `FailedPrecondition` if the statement does not define a continuous query.
+    /// - `Unimplemented` if the server does not support queries.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. The client does not retry; check with
+    ///   [`get_query`](Self::get_query).
     pub async fn create_query(&self, name: &str, sql: &str) -> Result<QueryInfo> {
         check("create query", name)?;
         let request = api::CreateQueryRequest { sql: sql.to_owned(), query_name: name.to_owned() };
@@ -173,8 +177,8 @@ impl Client {
         Ok(query.into())
     }
 
-    /// [`create_query`](Self::create_query) with every name in the statement prefixed by `namespace`, so that tenants do
-    /// not see each other.
+    /// Like [`create_query`](Self::create_query), but prefixes every name in the statement with `namespace` to keep
+    /// tenants apart.
     ///
     /// # Errors
     /// As [`create_query`](Self::create_query).
@@ -197,10 +201,10 @@ impl Client {
         Ok(query.into())
     }
 
-    /// All queries, those behind views included.
+    /// Lists all queries, including those that maintain views.
     ///
     /// # Errors
-    /// `Unimplemented` where the server has no queries, `Unavailable`, `Timeout`, `Closed`.
+    /// `Unimplemented` if the server does not support queries, `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_queries(&self) -> Result<Vec<QueryInfo>> {
         let request = api::ListQueriesRequest {};
         let response =
@@ -208,10 +212,10 @@ impl Client {
         Ok(response.queries.into_iter().map(QueryInfo::from).collect())
     }
 
-    /// Describes a query.
+    /// Returns the definition and the state of a query.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a name that is none, and as [`list_queries`](Self::list_queries).
+    /// `NotFound`, `InvalidArgument` if the name is invalid, and the errors of [`list_queries`](Self::list_queries).
     pub async fn get_query(&self, id: &str) -> Result<QueryInfo> {
         check("get query", id)?;
         let request = api::GetQueryRequest { id: id.to_owned() };
@@ -220,11 +224,11 @@ impl Client {
         Ok(query.into())
     }
 
-    /// Ends a query; it stays listed until it is deleted.
+    /// Terminates a query. It is still listed until it is deleted.
     ///
     /// # Errors
-    /// `NotFound`, `FailedPrecondition` when it does not run (406) or has ended (408), `Unimplemented`; `OutcomeUnknown`
-    /// as for [`create_query`](Self::create_query).
+    /// `NotFound`, `FailedPrecondition` if the query is not running (406) or is already terminated (408),
+    /// `Unimplemented`, `OutcomeUnknown` as for [`create_query`](Self::create_query).
     pub async fn terminate_query(&self, id: &str) -> Result<()> {
         check("terminate query", id)?;
         let request = api::TerminateQueryRequest { query_id: id.to_owned() };
@@ -232,7 +236,7 @@ impl Client {
         unary!(self.cluster, terminate_query(request), operation, Some(id), owner(id)).await
     }
 
-    /// Pauses a query. Published servers do not offer it: terminate is what they have.
+    /// Pauses a query. Upstream servers do not support this; they can only terminate a query.
     ///
     /// # Errors
     /// As [`terminate_query`](Self::terminate_query).
@@ -243,11 +247,13 @@ impl Client {
         unary!(self.cluster, pause_query(request), operation, Some(id), owner(id)).await
     }
 
-    /// Starts a query again that was paused or that an error ended. Published servers do not check whether it still
-    /// runs: look at its state first, two at work write everything twice.
+    /// Resumes a paused or failed query.
+    ///
+    /// With upstream servers, check the query's state first. They would start a second instance of a running query,
+    /// which writes every result twice.
     ///
     /// # Errors
-    /// As [`terminate_query`](Self::terminate_query); `NotFound` (200) also when a stream it reads is gone.
+    /// As [`terminate_query`](Self::terminate_query). Also `NotFound` (200) if a source stream has been deleted.
     pub async fn resume_query(&self, id: &str) -> Result<()> {
         check("resume query", id)?;
         let request = api::ResumeQueryRequest { id: id.to_owned() };
@@ -255,11 +261,11 @@ impl Client {
         unary!(self.cluster, resume_query(request), operation, Some(id), owner(id)).await
     }
 
-    /// Deletes a query that has ended. The stream it filled stays.
+    /// Deletes a query that has ended. Its result stream is kept.
     ///
     /// # Errors
-    /// `NotFound`, `FailedPrecondition` when it has not ended (407) or a view stands on it (403; delete the view),
-    /// `Unimplemented`, `OutcomeUnknown` as for [`create_query`](Self::create_query).
+    /// `NotFound`, `FailedPrecondition` if the query has not ended (407) or maintains a view (403; delete the view
+    /// instead), `Unimplemented`, `OutcomeUnknown` as for [`create_query`](Self::create_query).
     pub async fn delete_query(&self, id: &str) -> Result<()> {
         check("delete query", id)?;
         let request = api::DeleteQueryRequest { id: id.to_owned() };
@@ -267,26 +273,28 @@ impl Client {
         unary!(self.cluster, delete_query(request), operation, Some(id), owner(id)).await
     }
 
-    /// Runs a statement and gives the rows it answers. Published servers take `EXPLAIN` and pausing and resuming of
-    /// connectors here and name the right call for everything else.
+    /// Runs a statement once and returns its rows.
+    ///
+    /// Upstream servers accept only `EXPLAIN` and statements that pause or resume connectors. For other statements,
+    /// their error names the call to use.
     ///
     /// # Errors
-    /// `InvalidArgument` for text that is no SQL (402) or a select that would not end, `Internal` with the call to use
-    /// instead, `Unimplemented`; `OutcomeUnknown` as for [`create_query`](Self::create_query): what a statement does is
-    /// not known here, so none is repeated.
+    /// `InvalidArgument` if the text is not valid SQL (402) or is an unbounded `SELECT`, `Internal` with the call to
+    /// use instead, `Unimplemented`, `OutcomeUnknown` as for [`create_query`](Self::create_query). The client cannot
+    /// tell whether a statement has side effects, so it never retries one whose outcome is unknown.
     pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
         let request = api::CommandQuery { stmt_text: sql.to_owned() };
-        // Statements may hold secrets, so errors and spans do not repeat them.
+        // Statements may contain secrets, so they are left out of errors and spans.
         let response =
             unary!(self.cluster, execute_query(request), Operation::once("execute query"), None).await?;
         Ok(response.result_set.into_iter().map(row::from_wire).collect())
     }
 
-    /// Asks the server what a statement is.
+    /// Asks the server to parse and classify a statement.
     ///
     /// # Errors
-    /// `InvalidArgument` for text that is no SQL (402) or no select from a view, `Unimplemented`, `Unavailable`,
-    /// `Timeout`, `Closed`.
+    /// `InvalidArgument` if the text is not valid SQL (402) or not a `SELECT` from a view, `Unimplemented`,
+    /// `Unavailable`, `Timeout`, `Closed`.
     pub async fn parse_sql(&self, sql: &str) -> Result<ParsedSql> {
         let request = api::ParseSqlRequest { sql: sql.to_owned() };
         let response = unary!(self.cluster, parse_sql(request), Operation::read("parse sql"), None).await?;

@@ -1,11 +1,11 @@
-//! Readers that the cluster keeps.
+//! Management of polled readers, whose position the cluster stores.
 
 use crate::{client::Client, error::Result, reader::polled::calls, record::ReceivedBatch};
 use hstreamdb_proto::api::ReceivedRecord;
 use std::time::Duration;
 
 impl Client {
-    /// Ids of all polled readers that the cluster keeps, in order. One whose process was killed stays until it is deleted.
+    /// Lists the ids of all polled readers, sorted. If a process is killed, its reader remains until it is deleted.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -13,17 +13,18 @@ impl Client {
         calls::list(&self.cluster).await
     }
 
-    /// One poll of a reader that the server keeps, by its id, whoever created it: up to `max_batches` batches, none when
-    /// nothing came within the reader's own wait. `wait` says how long that is at most; an answer is waited for that much
-    /// longer than for others.
+    /// Polls a reader once by id, regardless of which client created it.
     ///
-    /// The poll moves the reader, so it is not repeated once it may have reached it: after an unclear failure, which says
-    /// `may_have_been_applied`, batches may have been passed over. A [`PolledReader`](crate::PolledReader) knows what it
-    /// has delivered and loses none.
+    /// Returns up to `max_batches` batches, or none if nothing arrived within the reader's own timeout. Pass an
+    /// upper bound of that timeout as `wait`; the client extends the request's deadline by it.
+    ///
+    /// A poll advances the reader, so the client does not retry one that may have reached the server. After an error
+    /// with `may_have_been_applied`, batches may have been skipped. A [`PolledReader`](crate::PolledReader) tracks
+    /// its position and skips none.
     ///
     /// # Errors
-    /// `NotFound` when there is no such reader; `Unavailable`, `Timeout`, `Closed`; for a gap in the log `FailedPrecondition`
-    /// or whatever else the server says, with the code of that gap.
+    /// `NotFound` if the reader does not exist, `Unavailable`, `Timeout`, `Closed`. A gap in the log gives
+    /// `FailedPrecondition`, or another kind that the server chooses, with the gap's error code.
     pub async fn read_shard_reader(
         &self,
         reader_id: &str,
@@ -32,7 +33,7 @@ impl Client {
     ) -> Result<Vec<ReceivedBatch>> {
         let received = calls::read(&self.cluster, reader_id, max_batches, wait).await?;
         let limit = self.cluster.decoded_limit();
-        // The reader has passed them already, so one that cannot be decoded must not take the others along.
+        // The reader has already advanced, so one undecodable batch must not discard the others.
         let batch = |each: ReceivedRecord| match each.record {
             Some(_) => ReceivedBatch::from_wire(each, limit),
             None => Ok(ReceivedBatch::without_content(each.record_ids)),
@@ -40,11 +41,12 @@ impl Client {
         received.into_iter().map(batch).collect()
     }
 
-    /// Deletes a polled reader. One that is in use is created anew by its client, behind what it had read.
+    /// Deletes a polled reader. A client that is still using the reader recreates it and continues from its last
+    /// position.
     ///
     /// # Errors
-    /// `NotFound` when there is none, `InvalidArgument` for an id that cannot be one, `Unavailable`, `Timeout`, `Closed`. It is
-    /// repeated after unclear failures, which is harmless.
+    /// `NotFound` if the reader does not exist, `InvalidArgument` if the id is invalid, `Unavailable`, `Timeout`,
+    /// `Closed`. The call is idempotent, so the client retries it even if the outcome is unknown.
     pub async fn delete_shard_reader(&self, reader_id: &str) -> Result<()> {
         calls::delete(&self.cluster, reader_id).await
     }

@@ -1,4 +1,4 @@
-//! Rows as JSON objects: what queries answer and connectors report.
+//! Query result rows and connector offsets as JSON objects.
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -8,24 +8,24 @@ use prost::Message as _;
 use prost_types::{Struct, Value as Wire, value::Kind};
 use serde_json::{Map, Number, Value as Json};
 
-/// A JSON object, members in alphabetical order: a row of a query's result, or a position of a connector.
+/// A row of a query result, or an offset of a connector: a JSON object with its fields in alphabetical order.
 ///
-/// Servers without schemas write SQL numbers, times and bytes as objects of one member, such as `{"$numberLong":"22"}`;
-/// [`plain_row`] turns them into plain JSON.
+/// Servers without schema support encode SQL numbers, times and bytes as single-field objects, such as
+/// `{"$numberLong":"22"}`. [`plain_row`] converts them to plain JSON.
 pub type Row = Map<String, Json>;
 
-/// Largest integer up to which a double holds every integer.
+/// A double represents every integer up to this value exactly.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
-/// A row off the wire. Numbers that JSON cannot say become the texts `NaN`, `Infinity` and `-Infinity`.
+/// Converts a protobuf row. Non-finite numbers become the strings `NaN`, `Infinity` and `-Infinity`.
 pub(super) fn from_wire(fields: Struct) -> Row {
     fields.fields.into_iter().map(|(name, value)| (name, value_from_wire(value))).collect()
 }
 
-/// The plain row in a record that a query has written.
+/// Decodes a record that a query has written into a plain row.
 ///
 /// # Errors
-/// `Codec` when it holds none.
+/// `Codec` if the payload is not a protobuf `Struct`.
 pub(crate) fn row_of(record: &ReceivedRecord) -> Result<Row> {
     let fields = Struct::decode(record.payload.clone()).map_err(|error| {
         Error::new(ErrorKind::Codec, "read row")
@@ -35,7 +35,7 @@ pub(crate) fn row_of(record: &ReceivedRecord) -> Result<Row> {
     Ok(plain_row(from_wire(fields)))
 }
 
-// The decoder accepts 100 levels of messages, which bounds the depth here.
+// The protobuf decoder limits nesting to 100 levels, which bounds this recursion.
 fn value_from_wire(value: Wire) -> Json {
     match value.kind {
         None | Some(Kind::NullValue(_)) => Json::Null,
@@ -47,7 +47,7 @@ fn value_from_wire(value: Wire) -> Json {
     }
 }
 
-/// Whole numbers come without a fraction, as they went in.
+/// Converts a double to JSON. Whole numbers become integers.
 fn number_from_wire(number: f64) -> Json {
     let negative_zero = number == 0.0 && number.is_sign_negative();
     if number.fract() == 0.0 && number.abs() <= MAX_EXACT && !negative_zero {
@@ -61,8 +61,10 @@ fn number_from_wire(number: f64) -> Json {
     }
 }
 
-/// The row with SQL values as plain JSON: `$numberLong` and `$numberDouble` become numbers, `$date`, `$time`,
-/// `$timestamp`, `$interval` and `$binary` (Base64) become texts. What is no such value stays as it is.
+/// Converts the SQL values in a row to plain JSON.
+///
+/// `$numberLong` and `$numberDouble` become numbers. `$date`, `$time`, `$timestamp`, `$interval` and `$binary`
+/// (Base64) become strings. Other values are unchanged.
 ///
 /// ```
 /// use hstreamdb::{Row, plain_row};
@@ -82,7 +84,7 @@ fn plain(value: Json) -> Json {
     }
 }
 
-/// The value of an object of one member that stands for something plain.
+/// Unwraps a single-field object such as `{"$numberLong":"22"}`.
 fn extended(row: &Row) -> Option<Json> {
     if row.len() != 1 {
         return None;

@@ -1,4 +1,4 @@
-//! Schemas: the columns of a stream, where the server keeps them.
+//! Management of stream schemas, on servers that support them.
 
 use crate::{client::Client, cluster::unary, error::Result, retry::Operation, value::described};
 use hstreamdb_proto::api;
@@ -7,15 +7,15 @@ described! {
     /// A column of a schema.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Column {
-        /// Place among the columns, from 0.
+        /// Position of the column, starting at 0.
         pub index: u32,
         /// Name.
         pub name: String,
-        /// Name of its SQL type, such as `INTEGER`.
+        /// Name of the SQL type, such as `INTEGER`.
         pub data_type: String,
-        /// Whether it may hold no value.
+        /// Whether the column may be null.
         pub nullable: bool,
-        /// Whether `SELECT *` leaves it out.
+        /// Whether `SELECT *` omits the column.
         pub hidden: bool,
     }
 }
@@ -26,7 +26,7 @@ described! {
     pub struct Schema {
         /// Name of the stream.
         pub owner: String,
-        /// Its columns.
+        /// The columns.
         pub columns: Vec<Column>,
     }
 }
@@ -58,19 +58,19 @@ impl From<&Schema> for api::Schema {
 }
 
 impl Client {
-    /// Stores the columns of a stream. Published servers keep what was registered first and say nothing about it:
-    /// unregister before a change.
+    /// Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister it before
+    /// you change it.
     ///
     /// # Errors
-    /// `Unimplemented` where the server was built without schemas, which is the default; `Unavailable`, `Timeout`,
-    /// `Closed`. It is repeated after unclear failures, which is harmless.
+    /// `Unimplemented` if the server was built without schema support, which is the default; `Unavailable`,
+    /// `Timeout`, `Closed`. The call is idempotent, so the client retries it even if the outcome is unknown.
     pub async fn register_schema(&self, schema: &Schema) -> Result<()> {
         let operation = Operation::repeatable("register schema");
         let request = api::Schema::from(schema);
         unary!(self.cluster, register_schema(request), operation, Some(&schema.owner)).await
     }
 
-    /// The columns of a stream.
+    /// Returns the schema of a stream.
     ///
     /// # Errors
     /// `NotFound`, and as [`register_schema`](Self::register_schema).
@@ -81,7 +81,7 @@ impl Client {
         Ok(schema.into())
     }
 
-    /// Forgets the columns of a stream; that there are none is no error.
+    /// Deletes the schema of a stream. Succeeds if the stream has no schema.
     ///
     /// # Errors
     /// As [`register_schema`](Self::register_schema).

@@ -1,4 +1,4 @@
-//! Streams and their shards.
+//! Management of streams and their shards.
 
 use super::timestamp_ms;
 use crate::{
@@ -14,11 +14,12 @@ use crate::{
 use hstreamdb_proto::{api, metadata::REPLICATION_CHOSEN, partition::key_hash};
 use tonic::{Request, metadata::MetadataValue};
 
-/// How a stream is created. Defaults: as many copies as the server is set to, one day of retention, one shard.
+/// Options for [`Client::create_stream`]. The defaults are the server's replication factor, one day of retention and
+/// one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
 pub struct StreamOptions {
-    /// `None` if the user has not chosen.
+    /// `None` lets the server decide.
     replication_factor: Option<u32>,
     backlog_duration_secs: u32,
     shard_count: u32,
@@ -31,34 +32,36 @@ impl Default for StreamOptions {
 }
 
 impl StreamOptions {
-    /// The defaults.
+    /// Returns the default options.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Copies of every record, at least 1. By default the server decides; published servers keep one. A server may keep more, or fewer if it
-    /// has no room for so many: [`StreamInfo::replication_factor`] says how many there are.
+    /// Sets the number of replicas of each record, at least 1.
+    ///
+    /// By default the server decides; upstream servers keep one. A server may keep more replicas than requested, or
+    /// fewer if it cannot place that many. [`StreamInfo::replication_factor`] has the actual number.
     pub fn replication_factor(mut self, copies: u32) -> Self {
         self.replication_factor = Some(copies);
         self
     }
 
-    /// Retention in seconds; default 86,400, 0 keeps records for ever.
+    /// Sets the retention time in seconds. Default: 86,400; 0 keeps records indefinitely.
     pub fn backlog_duration_secs(mut self, seconds: u32) -> Self {
         self.backlog_duration_secs = seconds;
         self
     }
 
-    /// Shards the key space is split into; default 1, at least 1. Cannot be changed later.
+    /// Sets the number of shards, which cannot be changed later. Default and minimum: 1.
     pub fn shard_count(mut self, shards: u32) -> Self {
         self.shard_count = shards;
         self
     }
 
-    /// Sets an option of the table by name, in snake or camel case.
+    /// Sets an option by name, in snake case or camel case.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value that does not fit.
+    /// `InvalidArgument` if the name is unknown (the message lists the valid names) or the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Stream, name, value)?;
         match setting.name() {
@@ -71,29 +74,30 @@ impl StreamOptions {
     }
 }
 
-/// How a stream is deleted. Default: refuse when subscriptions exist or the stream does not.
+/// Options for [`Client::delete_stream`]. By default, the call fails if the stream has subscriptions or does not
+/// exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[must_use]
 pub struct DeleteStreamOptions {
-    /// Delete it although subscriptions exist; they keep what they have and end.
+    /// Delete the stream even if it has subscriptions. They deliver their remaining records and then end.
     pub force: bool,
-    /// A stream that does not exist is no error.
+    /// Succeed if the stream does not exist.
     pub ignore_missing: bool,
 }
 
 impl DeleteStreamOptions {
-    /// The defaults.
+    /// Returns the default options.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether to delete the stream although subscriptions exist.
+    /// Sets whether to delete the stream even if it has subscriptions.
     pub fn force(mut self, force: bool) -> Self {
         self.force = force;
         self
     }
 
-    /// Whether a stream that does not exist is no error.
+    /// Sets whether the call succeeds if the stream does not exist.
     pub fn ignore_missing(mut self, ignore: bool) -> Self {
         self.ignore_missing = ignore;
         self
@@ -101,18 +105,18 @@ impl DeleteStreamOptions {
 }
 
 described! {
-    /// A stream.
+    /// The settings of a stream.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct StreamInfo {
         /// Name, unique in the cluster.
         pub name: String,
-        /// Copies of every record.
+        /// Number of replicas of each record.
         pub replication_factor: u32,
-        /// Retention in seconds; 0 keeps records for ever.
+        /// Retention time in seconds. 0 keeps records indefinitely.
         pub backlog_duration_secs: u32,
-        /// Shards.
+        /// Number of shards.
         pub shard_count: u32,
-        /// Creation in milliseconds since 1970, when the server says it.
+        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
         pub created_ms: Option<i64>,
     }
 }
@@ -133,15 +137,15 @@ described! {
     /// A shard: one ordered log of a stream, for the keys whose hash lies in its range.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct ShardInfo {
-        /// Number, unique in the cluster.
+        /// Shard id, unique in the cluster.
         pub id: u64,
-        /// Start of its range of key hashes, inclusive.
+        /// Start of the shard's key hash range, inclusive.
         pub start: u128,
-        /// End of its range of key hashes, inclusive.
+        /// End of the shard's key hash range, inclusive.
         pub end: u128,
-        /// Grows when shards are split or merged.
+        /// Increases when shards are split or merged.
         pub epoch: u64,
-        /// Whether it takes records.
+        /// Whether the shard accepts appends.
         pub active: bool,
     }
 }
@@ -170,8 +174,8 @@ impl Client {
     /// Creates a stream.
     ///
     /// # Errors
-    /// `AlreadyExists`, `InvalidArgument` for a name or number the server refuses; `OutcomeUnknown` when the
-    /// connection broke after the call was sent: it is not repeated then.
+    /// `AlreadyExists`, `InvalidArgument` if the server rejects the name or an option, `OutcomeUnknown` if the
+    /// connection broke after the request was sent. The client does not retry in that case.
     pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
         let request = api::Stream {
             stream_name: name.to_owned(),
@@ -191,18 +195,18 @@ impl Client {
         Ok(created.await?.into())
     }
 
-    /// Deletes a stream with its records.
+    /// Deletes a stream and its records.
     ///
     /// # Errors
-    /// `NotFound` unless missing ones are ignored, `FailedPrecondition` when subscriptions exist and `force` is not
-    /// set, `OutcomeUnknown` as for [`create_stream`](Client::create_stream).
+    /// `NotFound` unless `ignore_missing` is set, `FailedPrecondition` if the stream has subscriptions and `force`
+    /// is not set, `OutcomeUnknown` as for [`create_stream`](Client::create_stream).
     pub async fn delete_stream(&self, name: &str, options: DeleteStreamOptions) -> Result<()> {
         let request = api::DeleteStreamRequest {
             stream_name: name.to_owned(),
             ignore_non_exist: options.ignore_missing,
             force: options.force,
         };
-        // Without complaints about missing streams, deleting twice is deleting once.
+        // With `ignore_missing`, deleting is idempotent.
         let operation = if options.ignore_missing {
             Operation::repeatable("delete stream")
         } else {
@@ -211,7 +215,7 @@ impl Client {
         unary!(self.cluster, delete_stream(request), operation, Some(name)).await
     }
 
-    /// Describes a stream.
+    /// Returns the settings of a stream.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -226,7 +230,7 @@ impl Client {
         })
     }
 
-    /// Whether a stream exists.
+    /// Returns whether a stream exists.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -238,7 +242,7 @@ impl Client {
         }
     }
 
-    /// All streams.
+    /// Lists all streams.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -253,7 +257,7 @@ impl Client {
         Ok(response.streams.into_iter().map(StreamInfo::from).collect())
     }
 
-    /// All streams whose name begins with a prefix.
+    /// Lists the streams whose name begins with `prefix`.
     ///
     /// # Errors
     /// As [`list_streams`](Client::list_streams).
@@ -269,12 +273,12 @@ impl Client {
         Ok(response.streams.into_iter().map(StreamInfo::from).collect())
     }
 
-    /// The shards of a stream, in the order of their ranges.
+    /// Lists the shards of a stream in ascending order of key range.
     ///
     /// # Errors
-    /// `NotFound`, `Codec` when a range is no range, `Unavailable`, `Timeout`, `Closed`.
+    /// `NotFound`, `Codec` if the server sends a malformed key range, `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_shards(&self, stream: &str) -> Result<Vec<ShardInfo>> {
-        // Servers answer UNAVAILABLE for a stream that does not exist, and repeating that would take seconds.
+        // Servers respond with UNAVAILABLE if the stream does not exist, and retrying that would take seconds.
         self.get_stream(stream).await.map_err(|error| error.with_operation("list shards"))?;
         let request = api::ListShardsRequest { stream_name: stream.to_owned() };
         let response =
@@ -284,10 +288,10 @@ impl Client {
         Ok(shards)
     }
 
-    /// The shard that records of a key go to.
+    /// Returns the shard that stores the records with the given key.
     ///
     /// # Errors
-    /// `Routing` when no shard takes the key, and as [`list_shards`](Client::list_shards).
+    /// `Routing` if no shard covers the key, and the errors of [`list_shards`](Client::list_shards).
     pub async fn shard_for_key(&self, stream: &str, key: &str) -> Result<ShardInfo> {
         let hash = key_hash(key);
         let shards = self.list_shards(stream).await?;
@@ -299,7 +303,7 @@ impl Client {
         })
     }
 
-    /// The id of the newest record of a shard; its batch is 0 when nothing was appended yet.
+    /// Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -317,7 +321,7 @@ impl Client {
         if tail.batch_id == 0 || tail.batch_index > 0 {
             return Ok(tail);
         }
-        // Servers name the batch only, as if its first record were the newest one.
+        // Servers report only the batch, with index 0. Read the batch to find its last record.
         let records = first_batch(self, stream, shard_id, Offset::Record(tail), tail).await?;
         Ok(records.last().copied().unwrap_or(tail))
     }

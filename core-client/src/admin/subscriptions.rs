@@ -1,4 +1,4 @@
-//! Subscriptions and who consumes them.
+//! Management of subscriptions, and listing of their consumers.
 
 use super::timestamp_ms;
 use crate::{
@@ -26,13 +26,15 @@ named_enum! {
     pub enum StartFrom {
         /// At the oldest record that is still stored.
         Earliest = "earliest",
-        /// After the newest record there is when it is created.
+        /// After the newest record that exists when the subscription is created.
         Latest = "latest",
     }
 }
 
-/// How a subscription is created. Defaults: acknowledgements within 600 s, 10,000 records unacknowledged, from the
-/// latest record, no limit of deliveries.
+/// Options for [`Client::create_subscription`].
+///
+/// By default a subscription starts after the latest record, has an ack timeout of 600 s, allows 10,000
+/// unacknowledged records and does not limit redeliveries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct SubscriptionOptions {
@@ -58,47 +60,49 @@ impl Default for SubscriptionOptions {
 }
 
 impl SubscriptionOptions {
-    /// The defaults.
+    /// Returns the default options.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Seconds after which a record that is not acknowledged is delivered again; default 600, at least 1, at most 2^31 - 1
-    /// (larger ones count as that).
+    /// Sets the ack timeout in seconds, after which the server redelivers an unacknowledged record. Default: 600;
+    /// minimum: 1. Values above 2^31 - 1 are clamped.
     pub fn ack_timeout_secs(mut self, seconds: u32) -> Self {
         self.ack_timeout_secs = i32::try_from(seconds).unwrap_or(i32::MAX);
         self
     }
 
-    /// Delivery pauses while this many records wait for their acknowledgement; default 10,000, at most 2^31 - 1 (larger
-    /// ones count as that). 0 never delivers.
+    /// Sets the number of unacknowledged records at which the server suspends delivery. Default: 10,000. With 0,
+    /// nothing is delivered. Values above 2^31 - 1 are clamped.
     pub fn max_unacked_records(mut self, records: u32) -> Self {
         self.max_unacked_records = i32::try_from(records).unwrap_or(i32::MAX);
         self
     }
 
-    /// Where it starts; default latest.
+    /// Sets where the subscription starts. Default: [`StartFrom::Latest`].
     pub fn offset(mut self, offset: StartFrom) -> Self {
         self.offset = offset;
         self
     }
 
-    /// Whether what a consumer has when it leaves or is lost goes to others at once, instead of after the ack
-    /// timeout; default false. Needs a server that can.
+    /// Sets whether a consumer's unacknowledged records go to other consumers as soon as it disconnects, instead of
+    /// after the ack timeout. Default: false. Requires server support.
     pub fn redeliver_on_disconnect(mut self, at_once: bool) -> Self {
         self.redeliver_on_disconnect = at_once;
         self
     }
 
-    /// After so many deliveries, at least 1, a record that is not acknowledged goes to this stream, which must exist,
-    /// and counts as acknowledged; default no limit. Needs a server that can.
+    /// Sets a dead-letter stream, which must already exist. Requires server support.
+    ///
+    /// A record that is still unacknowledged after `max_deliveries` deliveries (at least 1) moves to that stream and
+    /// counts as acknowledged. By default there is no limit.
     pub fn dead_letter(mut self, stream: impl Into<String>, max_deliveries: u32) -> Self {
         self.dead_letter_stream = Some(stream.into());
         self.max_deliveries = max_deliveries;
         self
     }
 
-    /// What goes beyond the published protocol, as metadata; nothing by default.
+    /// Encodes the options that the upstream protocol lacks as metadata. Empty by default.
     fn policy(&self) -> MetadataMap {
         let mut keys = MetadataMap::new();
         if self.redeliver_on_disconnect {
@@ -114,10 +118,10 @@ impl SubscriptionOptions {
         keys
     }
 
-    /// Sets an option of the table by name, in snake or camel case.
+    /// Sets an option by name, in snake case or camel case.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value that does not fit.
+    /// `InvalidArgument` if the name is unknown (the message lists the valid names) or the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Subscription, name, value)?;
         match setting.name() {
@@ -131,7 +135,7 @@ impl SubscriptionOptions {
             }
             "redeliver_on_disconnect" => self.redeliver_on_disconnect = setting.bool()?,
             "max_deliveries" => self.max_deliveries = setting.integer()?,
-            // No stream has an empty name, so that means none.
+            // An empty name is not a valid stream name, so it unsets the option.
             "dead_letter_stream" => {
                 self.dead_letter_stream = Some(setting.text()?).filter(|name| !name.is_empty());
             }
@@ -142,20 +146,20 @@ impl SubscriptionOptions {
 }
 
 described! {
-    /// A subscription.
+    /// The settings of a subscription.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct SubscriptionInfo {
         /// Id, unique in the cluster.
         pub id: String,
-        /// Stream it reads.
+        /// The stream that the subscription reads.
         pub stream: String,
-        /// Seconds after which a record that is not acknowledged is delivered again.
+        /// Seconds after which the server redelivers an unacknowledged record.
         pub ack_timeout_secs: i32,
-        /// Delivery pauses while this many records wait for their acknowledgement.
+        /// Number of unacknowledged records at which the server suspends delivery.
         pub max_unacked_records: i32,
-        /// Where it started.
+        /// Where the subscription started.
         pub offset: StartFrom,
-        /// Creation in milliseconds since 1970, when the server says it.
+        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
         pub created_ms: Option<i64>,
     }
 }
@@ -165,22 +169,22 @@ words! {
 }
 
 described! {
-    /// A subscription and how far it is.
+    /// The settings and the position of a subscription.
     #[derive(Debug)]
     pub struct SubscriptionDetails {
         /// Id, unique in the cluster.
         pub id: String,
-        /// Stream it reads.
+        /// The stream that the subscription reads.
         pub stream: String,
-        /// Seconds after which a record that is not acknowledged is delivered again.
+        /// Seconds after which the server redelivers an unacknowledged record.
         pub ack_timeout_secs: i32,
-        /// Delivery pauses while this many records wait for their acknowledgement.
+        /// Number of unacknowledged records at which the server suspends delivery.
         pub max_unacked_records: i32,
-        /// Where it started.
+        /// Where the subscription started.
         pub offset: StartFrom,
-        /// Creation in milliseconds since 1970, when the server says it.
+        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
         pub created_ms: Option<i64>,
-        /// By shard, the last batch that is acknowledged with everything before it.
+        /// For each shard, the last batch up to which all records are acknowledged.
         pub checkpoints: BTreeMap<u64, u64>,
     }
 }
@@ -219,11 +223,11 @@ described! {
     /// A consumer attached to a subscription.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct ConsumerInfo {
-        /// Name, unique in its subscription.
+        /// Name, unique within the subscription.
         pub name: String,
-        /// Where it connects from.
+        /// The address that the consumer connects from.
         pub uri: String,
-        /// Its software.
+        /// The consumer's user agent.
         pub user_agent: String,
     }
 }
@@ -232,9 +236,12 @@ impl Client {
     /// Creates a subscription to a stream.
     ///
     /// # Errors
-    /// `AlreadyExists`, `FailedPrecondition` when the stream does not exist, `InvalidArgument`, `NotFound` when the
-    /// dead-letter stream does not exist, `Unimplemented` when the server cannot do what the options ask for;
-    /// `OutcomeUnknown` when the connection broke after the call was sent: it is not repeated then.
+    /// - `AlreadyExists`, `InvalidArgument`.
+    /// - `FailedPrecondition` if the stream does not exist.
+    /// - `NotFound` if the dead-letter stream does not exist.
+    /// - `Unimplemented` if the server does not support one of the options.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. The client does not retry in that
+    ///   case.
     pub async fn create_subscription(
         &self,
         id: &str,
@@ -266,7 +273,7 @@ impl Client {
         Ok(created.into())
     }
 
-    /// A node that understands a redelivery policy; another one would ignore it without a word.
+    /// Finds a node that supports redelivery policies. Other nodes would silently ignore the policy.
     async fn node_with_policies(&self, id: &str) -> Result<Target<'static>> {
         let describe = Operation::read("create subscription");
         let (node, response) = self
@@ -288,7 +295,7 @@ impl Client {
             ))
     }
 
-    /// Deletes a subscription; `force` also when consumers are attached.
+    /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
     ///
     /// # Errors
     /// `NotFound`, `FailedPrecondition` when consumers are attached and `force` is not set, `OutcomeUnknown` as for
@@ -305,8 +312,8 @@ impl Client {
         .await
     }
 
-    /// Describes a subscription, with the committed checkpoint of each shard: all records up to and with that batch
-    /// were acknowledged.
+    /// Returns the settings of a subscription and its committed checkpoints, as
+    /// [`subscription_offsets`](Client::subscription_offsets) does.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -329,8 +336,8 @@ impl Client {
         Ok((subscription.into(), checkpoints))
     }
 
-    /// The committed checkpoint of each shard of a subscription, as [`get_subscription`](Client::get_subscription) gives
-    /// them: shard and the batch up to and with which all records were acknowledged.
+    /// Returns the committed checkpoints of a subscription as `(shard id, batch id)` pairs. All records up to and
+    /// including that batch are acknowledged.
     ///
     /// # Errors
     /// As [`get_subscription`](Client::get_subscription).
@@ -338,7 +345,7 @@ impl Client {
         Ok(self.get_subscription(id).await?.1)
     }
 
-    /// Whether a subscription exists.
+    /// Returns whether a subscription exists.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -354,7 +361,7 @@ impl Client {
         Ok(response.exists)
     }
 
-    /// All subscriptions.
+    /// Lists all subscriptions.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -369,7 +376,7 @@ impl Client {
         Ok(response.subscription.into_iter().map(SubscriptionInfo::from).collect())
     }
 
-    /// All subscriptions whose id begins with a prefix.
+    /// Lists the subscriptions whose id begins with `prefix`.
     ///
     /// # Errors
     /// As [`list_subscriptions`](Client::list_subscriptions).
@@ -385,7 +392,7 @@ impl Client {
         Ok(response.subscription.into_iter().map(SubscriptionInfo::from).collect())
     }
 
-    /// The consumers attached to a subscription now.
+    /// Lists the consumers that are currently attached to a subscription.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.

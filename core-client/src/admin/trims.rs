@@ -1,4 +1,4 @@
-//! Deleting old records before their retention ends.
+//! Trimming: deleting old records before their retention time ends.
 
 use crate::{
     client::Client,
@@ -15,7 +15,7 @@ use hstreamdb_proto::api::{
 use hstreamdb_proto::metadata::TRIM_BEFORE;
 use tonic::Request;
 
-/// Shards that are asked about at a time, where the server does not find the records of a time by itself.
+/// Maximum number of concurrent shard lookups when the server cannot trim by time.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 fn shard_offset(offset: Offset) -> ShardOffset {
@@ -29,7 +29,7 @@ fn shard_offset(offset: Offset) -> ShardOffset {
     ShardOffset { offset: Some(offset) }
 }
 
-/// `None` for a record, which names one shard only.
+/// Returns `None` for a record offset, which applies to one shard only.
 fn stream_offset(offset: Offset) -> Option<StreamOffset> {
     use stream_offset::Offset as Wire;
     let offset = match offset {
@@ -46,13 +46,15 @@ fn timestamp(ms: i64) -> TimestampOffset {
 }
 
 impl Client {
-    /// Deletes the records of all shards before an offset: for a time those appended earlier, for [`Offset::Latest`] all there are.
-    /// [`Offset::Earliest`] deletes nothing. Records that are appended during the call stay.
+    /// Deletes the records before an offset, in all shards.
+    ///
+    /// A timestamp deletes the records appended before that time. [`Offset::Latest`] deletes all records and
+    /// [`Offset::Earliest`] deletes none. Records that are appended during the call are kept.
     ///
     /// # Errors
-    /// `InvalidArgument` for a time that can only be in seconds, and for a record offset, which belongs to
-    /// [`trim_shard`](Client::trim_shard) or [`trim_shards`](Client::trim_shards); `NotFound`, `Unavailable`, `Timeout`, `Closed`. Trimming is repeated
-    /// after unclear failures, which is harmless.
+    /// `InvalidArgument` if a timestamp is evidently not in milliseconds, or for a record offset (use
+    /// [`trim_shard`](Client::trim_shard) or [`trim_shards`](Client::trim_shards)); `NotFound`, `Unavailable`,
+    /// `Timeout`, `Closed`. Trimming is idempotent, so the client retries it even if the outcome is unknown.
     pub async fn trim_stream(&self, name: &str, before: Offset) -> Result<()> {
         if let Offset::Timestamp(ms) = before.check()? {
             return self.trim_before(name, None, ms).await;
@@ -66,11 +68,11 @@ impl Client {
         unary!(self.cluster, trim_stream(request), Operation::repeatable("trim stream"), Some(name)).await
     }
 
-    /// Deletes the records of a shard before an offset, as [`trim_stream`](Client::trim_stream). The record of a record offset stays, and
-    /// so do those that are stored in one batch with it.
+    /// Deletes the records of one shard before an offset, like [`trim_stream`](Client::trim_stream). With a record
+    /// offset, the whole batch that contains the record is kept.
     ///
     /// # Errors
-    /// As [`trim_stream`](Client::trim_stream), but record offsets of the shard are allowed.
+    /// As [`trim_stream`](Client::trim_stream), except that a record offset in this shard is allowed.
     pub async fn trim_shard(&self, stream: &str, shard_id: u64, before: Offset) -> Result<()> {
         let resource = format!("{stream:?} shard {shard_id}");
         match before.check()? {
@@ -93,24 +95,24 @@ impl Client {
         unary!(self.cluster, trim_shard(request), Operation::repeatable("trim"), Some(&resource)).await
     }
 
-    /// Deletes, shard by shard, the records before the earliest of the given ones of that shard, as [`trim_shard`](Client::trim_shard); says
-    /// where each shard was trimmed.
+    /// Trims each shard up to the earliest of its records in `records`, like [`trim_shard`](Client::trim_shard).
+    /// Returns the trim point of each shard.
     ///
     /// # Errors
-    /// `InvalidArgument` for a record of another stream or beyond the tail, `Codec` when the answer is malformed, and as
-    /// [`trim_stream`](Client::trim_stream).
+    /// `InvalidArgument` if a record is in another stream or beyond the tail, `Codec` if the response is malformed,
+    /// and the errors of [`trim_stream`](Client::trim_stream).
     pub async fn trim_shards(&self, stream: &str, records: &[RecordId]) -> Result<Vec<(u64, RecordId)>> {
         self.trim_points(stream, records, None).await
     }
 
-    /// Deletes what was appended before a time, in one shard or in all.
+    /// Deletes the records appended before a time, in one shard or in all shards.
     async fn trim_before(&self, stream: &str, shard_id: Option<u64>, ms: i64) -> Result<()> {
-        // Batch 0 names a shard and no record.
+        // An id with batch 0 selects a shard without naming a record.
         let named = shard_id.map(|shard_id| RecordId { shard_id, ..RecordId::default() });
         if !self.trim_points(stream, named.as_slice(), Some(ms)).await?.is_empty() {
             return Ok(());
         }
-        // The server does not know trims by time, and has deleted nothing: the first record that stays is looked up.
+        // The server cannot trim by time and has deleted nothing. Look up the first record to keep in each shard.
         let shards = match shard_id {
             Some(shard) => vec![shard],
             None => shards(self, stream).await?.into_iter().map(|shard| shard.shard_id).collect(),
@@ -148,7 +150,7 @@ impl Client {
             .await;
         let response = match answer {
             Ok(response) => response,
-            // Servers answer so, among others, where there is no such stream.
+            // A missing stream is one cause of this error.
             Err(error) if error.kind() == ErrorKind::Internal => {
                 let stream = self.get_stream(stream).await;
                 return Err(stream
@@ -172,10 +174,10 @@ impl Client {
     }
 }
 
-/// The first record of a shard that was appended at a time or later. If there is none, the place behind the newest record: what is
-/// appended from now on stays. `None` if nothing was ever appended.
+/// Returns the first record of a shard that was appended at or after `ms`. If there is none, returns the position
+/// after the newest record, so that later appends are kept. Returns `None` if nothing was ever appended.
 async fn first_since(client: &Client, stream: &str, shard: u64, ms: i64) -> Result<Option<RecordId>> {
-    // Looked up first, so that it is not behind a record that comes in between.
+    // Fetch the tail first, so that it cannot be past a record that is appended concurrently.
     let tail = tail(client, stream, shard).await?;
     if tail.batch_id == 0 {
         return Ok(None);

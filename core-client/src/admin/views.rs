@@ -1,4 +1,4 @@
-//! Views: the running result of a query, to be selected from.
+//! Management and querying of views. A view is the continuously updated result of a query.
 
 use super::{
     names, positive_secs_as_ms,
@@ -15,21 +15,21 @@ use crate::{
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
 
 described! {
-    /// A view.
+    /// The definition and the state of a view.
     #[non_exhaustive]
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct ViewInfo {
         /// Name, unique in the cluster.
         pub id: String,
-        /// What the query that fills it is doing.
+        /// State of the query that maintains the view.
         pub state: TaskState,
-        /// Creation in milliseconds since 1970, when the server says it.
+        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
         pub created_ms: Option<i64>,
-        /// Its statement.
+        /// The SQL statement.
         pub sql: String,
-        /// Names of its columns.
+        /// The column names.
         pub columns: Vec<String>,
-        /// The query that fills it, to be terminated before the view is deleted.
+        /// The query that maintains the view. Terminate it before you delete the view.
         pub query: String,
     }
 }
@@ -52,39 +52,39 @@ fn check(operation: &'static str, id: &str) -> Result<()> {
 }
 
 impl Client {
-    /// All views.
+    /// Lists all views.
     ///
     /// # Errors
-    /// `Unimplemented` where the server has no views, `Unavailable`, `Timeout`, `Closed`.
+    /// `Unimplemented` if the server does not support views, `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_views(&self) -> Result<Vec<ViewInfo>> {
         let request = api::ListViewsRequest {};
         let response = unary!(self.cluster, list_views(request), Operation::read("list views"), None).await?;
         Ok(response.views.into_iter().map(ViewInfo::from).collect())
     }
 
-    /// Describes a view.
+    /// Returns the definition and the state of a view.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a name that is none, and as [`list_views`](Self::list_views).
+    /// `NotFound`, `InvalidArgument` if the name is invalid, and the errors of [`list_views`](Self::list_views).
     pub async fn get_view(&self, id: &str) -> Result<ViewInfo> {
         check("get view", id)?;
         let request = api::GetViewRequest { view_id: id.to_owned() };
         let operation = Operation::read("get view");
-        // Any node reads it from the metadata that all share.
+        // Any node can serve this from the shared metadata.
         let view = unary!(self.cluster, get_view(request), operation, Some(id)).await?;
         Ok(view.into())
     }
 
-    /// Deletes a view and its query, which must have been terminated before.
+    /// Deletes a view and its query. Terminate the query first.
     ///
     /// # Errors
-    /// `NotFound` unless missing ones are ignored, `FailedPrecondition` (407) when its query has not been terminated,
-    /// `Unimplemented`; `OutcomeUnknown` when the connection broke after the call was sent, unless missing views are
-    /// ignored: it is repeated then.
+    /// `NotFound` unless `ignore_missing` is set, `FailedPrecondition` (407) if the query has not been terminated,
+    /// `Unimplemented`, `OutcomeUnknown` if the connection broke after the request was sent. With `ignore_missing`,
+    /// the client retries instead of returning `OutcomeUnknown`.
     pub async fn delete_view(&self, id: &str, ignore_missing: bool) -> Result<()> {
         check("delete view", id)?;
         let request = api::DeleteViewRequest { view_id: id.to_owned(), ignore_non_exist: ignore_missing };
-        // Without complaints about missing views, deleting twice is deleting once.
+        // With `ignore_missing`, deleting is idempotent.
         let operation = if ignore_missing {
             Operation::repeatable("delete view")
         } else {
@@ -93,13 +93,14 @@ impl Client {
         unary!(self.cluster, delete_view(request), operation, Some(id)).await
     }
 
-    /// Selects from a view: one row for each of its groups that the statement leaves. The server is asked which view it
-    /// is, then which node has its content, and that node answers.
+    /// Runs a `SELECT` on a view and returns one row for each matching group.
+    ///
+    /// The client asks the server which view the statement reads, looks up the view's owner, and sends the statement
+    /// to that node.
     ///
     /// # Errors
-    /// `InvalidArgument` for a statement that is no select from a view, `NotFound` when there is no such view or its
-    /// query does not run, `Internal` when the statement fails while it runs, `Unimplemented`, `Unavailable`, `Timeout`,
-    /// `Closed`.
+    /// `InvalidArgument` if the statement is not a `SELECT` from a view, `NotFound` if the view does not exist or
+    /// its query is not running, `Internal` if execution fails, `Unimplemented`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn execute_view_query(&self, sql: &str) -> Result<Vec<Row>> {
         let operation = Operation::read("execute view query");
         let view = self.view_of(operation, sql).await?;
@@ -110,8 +111,8 @@ impl Client {
         Ok(response.results.into_iter().map(row::from_wire).collect())
     }
 
-    /// [`execute_view_query`](Self::execute_view_query) for a view that was made with a namespace: the names in the
-    /// statement are prefixed by it.
+    /// Like [`execute_view_query`](Self::execute_view_query), but prefixes the names in the statement with
+    /// `namespace`. Use it for a view that was created with a namespace.
     ///
     /// # Errors
     /// As [`execute_view_query`](Self::execute_view_query).
@@ -137,8 +138,8 @@ impl Client {
         }
     }
 
-    /// The node that has the view's content, looked up anew: one that no longer has it would say that there is no such
-    /// view, which cannot be told from the truth.
+    /// Targets the view's owner, bypassing the cache. A former owner would report that the view does not exist,
+    /// which the client cannot tell from a deleted view.
     fn node_of_view<'a>(&self, view: &'a str) -> Target<'a> {
         self.cluster.forget_owner(&Resource::Named(ResourceType::ResView, view.to_owned()));
         Target::Named(ResourceType::ResView, view)

@@ -1,4 +1,4 @@
-//! What calls of the table take.
+//! Argument types of the management calls, and their conversion from a [`Value`].
 
 use crate::{
     admin::{
@@ -14,56 +14,58 @@ use crate::{
 };
 use std::{str::FromStr, time::Duration};
 
-/// What values an argument takes.
+/// The kind of value that an argument accepts.
 #[non_exhaustive]
 #[derive(Debug, Clone, Copy)]
 pub enum ArgumentKind {
     /// True or false.
     Bool,
-    /// A whole number from 0 to 2^32 - 1.
+    /// An integer from 0 to 2^32 - 1.
     Integer,
-    /// A number that names something, such as a shard: 64 bits without a sign.
+    /// An unsigned 64-bit id, such as a shard id.
     Id,
     /// Text.
     Text,
-    /// Several texts.
+    /// A list of strings.
     TextList,
-    /// One of these words, in any letter case.
+    /// One of these words, case-insensitive.
     Word(&'static [&'static str]),
-    /// A place in a stream: a record id, a time, or one of the words `earliest` and `latest`. See [`Offset`].
+    /// A position in a stream: a record id, a time, `earliest` or `latest`. See [`Offset`].
     Offset,
-    /// Ids of records; a single one is accepted, too.
+    /// A list of record ids, or a single id.
     RecordIds,
-    /// Time spans in seconds.
+    /// A list of durations in seconds.
     Seconds,
-    /// Where a node is, as `host:port`.
+    /// A node address, as `host:port`.
     Node,
-    /// JSON text, or the value itself.
+    /// JSON text, or a map that is converted to JSON.
     Json,
-    /// Options of a scope of the [table of options](crate::bindings::option_table), by name.
+    /// Named options from one scope of the [option table](crate::bindings::option_table).
     Options(OptionScope),
-    /// The fields of something that is described.
+    /// The fields of a struct.
     Struct(&'static StructSpec),
 }
 
 /// A type that an argument can have.
 pub(super) trait Argument: Sized {
-    /// What values it takes.
+    /// The kind of value that the argument accepts.
     const KIND: ArgumentKind;
-    /// Whether it may be left out.
+    /// Whether the argument may be omitted.
     const OPTIONAL: bool = false;
 
+    /// Converts a value to this type.
+    ///
     /// # Errors
-    /// `InvalidArgument` for a value of another kind.
+    /// `InvalidArgument` if the value has the wrong kind.
     fn from_value(value: Value, name: Name) -> Result<Self>;
 
-    /// What it is when it was left out.
+    /// The value of an omitted argument, or `None` if the argument is required.
     fn absent() -> Option<Self> {
         None
     }
 }
 
-/// Which argument of which call it is, for errors.
+/// Identifies an argument in error messages.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Name {
     pub call: &'static str,
@@ -81,7 +83,7 @@ impl Name {
         self.refuse(&format!("{what} is expected, {} was given", value.kind_name()))
     }
 
-    /// Text as a value of a type of its own.
+    /// Parses `text`. An error names this argument.
     fn parse<T: FromStr<Err = Error>>(self, text: &str) -> Result<T> {
         text.parse().map_err(|error: Error| self.refuse(error.message()))
     }
@@ -111,12 +113,12 @@ impl Argument for bool {
     }
 }
 
-/// A whole number in whatever form a language has it.
+/// Returns the value as an integer, if it represents one exactly.
 fn whole(value: &Value) -> Option<i128> {
     match value {
         Value::Integer(number) => Some(i128::from(*number)),
         Value::Id(number) => Some(i128::from(*number)),
-        // Languages with one number type.
+        // Some languages have only floating-point numbers.
         Value::Number(number) if number.fract() == 0.0 && number.abs() <= 9e15 => Some(*number as i128),
         _ => None,
     }
@@ -136,7 +138,7 @@ impl Argument for u64 {
 
     fn from_value(value: Value, name: Name) -> Result<Self> {
         let number = match &value {
-            // As JSON has those that a double cannot hold.
+            // In JSON, an id that does not fit a double is a string.
             Value::Text(text) => text.parse().ok(),
             other => whole(other),
         };
@@ -157,7 +159,7 @@ impl Argument for String {
     }
 }
 
-/// The values of a list; a single value is one of one.
+/// Returns the items of a list. Any other value counts as a list of one item.
 fn each(value: Value) -> Vec<Value> {
     match value {
         Value::List(values) => values,
@@ -172,7 +174,7 @@ impl Argument for Offset {
         match value {
             Value::RecordId(id) => Ok(Offset::Record(id)),
             Value::Text(text) => name.parse(&text),
-            // As text, which is where milliseconds are told from seconds.
+            // Use the text parser, which tells milliseconds from seconds.
             Value::Integer(number) => name.parse(&number.to_string()),
             Value::Number(number) => name.parse(&number.to_string()),
             other => Err(name.expected("earliest, latest, a record id or a time", &other)),
@@ -218,7 +220,7 @@ impl Argument for NodeAddress {
     }
 }
 
-/// JSON text, made where the value itself was given.
+/// JSON text. A map argument is serialised to text.
 pub(super) struct JsonText(pub String);
 
 impl Argument for JsonText {
@@ -236,7 +238,7 @@ impl Argument for JsonText {
     }
 }
 
-/// Types whose values have names; `ALL` of them are listed in errors.
+/// Implements [`Argument`] for enums that are given by name. An error lists the valid names.
 macro_rules! named {
     ($($type:ty, $what:literal: $words:expr;)*) => {
         $(impl Argument for $type {
@@ -296,7 +298,7 @@ impl Argument for Schema {
     }
 }
 
-/// The members of a map that stands for something with fields.
+/// The fields of a map or struct argument that have not been taken yet.
 struct Fields {
     of: Name,
     given: Vec<(String, Value)>,
@@ -337,7 +339,7 @@ impl Fields {
     }
 }
 
-/// Options go to the `set` of their type, which knows them and refuses others.
+/// Applies each entry of the map with `set`, which rejects unknown options.
 fn set_all<T>(
     value: Value,
     name: Name,
@@ -345,7 +347,7 @@ fn set_all<T>(
     set: impl Fn(T, &str, OptionValue) -> Result<T>,
 ) -> Result<T> {
     for (option, value) in Fields::of(value, name)?.given {
-        // A language's word for nothing stands for the default.
+        // Null selects the default.
         if matches!(value, Value::Null) {
             continue;
         }
@@ -356,7 +358,7 @@ fn set_all<T>(
     Ok(options)
 }
 
-/// The value as an option takes it. The error is the value itself, when no option takes one of its kind.
+/// Converts a value to an option value. Returns the value as the error if no option accepts its kind.
 impl TryFrom<Value> for OptionValue {
     type Error = Value;
 
@@ -364,7 +366,7 @@ impl TryFrom<Value> for OptionValue {
         let text = |value| match value {
             Value::Text(text) => Ok(text),
             Value::Word(word) => Ok(word.to_owned()),
-            // Members of maps and lists, such as a header that is a number.
+            // Items of maps and lists become text, for example a numeric header value.
             Value::Integer(number) => Ok(number.to_string()),
             Value::Bool(value) => Ok(value.to_string()),
             other => Err(other),

@@ -1,9 +1,10 @@
-//! The one table of the calls that manage: streams, subscriptions, queries, connectors and the rest. What a language
-//! offers of them, its types and its reference pages are written from here.
+//! The table of management calls: streams, subscriptions, queries, connectors and so on.
 //!
-//! A row has the text for users of every language, what the call takes (behind the semicolon: by name), what it gives, the
-//! errors beyond `Unavailable`, `Timeout` and `Closed`, and the method of [`Client`] that does it. Names in backquotes are
-//! spelled by each language in its own way.
+//! The management methods of the bindings, their type declarations and the reference pages are generated from it.
+//!
+//! Each row has the documentation for all languages, the arguments (named arguments follow the semicolon), the
+//! result type, the errors other than `Unavailable`, `Timeout` and `Closed`, and the implementing [`Client`] method.
+//! Each binding converts names in backquotes to its own naming convention.
 
 mod argument;
 mod named_arguments;
@@ -31,16 +32,16 @@ use futures::future::BoxFuture;
 use named_arguments::NamedArguments;
 use std::{collections::BTreeMap, pin::Pin, time::Duration};
 
-/// What calls are about.
+/// A group of related management calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CallGroup {
     /// Streams and their shards.
     Streams,
     /// Subscriptions and their consumers.
     Subscriptions,
-    /// Readers that the server keeps.
+    /// Polled readers, whose position the server stores.
     ShardReaders,
-    /// Queries, and statements that run once.
+    /// Continuous queries and one-off SQL statements.
     Queries,
     /// Views.
     Views,
@@ -48,14 +49,14 @@ pub enum CallGroup {
     Schemas,
     /// Connectors.
     Connectors,
-    /// Nodes, and what each of them serves.
+    /// Nodes and resource ownership.
     Cluster,
     /// Statistics.
     Statistics,
 }
 
 impl CallGroup {
-    /// As a heading.
+    /// Returns the group's heading in the reference pages.
     pub fn title(self) -> &'static str {
         match self {
             CallGroup::Streams => "Streams",
@@ -71,52 +72,54 @@ impl CallGroup {
     }
 }
 
-/// One call.
+/// The description of one management call.
 #[derive(Debug)]
 pub struct CallSpec {
-    /// What it is about.
+    /// The group that the call belongs to.
     pub group: CallGroup,
     /// Name in snake case.
     pub name: &'static str,
-    /// What it does, for users of every language.
+    /// Documentation, shared by all languages.
     pub doc: &'static str,
-    /// What it takes, in order.
+    /// The arguments, in order.
     pub arguments: &'static [ArgumentSpec],
-    /// What it gives.
+    /// The type of the result.
     pub answer: Shape,
-    /// How it can fail, and when where the kind does not say it. Every call can also fail as `Unavailable`, `Timeout` and
-    /// `Closed`.
+    /// The error kinds that the call can return, each with its condition unless the kind is self-explanatory. Every
+    /// call can also fail with `Unavailable`, `Timeout` and `Closed`.
     pub errors: &'static [(ErrorKind, &'static str)],
-    /// Checks the arguments; the future makes the call.
+    /// Validates the arguments and returns a future that makes the call.
     run: fn(Client, Option<Duration>, NamedArguments) -> Result<PreparedCall>,
 }
 
-/// A call whose arguments are checked.
+/// A call whose arguments have been validated.
 type PreparedCall = BoxFuture<'static, Result<Value>>;
 
-/// One argument.
+/// The description of one argument of a management call.
 #[derive(Debug)]
 pub struct ArgumentSpec {
     /// Name in snake case.
     pub name: &'static str,
-    /// What values it takes.
+    /// The kind of value that the argument accepts.
     pub kind: ArgumentKind,
-    /// The default as text; empty where it is nothing.
+    /// The default as text, or empty if there is none.
     pub default: &'static str,
-    /// Whether it must be given.
+    /// Whether the argument is required.
     pub is_required: bool,
-    /// Whether it is given by name, in languages that have both.
+    /// Whether the argument is passed by name, in languages that have both positional and named arguments.
     pub is_named: bool,
 }
 
-/// All calls that manage, in the order of their groups.
+/// Returns all management calls, ordered by group.
 pub fn call_table() -> &'static [CallSpec] {
     TABLE
 }
 
 impl Client {
-    /// Runs a call of the [table](call_table) by its name: for languages, gateways and command lines that offer all of
-    /// them. In Rust the methods of the same names are better.
+    /// Runs a call from the [call table](call_table) by name.
+    ///
+    /// This is meant for bindings, gateways and command-line tools that expose every call. In Rust, prefer the typed
+    /// method of the same name.
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -128,8 +131,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `InvalidArgument` for a call or an argument that the table does not have, and for a value of another kind; then what
-    /// the row says.
+    /// `InvalidArgument` if the call or an argument is unknown, or a value has the wrong kind. Otherwise the errors
+    /// that the table lists for the call.
     pub async fn call(
         &self,
         name: &str,
@@ -138,7 +141,7 @@ impl Client {
         self.prepare_call(None, name, arguments)?.await
     }
 
-    /// [`call`](Self::call) that ends within `timeout` altogether, whatever the client's own timeouts are.
+    /// Like [`call`](Self::call), with `timeout` as the total deadline instead of the client's own timeouts.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -151,8 +154,10 @@ impl Client {
         self.prepare_call(Some(timeout), name, arguments)?.await
     }
 
-    /// [`call`](Self::call), or [`call_within`](Self::call_within) a timeout, in two steps: the arguments are checked here, and
-    /// the future makes the call. For languages that refuse wrong arguments before anything is awaited.
+    /// Validates the arguments of a call and returns a future that makes the call.
+    ///
+    /// This is [`call`](Self::call) in two steps, or [`call_within`](Self::call_within) if `timeout` is set.
+    /// Bindings use it to reject invalid arguments synchronously.
     ///
     /// # Errors
     /// `InvalidArgument`, as [`call`](Self::call).
@@ -171,7 +176,7 @@ impl Client {
         (call.run)(self.clone(), timeout, NamedArguments::new(call.name, arguments))
     }
 
-    /// The same for calls that take no longer than `timeout` from now on, all of them together.
+    /// Returns a client whose calls share one deadline, `timeout` from now.
     fn within(self, timeout: Option<Duration>) -> Client {
         match timeout {
             Some(timeout) => Client { cluster: self.cluster.with_timeout(timeout), direct: self.direct },
@@ -198,7 +203,7 @@ macro_rules! calls {
             ],
             answer: <$answer as $crate::value::IntoValue>::SHAPE,
             errors: &[$($((ErrorKind::$error, concat!("" $(, $when)?))),+)?],
-            // Without arguments it does not change.
+            // A call without arguments does not mutate `given`.
             #[allow(unused_mut)]
             run: |client, timeout, mut given| {
                 $(let $argument: $type = given.take(stringify!($argument), None$(.or(Some($default)))?)?;)*
@@ -233,22 +238,23 @@ calls! {
         [AlreadyExists, InvalidArgument "for a name or number that the server refuses", OutcomeUnknown],
         |client| client.create_stream(&name, options);
 
-        /// Deletes a stream with its records. With `force` it may have subscriptions: each delivers the records that are left
-        /// and then ends, which frees its name. With `ignore_missing` the call succeeds if the stream does not exist.
+        /// Deletes a stream and its records. With `force`, the stream is deleted even if it has subscriptions: each
+        /// one delivers its remaining records and then ends, which frees its name. With `ignore_missing`, the call
+        /// succeeds if the stream does not exist.
         delete_stream(name: String; force: bool = false, ignore_missing: bool = false) -> (),
         [NotFound, FailedPrecondition "when it has subscriptions and `force` is not set", OutcomeUnknown],
         |client| client.delete_stream(&name, DeleteStreamOptions { force, ignore_missing });
 
-        /// Describes a stream.
+        /// Returns the settings of a stream.
         get_stream(name: String) -> StreamInfo,
         [NotFound],
         |client| client.get_stream(&name);
 
-        /// Whether a stream exists.
+        /// Returns whether a stream exists.
         stream_exists(name: String) -> bool,
         |client| client.stream_exists(&name);
 
-        /// All streams, or those whose name begins with `prefix`.
+        /// Lists all streams, or those whose name begins with `prefix`.
         list_streams(; prefix: Option<String>) -> Vec<StreamInfo>,
         |client| async {
             match prefix {
@@ -257,34 +263,35 @@ calls! {
             }
         };
 
-        /// The shards of a stream, by ascending key range.
+        /// Lists the shards of a stream in ascending order of key range.
         list_shards(stream: String) -> Vec<ShardInfo>,
         [NotFound],
         |client| client.list_shards(&stream);
 
-        /// The shard that records of a key go to.
+        /// Returns the shard that stores the records with the given key.
         shard_for_key(stream: String, key: String) -> ShardInfo,
         [NotFound, Routing "when no shard takes the key"],
         |client| client.shard_for_key(&stream, &key);
 
-        /// The id of the newest record of a shard; its batch is 0 when nothing was appended yet.
+        /// Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
         tail_record_id(stream: String, shard_id: u64) -> RecordId,
         [NotFound],
         |client| client.tail_record_id(&stream, shard_id);
 
-        /// Deletes the records of all shards that were appended before a time, or with `latest` all records. What is appended
-        /// during the call stays.
+        /// Deletes the records that were appended before a given time, in all shards. `latest` deletes all records.
+        /// Records that are appended during the call are kept.
         trim_stream(stream: String, before: Offset) -> (),
         [NotFound, InvalidArgument "for a record id, which `trim_shard` takes"],
         |client| client.trim_stream(&stream, before);
 
-        /// Deletes old records of one shard, as `trim_stream`, or those before a record. Records that are stored in one batch with
-        /// that record stay, too.
+        /// Deletes the records of one shard before a given time, like `trim_stream`, or before a given record. The
+        /// whole batch that contains that record is kept.
         trim_shard(stream: String, shard_id: u64, before: Offset) -> (),
         [NotFound, InvalidArgument "for a record of another shard or beyond the newest one"],
         |client| client.trim_shard(&stream, shard_id, before);
 
-        /// For each shard, deletes the records before the earliest of the given ones, as `trim_shard`. Returns the earliest ids.
+        /// Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that earliest id
+        /// for each shard.
         trim_shards(stream: String, ids: Vec<RecordId>) -> Vec<RecordId>,
         [NotFound, InvalidArgument "for a record of another stream or beyond the newest one"],
         |client| async { Ok(client.trim_shards(&stream, &ids).await?.into_iter().map(|(_, id)| id).collect()) };
@@ -300,26 +307,27 @@ calls! {
         ],
         |client| client.create_subscription(&subscription, &stream, options);
 
-        /// Deletes a subscription. With `force` it may have consumers.
+        /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
         delete_subscription(subscription: String; force: bool = false) -> (),
         [NotFound, FailedPrecondition "when consumers are attached and `force` is not set", OutcomeUnknown],
         |client| client.delete_subscription(&subscription, force);
 
-        /// Describes a subscription and its position.
+        /// Returns the settings and the position of a subscription.
         get_subscription(subscription: String) -> SubscriptionDetails,
         [NotFound],
         |client| async { client.get_subscription(&subscription).await.map(SubscriptionDetails::from) };
 
-        /// The position of a subscription: for each shard, the last batch up to which all records are acknowledged.
+        /// Returns the position of a subscription: for each shard, the last batch up to which all records are
+        /// acknowledged.
         subscription_offsets(subscription: String) -> BTreeMap<u64, u64>,
         [NotFound],
         |client| async { Ok(client.subscription_offsets(&subscription).await?.into_iter().collect()) };
 
-        /// Whether a subscription exists.
+        /// Returns whether a subscription exists.
         subscription_exists(subscription: String) -> bool,
         |client| client.subscription_exists(&subscription);
 
-        /// All subscriptions, or those whose id begins with `prefix`.
+        /// Lists all subscriptions, or those whose id begins with `prefix`.
         list_subscriptions(; prefix: Option<String>) -> Vec<SubscriptionInfo>,
         |client| async {
             match prefix {
@@ -328,33 +336,34 @@ calls! {
             }
         };
 
-        /// The consumers that are attached to a subscription now.
+        /// Lists the consumers that are currently attached to a subscription.
         list_consumers(subscription: String) -> Vec<ConsumerInfo>,
         [NotFound],
         |client| client.list_consumers(&subscription);
     }
 
     ShardReaders {
-        /// Creates a polled reader on the server and returns its id. Every program that knows the id can read with it.
-        /// `delete_shard_reader` deletes it.
+        /// Creates a polled reader on the server and returns its id. Any client that knows the id can read from it.
+        /// Delete it with `delete_shard_reader`.
         create_shard_reader(stream: String, shard_id: u64; options: PolledReaderOptions) -> String,
         [AlreadyExists "for an id that is taken", NotFound "for an unknown shard", InvalidArgument, OutcomeUnknown],
         |client| client.polled_reader(&stream, shard_id).options(options).create();
 
-        /// Ids of all polled readers. The reader of a program that was killed stays until it is deleted.
+        /// Lists the ids of all polled readers. If a program is killed, its reader remains until it is deleted.
         list_shard_readers() -> Vec<String>,
         |client| client.list_shard_readers();
 
-        /// Deletes a polled reader. If a client still uses it, the client creates it again and continues where it was.
+        /// Deletes a polled reader. A client that is still using the reader recreates it and continues from its last
+        /// position.
         delete_shard_reader(reader_id: String) -> (),
         [NotFound, InvalidArgument],
         |client| client.delete_shard_reader(&reader_id);
     }
 
     Queries {
-        /// Starts a query that runs until it is terminated: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE
-        /// VIEW … AS SELECT …`. It processes records that are appended from now on. `namespace` is a prefix for the names in
-        /// the statement.
+        /// Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW … AS
+        /// SELECT …`. The query processes the records that are appended from now on, until it is terminated.
+        /// `namespace` is a prefix for the names in the statement.
         create_query(name: String, sql: String; namespace: Option<String>) -> QueryInfo,
         [AlreadyExists, InvalidArgument "for a name or statement that the server refuses", Unimplemented, OutcomeUnknown],
         |client| async {
@@ -364,17 +373,17 @@ calls! {
             }
         };
 
-        /// All queries.
+        /// Lists all queries.
         list_queries() -> Vec<QueryInfo>,
         [Unimplemented],
         |client| client.list_queries();
 
-        /// Describes a query.
+        /// Returns the definition and the state of a query.
         get_query(query: String) -> QueryInfo,
         [NotFound, InvalidArgument, Unimplemented],
         |client| client.get_query(&query);
 
-        /// Ends a query; it can be deleted then.
+        /// Terminates a query. It can then be deleted.
         terminate_query(query: String) -> (),
         [NotFound, FailedPrecondition, Unimplemented, OutcomeUnknown],
         |client| client.terminate_query(&query);
@@ -384,7 +393,7 @@ calls! {
         [NotFound, FailedPrecondition, Unimplemented, OutcomeUnknown],
         |client| client.pause_query(&query);
 
-        /// Resumes a query that was paused or failed.
+        /// Resumes a paused or failed query.
         resume_query(query: String) -> (),
         [NotFound, FailedPrecondition, Unimplemented, OutcomeUnknown],
         |client| client.resume_query(&query);
@@ -394,13 +403,15 @@ calls! {
         [NotFound, FailedPrecondition, Unimplemented, OutcomeUnknown],
         |client| client.delete_query(&query);
 
-        /// Runs a statement once and returns its rows; `query` gives the rows of a `SELECT` as they come. Servers without schemas
-        /// write SQL numbers and times as objects of one member, such as `{"$numberLong": "22"}`.
+        /// Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
+        /// without schema support encode SQL numbers and times as single-field objects, such as `{"$numberLong":
+        /// "22"}`.
         execute_query(sql: String) -> Vec<Row>,
         [InvalidArgument "for a statement that the server refuses", Internal "when it fails while it runs", Unimplemented, OutcomeUnknown],
         |client| client.execute_query(&sql);
 
-        /// The name of the view that a statement selects from; nothing for a statement that this version does not know.
+        /// Returns the name of the view that a statement selects from. Returns no value if this client version does
+        /// not know the kind of statement.
         parse_sql(sql: String) -> Option<String>,
         [InvalidArgument "for a statement that is no select from a view", Unimplemented],
         |client| async {
@@ -412,24 +423,24 @@ calls! {
     }
 
     Views {
-        /// All views.
+        /// Lists all views.
         list_views() -> Vec<ViewInfo>,
         [Unimplemented],
         |client| client.list_views();
 
-        /// Describes a view.
+        /// Returns the definition and the state of a view.
         get_view(view: String) -> ViewInfo,
         [NotFound, InvalidArgument, Unimplemented],
         |client| client.get_view(&view);
 
-        /// Deletes a view and its query, which must have been terminated before. With `ignore_missing` the call succeeds if the
+        /// Deletes a view and its query. Terminate the query first. With `ignore_missing`, the call succeeds if the
         /// view does not exist.
         delete_view(view: String; ignore_missing: bool = false) -> (),
         [NotFound, FailedPrecondition "when its query has not been terminated", Unimplemented, OutcomeUnknown],
         |client| client.delete_view(&view, ignore_missing);
 
-        /// Selects from a view: one row for each of its groups that the statement leaves. `namespace` is a prefix for the names
-        /// in the statement.
+        /// Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for the
+        /// names in the statement.
         execute_view_query(sql: String; namespace: Option<String>) -> Vec<Row>,
         [
             InvalidArgument "for a statement that is no select from a view",
@@ -445,27 +456,28 @@ calls! {
     }
 
     Schemas {
-        /// Stores the columns of a stream. Published servers keep the first ones and report no error: unregister them before a
-        /// change.
+        /// Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister it
+        /// before you change it.
         register_schema(schema: Schema) -> (),
         [Unimplemented "where the server was built without schemas"],
         |client| client.register_schema(&schema);
 
-        /// The columns of a stream.
+        /// Returns the schema of a stream.
         get_schema(owner: String) -> Schema,
         [NotFound, Unimplemented "where the server was built without schemas"],
         |client| client.get_schema(&owner);
 
-        /// Deletes the columns of a stream. The call succeeds if there are none.
+        /// Deletes the schema of a stream. The call succeeds if the stream has no schema.
         unregister_schema(owner: String) -> (),
         [Unimplemented "where the server was built without schemas"],
         |client| client.unregister_schema(&owner);
     }
 
     Connectors {
-        /// Creates and starts a connector and returns it. `target` is the other system, such as `mysql`; `config` is the
-        /// configuration of the connector's program, see `connector_spec`. The call waits until the program has checked it. The
-        /// server limits that time; the client waits up to an hour unless a timeout is set.
+        /// Creates and starts a connector and returns it. `target` is the external system, such as `mysql`. `config`
+        /// is the configuration of the connector program; see `connector_spec`. The call waits until the program has
+        /// validated the configuration. The server limits that time, and the client waits up to an hour unless a
+        /// timeout is set.
         create_connector(name: String, kind: ConnectorKind, target: String, config: JsonText) -> ConnectorInfo,
         [
             AlreadyExists, InvalidArgument "for the name or the kind",
@@ -474,93 +486,94 @@ calls! {
         ],
         |client| client.create_connector(&name, kind, &target, &config.0);
 
-        /// All connectors that were not deleted.
+        /// Lists all connectors, except deleted ones.
         list_connectors() -> Vec<ConnectorInfo>,
         [Unimplemented],
         |client| client.list_connectors();
 
-        /// Describes a connector.
+        /// Returns the configuration and the state of a connector.
         get_connector(name: String) -> ConnectorInfo,
         [NotFound, InvalidArgument, Unimplemented],
         |client| client.get_connector(&name);
 
-        /// The configuration that the program for a system accepts, as the text of a JSON schema. Waits as `create_connector`
-        /// does.
+        /// Returns the JSON schema of the configuration for a target system, as text. The same time limits apply as
+        /// for `create_connector`.
         connector_spec(kind: ConnectorKind, target: String) -> String,
         [Unimplemented "for a system that the server has no program for"],
         |client| client.connector_spec(kind, &target);
 
-        /// `count` lines of a connector's log from line `begin` on, as text. The first line is 1.
+        /// Returns `count` lines of a connector's log as text, starting at line `begin`. Lines are numbered from 1.
         connector_logs(name: String, begin: u32 = 1, count: u32 = 100) -> String,
         [NotFound, InvalidArgument, Unimplemented],
         |client| client.connector_logs(&name, begin, count);
 
-        /// Changes the configuration of a connector: members of `config` replace those of the same name, and the connector
-        /// starts again. Waits as `create_connector` does.
+        /// Changes the configuration of a connector and restarts it. The fields of `config` replace the existing
+        /// fields of the same name. The same time limits apply as for `create_connector`.
         alter_connector_config(name: String, config: JsonText) -> (),
         [NotFound, FailedPrecondition "when the program refuses the configuration", Unimplemented, OutcomeUnknown],
         |client| client.alter_connector_config(&name, &config.0);
 
-        /// Stops a connector. `resume_connector` continues where it stopped.
+        /// Pauses a connector. `resume_connector` continues from the position where it stopped.
         pause_connector(name: String) -> (),
         [NotFound, Unimplemented, OutcomeUnknown],
         |client| client.pause_connector(&name);
 
-        /// Starts a connector again where it stopped.
+        /// Resumes a connector from the position where it stopped.
         resume_connector(name: String) -> (),
         [NotFound, Unimplemented, OutcomeUnknown],
         |client| client.resume_connector(&name);
 
-        /// Stops and deletes a connector. What it wrote stays.
+        /// Stops and deletes a connector. The data that it has written is kept.
         delete_connector(name: String) -> (),
         [NotFound, Unimplemented, OutcomeUnknown],
         |client| client.delete_connector(&name);
     }
 
     Cluster {
-        /// Sends a text to a node, which sends it back.
+        /// Sends a message to a node and returns the node's echo.
         echo(message: String) -> String,
         |client| client.echo(&message);
 
-        /// Asks a node for the nodes of the cluster.
+        /// Returns the nodes, the protocol version and the uptime of the cluster, as one node reports them.
         describe_cluster() -> ClusterDescription,
         |client| client.describe_cluster();
 
-        /// Refreshes the client's list of nodes now and returns it.
+        /// Refreshes the client's node list immediately and returns it.
         refresh_nodes() -> Vec<Node>,
         |client| client.refresh_nodes();
 
-        /// Drops the connections that calls and appends share, resolves names again and finds the nodes anew. Rarely needed,
-        /// because the client replaces broken connections itself.
+        /// Drops the connections that calls and appends share, resolves host names again and rediscovers the nodes.
+        /// This is rarely needed, because the client replaces broken connections automatically.
         reconnect() -> (),
         |client| client.reconnect();
 
-        /// The node that serves a shard.
+        /// Returns the node that owns a shard.
         lookup_shard(shard_id: u64) -> Node,
         [NotFound],
         |client| client.lookup_shard(shard_id);
 
-        /// The node that serves a subscription.
+        /// Returns the node that owns a subscription.
         lookup_subscription(subscription: String) -> Node,
         [NotFound],
         |client| client.lookup_subscription(&subscription);
 
-        /// The node that keeps a polled reader.
+        /// Returns the node that owns a polled reader.
         lookup_shard_reader(reader_id: String) -> Node,
         [NotFound],
         |client| client.lookup_shard_reader(&reader_id);
 
-        /// The node that a key belongs to.
+        /// Returns the node that a key is assigned to.
         lookup_key(key: String) -> Node,
         |client| client.lookup_key(&key);
 
-        /// The node that serves a resource.
+        /// Returns the node that owns a resource.
         lookup_resource(kind: ResourceKind, id: String) -> Node,
         [NotFound, InvalidArgument],
         |client| client.lookup_resource(kind, &id);
 
-        /// Runs a command of the operator's command line, such as `server stats stream_counter appends`, at `node` or at any
-        /// one; the answer is JSON text. The client does not repeat it if its outcome is unknown.
+        /// Runs an admin command, such as `server stats stream_counter appends`, and returns the response as JSON
+        /// text. The command runs on `node`, or on any node by default. The client does not retry it if the outcome
+        /// is unknown.
         admin_command(command: String; node: Option<NodeAddress>) -> String,
         [Internal "with the usage for a command that does not exist", OutcomeUnknown],
         |client| async {
@@ -572,31 +585,34 @@ calls! {
     }
 
     Statistics {
-        /// Statistics of one node. `stats` names entries of the table of statistics. Each node counts only its own calls, see
-        /// `get_stats_all_nodes`. Errors of single statistics are in the answer.
+        /// Returns statistics of one node. `stats` holds names from the table of statistics. Each node counts only
+        /// the calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual statistics
+        /// are part of the result.
         get_stats(node: NodeAddress, stats: Vec<Stat>) -> NodeStats,
         [InvalidArgument "for an unknown statistic"],
         |client| client.get_stats(&node, &stats);
 
-        /// Sums of the statistics of all nodes. The answer names nodes that did not answer, whose numbers are missing.
+        /// Returns statistics summed over all nodes. The result lists the nodes that did not respond; the totals
+        /// exclude them.
         get_stats_all_nodes(stats: Vec<Stat>) -> ClusterStats,
         [InvalidArgument "for an unknown statistic"],
         |client| client.get_stats_all_nodes(&stats);
 
-        /// A rate of a stream at one node, per second, as an average over each of `intervals` (seconds, up to 600) that end now;
-        /// nothing when the node has not counted anything about the stream.
+        /// Returns a per-second rate of a stream on one node, averaged over each of `intervals`. An interval is
+        /// given in seconds, up to 600, and ends now. Returns no value if the node has no statistics for the stream.
         stream_time_series(node: NodeAddress, rate: StreamRate, stream: String, intervals: Vec<Duration>)
             -> Option<Vec<f64>>,
         [InvalidArgument "for an unknown rate or an interval that is too long"],
         |client| client.stream_time_series(&node, rate, &stream, &intervals);
 
-        /// A rate at one node, as `stream_time_series` gives it, of every stream that the node has counted something about.
+        /// Like `stream_time_series`, for every stream that the node has statistics for.
         stream_time_series_all(node: NodeAddress, rate: StreamRate, intervals: Vec<Duration>)
             -> BTreeMap<String, Vec<f64>>,
         [InvalidArgument "for an unknown rate or an interval that is too long"],
         |client| client.stream_time_series_all(&node, rate, &intervals);
 
-        /// A rate of every stream over all nodes, added up; `rate` and `intervals` as for `stream_time_series`.
+        /// Returns a rate of every stream, summed over all nodes. See `stream_time_series` for `rate` and
+        /// `intervals`.
         stream_time_series_all_nodes(rate: StreamRate, intervals: Vec<Duration>) -> ClusterRates,
         [InvalidArgument "for an unknown rate or an interval that is too long"],
         |client| client.stream_time_series_all_nodes(rate, &intervals);

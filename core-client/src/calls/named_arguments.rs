@@ -1,4 +1,4 @@
-//! The arguments of one call, as they were given by name.
+//! The named arguments of one management call.
 
 use super::argument::{Argument, Name};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     value::Value,
 };
 
-/// Names may be in snake case and in camel case, as those of options.
+/// The arguments that have not been taken yet. Names may be in snake case or camel case.
 pub(super) struct NamedArguments {
     call: &'static str,
     values: Vec<(String, Value)>,
@@ -15,15 +15,15 @@ pub(super) struct NamedArguments {
 
 impl NamedArguments {
     pub fn new(call: &'static str, arguments: impl IntoIterator<Item = (String, Value)>) -> Self {
-        // What languages call nothing stands for the default.
+        // Null selects the default.
         let given = |(_, value): &(String, Value)| !matches!(value, Value::Null);
         NamedArguments { call, values: arguments.into_iter().filter(given).collect() }
     }
 
-    /// The value of an argument, or what it is when it was left out.
+    /// Removes an argument and returns its value, or its default if it was omitted.
     ///
     /// # Errors
-    /// `InvalidArgument` when it is missing or of another kind.
+    /// `InvalidArgument` if a required argument is missing or the value has the wrong kind.
     pub fn take<T: Argument>(&mut self, argument: &'static str, default: Option<T>) -> Result<T> {
         let name = Name { call: self.call, argument };
         match self.values.iter().position(|(given, _)| snake_case(given) == argument) {
@@ -32,8 +32,10 @@ impl NamedArguments {
         }
     }
 
+    /// Checks that all arguments have been taken.
+    ///
     /// # Errors
-    /// `InvalidArgument` when something is left that the call does not take.
+    /// `InvalidArgument` if an argument remains that the call does not accept.
     pub fn end(self) -> Result<()> {
         let Some((unknown, _)) = self.values.first() else { return Ok(()) };
         let shown: String = unknown.chars().take(80).collect();

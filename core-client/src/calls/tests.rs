@@ -2,7 +2,7 @@ use super::*;
 use crate::value::StructSpec;
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// Methods of `Client` that manage nothing, and those that are a row's other form.
+/// Methods of `Client` that are not management calls, or are variants of a call in the table.
 const WITHOUT_ROW: &[&str] = &[
     "append",
     "append_batch",
@@ -19,11 +19,11 @@ const WITHOUT_ROW: &[&str] = &[
     "execute_view_query_with_namespace",
 ];
 
-/// Names of the asynchronous methods of `Client` in the sources below a directory.
+/// Collects the names of the async methods of `Client` in the source files under `directory`.
 fn methods(directory: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
-        // The published clients' interface has other calls.
+        // The compatibility API for upstream clients has its own calls.
         if path.ends_with("src/compat") {
             continue;
         }
@@ -51,7 +51,7 @@ fn every_managing_method_has_a_row_and_every_row_a_method() {
     let mut found = BTreeSet::new();
     methods(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
     let rows: BTreeSet<_> = call_table().iter().map(|call| call.name.to_owned()).collect();
-    // The builder of polled readers does it.
+    // The polled reader's builder implements this call.
     let builders = BTreeSet::from(["create_shard_reader".to_owned()]);
     let without: BTreeSet<_> = WITHOUT_ROW.iter().map(|name| (*name).to_owned()).collect();
     let expected: BTreeSet<_> = found.difference(&without).cloned().chain(builders).collect();
@@ -102,7 +102,7 @@ fn what_calls_give_is_described() {
     }
 }
 
-/// What is refused before anything is sent needs no server, but a client; each value is tried on its argument alone.
+/// Returns the error message for `value` as an argument of type `T`. Needs neither a client nor a server.
 fn refusal<T: argument::Argument>(value: impl Into<Value>) -> String {
     let arguments = [("x".to_owned(), value.into())];
     match NamedArguments::new("try_it", arguments).take::<T>("x", None) {

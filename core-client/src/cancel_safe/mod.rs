@@ -1,4 +1,4 @@
-//! Batches for callers that may have stopped waiting when one arrives.
+//! Cancel-safe batch delivery, for callers that may stop waiting while a batch is in transit.
 
 mod source;
 #[cfg(test)]
@@ -17,41 +17,43 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// How long a batch may be on its way to its caller before the next call goes on without waiting for it.
+/// Maximum time that the next call waits for the previous caller to confirm its delivery.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Gives the batches of a [`Reader`], a [`PolledReader`], a [`Consumer`](crate::Consumer) or a
-/// [`PushQuery`](crate::bindings::PushQuery) to callers outside of Rust.
+/// Delivers batches to callers in other languages without losing any when a call is cancelled.
 ///
-/// Between the moment the client gives a batch and the moment a caller in another language has it, the caller may have stopped
-/// waiting: its time was over, or its process is gone. Such a batch comes with the next call, in order; so does the error that
-/// ended everything, which is told once.
+/// The source is a [`Reader`], a [`PolledReader`], a [`Consumer`](crate::Consumer) or a
+/// [`PushQuery`](crate::bindings::PushQuery).
 ///
-/// Cheap to clone; clones take turns.
+/// A caller can time out or exit after the source has returned a batch but before the batch reaches the caller. The
+/// next call then returns that batch, in order. The same applies to a terminal error, which the source reports only
+/// once.
+///
+/// Cloning is cheap. Calls on all clones are served one at a time.
 #[derive(Clone)]
 pub struct CancelSafe<S> {
     source: S,
     state: Arc<DeliveryState>,
 }
 
-/// What a source gave: up to as many batches as were asked for.
+/// The result of one pull from a source.
 type PullResult = Result<Vec<ReceivedBatch>>;
 
-/// What is handed out, whatever the source.
+/// The delivery state that is independent of the type of source.
 #[derive(Default)]
 struct DeliveryState {
     returned: Mutex<Returned>,
     batch_returned: Notify,
-    /// Held from before the source is asked until what it gave has arrived or came back: otherwise a later call could overtake a
-    /// batch that comes back. Calls get it in their order.
+    /// Held from before a pull until its result is confirmed or returned, so that a later call cannot overtake a
+    /// returned batch. Calls acquire it in FIFO order.
     turn: Arc<tokio::sync::Mutex<()>>,
     in_flight: Mutex<Option<InFlight>>,
-    /// Behind what has arrived; `None` for a source without positions.
+    /// The position after the last confirmed batch. `None` if the source has no positions.
     position: Option<Mutex<StreamPosition>>,
     on_arrival: Option<OnArrival>,
 }
 
-/// What the caller of this turn has been given and has not confirmed. The turn is kept here, where the next call can end it.
+/// The current unconfirmed delivery. It holds the turn, so that the next call can release it after a timeout.
 struct InFlight {
     number: u64,
     since: Instant,
@@ -60,15 +62,15 @@ struct InFlight {
 
 #[derive(Default)]
 struct Returned {
-    /// By number.
+    /// Sorted by sequence number.
     queue: VecDeque<(u64, PullResult)>,
-    /// Number of what the source gives next: batches are counted, and so are errors.
+    /// Sequence number of the next result from the source. Both batches and errors are numbered.
     next: u64,
     closed: bool,
 }
 
 impl DeliveryState {
-    /// Waits until what was given before has arrived or came back, but for a lost caller no longer than [`DELIVERY_TIMEOUT`].
+    /// Waits until the previous delivery is confirmed or returned, or has exceeded [`DELIVERY_TIMEOUT`].
     async fn turn(&self) -> OwnedMutexGuard<()> {
         let mut turn = pin!(self.turn.clone().lock_owned());
         loop {
@@ -76,7 +78,7 @@ impl DeliveryState {
             if let Ok(taken) = timeout_at(since + DELIVERY_TIMEOUT, &mut turn).await {
                 return taken;
             }
-            // Its turn goes to the call that has waited longest.
+            // Releasing the turn wakes the call that has waited longest.
             let lost = self.in_flight.lock().take_if(|given| given.since.elapsed() >= DELIVERY_TIMEOUT);
             drop(lost);
         }
@@ -95,7 +97,7 @@ impl DeliveryState {
         number
     }
 
-    /// What came back first, as far as it was asked for.
+    /// Takes the oldest returned result, limited to `max_batches`.
     fn take_back(&self, max_batches: usize) -> Option<(u64, PullResult)> {
         let mut returned = self.returned.lock();
         let (number, mut first) = returned.queue.pop_front()?;
@@ -120,7 +122,7 @@ impl DeliveryState {
 }
 
 impl<S: Source> CancelSafe<S> {
-    /// Hands out what `source` gives from now on. Nothing else should ask it for batches.
+    /// Wraps `source`. Do not read batches from it in any other way afterwards.
     pub fn new(source: S) -> Self {
         let position = source.position().map(Mutex::new);
         let on_arrival = source.on_arrival();
@@ -130,20 +132,21 @@ impl<S: Source> CancelSafe<S> {
         }
     }
 
-    /// The reader or consumer.
+    /// Returns the wrapped source.
     pub fn source(&self) -> &S {
         &self.source
     }
 
-    /// The next batch, which came back or which the source gives. Dropping the future loses nothing.
+    /// Returns the next batch: an undelivered one if there is one, otherwise a new one from the source. Cancel-safe.
     ///
-    /// Calls are served one after the other: until a batch has [arrived](PendingDelivery::arrived), the next call waits, for at most five
-    /// seconds where its caller is never heard of again.
+    /// Calls are served one at a time. The next call waits until this batch has [arrived](PendingDelivery::arrived)
+    /// or is dropped, for at most five seconds.
     pub async fn next(&self) -> PendingDelivery {
         self.hand(1).await
     }
 
-    /// As [`next`](Self::next), for up to so many batches: a reader gives those that it has received already, a consumer one.
+    /// Like [`next`](Self::next), for up to `max_batches` batches. A reader returns those that it has already
+    /// received; a consumer returns one.
     pub async fn read(&self, max_batches: u32) -> PendingDelivery {
         self.hand(max_batches).await
     }
@@ -152,7 +155,7 @@ impl<S: Source> CancelSafe<S> {
         let max_batches = max_batches.max(S::LEAST);
         let turn = self.state.turn().await;
         let (number, given) = loop {
-            // A number that the source refuses is refused.
+            // Pass a limit of 0 on to the source, which rejects it.
             let limit = usize::try_from(max_batches).unwrap_or(usize::MAX);
             if let Some(given) = (limit > 0).then(|| self.state.take_back(limit)).flatten() {
                 break given;
@@ -171,7 +174,7 @@ impl<S: Source> CancelSafe<S> {
         PendingDelivery { given: Some(given), comes_again, number, state: self.state.clone() }
     }
 
-    /// Forgets what came back, now and later. Call it before the source is closed.
+    /// Discards undelivered batches, including those returned later. Call it before closing the source.
     pub fn close(&self) {
         let left = {
             let mut returned = self.state.returned.lock();
@@ -183,14 +186,16 @@ impl<S: Source> CancelSafe<S> {
 }
 
 impl CancelSafe<PolledReader> {
-    /// Behind every batch that has arrived. The reader's own position is ahead while a batch is on its way.
+    /// Returns the position after the last batch that arrived. The reader's own position is ahead while a batch is
+    /// in transit.
     pub fn position(&self) -> StreamPosition {
         self.state.position()
     }
 }
 
 impl CancelSafe<Reader> {
-    /// Behind every batch that has arrived. The reader's own position is ahead while a batch is on its way.
+    /// Returns the position after the last batch that arrived. The reader's own position is ahead while a batch is
+    /// in transit.
     pub fn position(&self) -> StreamPosition {
         self.state.position()
     }
@@ -210,8 +215,8 @@ impl<S> fmt::Debug for CancelSafe<S> {
     }
 }
 
-/// What [`CancelSafe::next`] gives, on its way to the caller. Dropped without having [arrived](Self::arrived), it comes with the
-/// next call.
+/// A result of [`CancelSafe::next`] that is in transit to the caller. If it is dropped before it has
+/// [arrived](Self::arrived), the next call returns it again.
 #[must_use = "dropped, it goes to the next caller"]
 pub struct PendingDelivery {
     given: Option<PullResult>,
@@ -221,10 +226,11 @@ pub struct PendingDelivery {
 }
 
 impl PendingDelivery {
-    /// The batches. None mean the end of a reader or consumer, and that a polled reader found nothing.
+    /// Returns the batches. An empty slice means that a reader or consumer has ended, or that a polled reader found
+    /// nothing.
     ///
     /// # Errors
-    /// What the source failed with.
+    /// The source's error.
     pub fn result(&self) -> Result<&[ReceivedBatch], &Error> {
         match &self.given {
             Some(Ok(batches)) => Ok(batches),
@@ -233,15 +239,16 @@ impl PendingDelivery {
         }
     }
 
-    /// The caller has it: it counts as read. A caller that can ask for the position before this is called needs
-    /// [`deliver`](Self::deliver).
+    /// Confirms that the caller has the result, which then counts as read. Use [`deliver`](Self::deliver) if the
+    /// caller could query the position before this is called.
     pub fn arrived(self) {
-        // The outcome was looked at on its way.
+        // The caller has already seen the result.
         let _ = self.take();
     }
 
-    /// Lets `send` give it to the caller and say whether the caller has it. The position of the reader can be asked for only after
-    /// that, so a caller that does so at once is told the place behind this batch.
+    /// Calls `send` to pass the result to the caller, and confirms the delivery if `send` returns true.
+    ///
+    /// The position is locked meanwhile, so a caller that queries it immediately gets the position after this batch.
     pub fn deliver(mut self, send: impl FnOnce(&PendingDelivery) -> bool) {
         let state = self.state.clone();
         let mut position = state.position.as_ref().map(Mutex::lock);
@@ -255,10 +262,10 @@ impl PendingDelivery {
         }
     }
 
-    /// The same, for a caller that takes it here.
+    /// Confirms the delivery and returns the batches.
     ///
     /// # Errors
-    /// What the source failed with.
+    /// The source's error.
     pub fn take(mut self) -> Result<Vec<ReceivedBatch>> {
         let given = self.given.take().unwrap_or_else(|| Ok(Vec::new()));
         self.state.note_arrival(given.as_deref().unwrap_or_default());
@@ -280,7 +287,7 @@ impl Drop for PendingDelivery {
         if let Some(given) = self.given.take().filter(|_| self.comes_again) {
             self.state.put_back(self.number, given);
         }
-        // Unless this caller was taken for lost, and another has the turn.
+        // Release the turn, unless this delivery timed out and another call holds it.
         let turn = self.state.in_flight.lock().take_if(|given| given.number == self.number);
         drop(turn);
     }

@@ -1,4 +1,4 @@
-//! What gives batches one at a time.
+//! The batch sources that `CancelSafe` can wrap.
 
 use crate::{
     consumer::{Consumer, is_late},
@@ -10,16 +10,16 @@ use crate::{
 
 /// A reader, a consumer or a push query.
 pub trait Source: Send + Sync {
-    /// The smallest number of batches that it can be asked for.
+    /// Lower bound to which a requested number of batches is raised.
     const LEAST: u32 = 1;
 
-    /// Up to so many batches; none at the end, or when there is nothing. Dropping the future loses nothing.
+    /// Returns up to `max_batches` batches, or none if the source has ended or has no data. Cancel-safe.
     fn pull(&self, max_batches: u32) -> impl Future<Output = Result<Vec<ReceivedBatch>>> + Send;
 
-    /// Whether asking again would not give this error again.
+    /// Whether the source reports this error only once.
     fn is_reported_once(error: &Error) -> bool;
 
-    /// Where it begins.
+    /// The current position, if the source has positions.
     fn position(&self) -> Option<StreamPosition>;
 
     /// The function to call for each batch that has reached the application, if the source needs to know.
@@ -53,13 +53,13 @@ impl Source for Reader {
     async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
         let first = self.next_batch().await?;
         let more = usize::try_from(max_batches.saturating_sub(1)).unwrap_or(usize::MAX);
-        // Nothing follows the end.
+        // Do not read past the end.
         let more = if first.is_some() { more } else { 0 };
         Ok(first.into_iter().chain(std::iter::from_fn(|| self.try_next_batch()).take(more)).collect())
     }
 
     fn is_reported_once(error: &Error) -> bool {
-        // It says only that one call was given nothing in its time.
+        // A timeout affects only the call that timed out.
         error.kind() != ErrorKind::Timeout
     }
 
@@ -69,7 +69,7 @@ impl Source for Reader {
 }
 
 impl Source for PolledReader {
-    // Which it refuses.
+    // Let 0 through, so that the reader rejects it.
     const LEAST: u32 = 0;
 
     async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
@@ -91,7 +91,7 @@ impl Source for PushQuery {
     }
 
     fn is_reported_once(error: &Error) -> bool {
-        // It says only that one call was given nothing in its time.
+        // A timeout affects only the call that timed out.
         error.kind() != ErrorKind::Timeout
     }
 

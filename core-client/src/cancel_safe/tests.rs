@@ -1,4 +1,4 @@
-//! Handing out, with callers that stop waiting.
+//! Tests of batch delivery to callers that cancel.
 
 use super::*;
 use crate::error::ErrorKind;
@@ -8,7 +8,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::pin::pin;
 use tokio::time::{sleep, timeout};
 
-/// Numbered batches, then an error, then nothing.
+/// A source that returns numbered batches, then an error, then ends.
 struct Numbers {
     next: Mutex<u64>,
     end: u64,
@@ -67,7 +67,7 @@ async fn whatever_callers_give_up_everything_arrives_once_and_in_order() {
         let error = loop {
             let wanted = random.random_range(1..4);
             let patience = Duration::from_millis(random.random_range(0..8));
-            // It stops waiting before there is something, or when it is on its way.
+            // The caller cancels before a batch is available, or while it is in transit.
             let Ok(handed) = timeout(patience, handout.hand(wanted)).await else { continue };
             if random.random_range(0..3) == 0 {
                 continue;

@@ -1,4 +1,4 @@
-//! `Client` and its builder: the way to everything else.
+//! [`Client`], the entry point of the library, and its builder.
 
 mod writing;
 
@@ -11,12 +11,15 @@ use crate::{
 };
 use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
-/// A connection to a cluster: one per process is enough. Cheap to clone; all clones share connections, node list and
-/// counters.
+/// A client for an HStreamDB cluster.
 ///
-/// Its calls work inside and outside of tokio runtimes, and a client may be shared by several of them: its background work runs in the
-/// runtime that the client was made in, and on threads of its own as soon as a call comes from elsewhere. Producers, consumers and readers
-/// end with the runtime that they were made in, unless the client has threads of its own by then.
+/// One client per process is enough. Cloning is cheap: all clones share the connections, the node list and the
+/// metrics.
+///
+/// Calls work inside and outside tokio runtimes, and several runtimes may share a client. Background tasks run on
+/// the runtime that created the client. They move to the client's own threads as soon as a call comes from outside
+/// that runtime. Producers, consumers and readers end with the runtime that created them, unless the client has its
+/// own threads by then.
 ///
 /// ```no_run
 /// # async fn example() -> hstreamdb::Result<()> {
@@ -32,43 +35,44 @@ use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) cluster: Cluster,
-    /// Behind `append`.
+    /// The cached producers that `append` uses.
     pub(crate) direct: Arc<DirectProducers>,
 }
 
 impl Client {
-    /// Connects with default options to `hstream://host:6570,host2` (`hstreams://` for TLS). One address that answers
-    /// suffices.
+    /// Connects with default options to a URL such as `hstream://host:6570,host2`. Use `hstreams://` for TLS. One
+    /// reachable address is enough.
     ///
     /// # Errors
-    /// Within the connect timeout (5 s): `InvalidArgument` for a URL that is none, `Unauthenticated`, `Unavailable`
-    /// with what each address failed with.
+    /// Fails within the connect timeout (5 s): `InvalidArgument` if the URL is malformed, `Unauthenticated`, or
+    /// `Unavailable` with the error of each address.
     pub async fn connect(url: &str) -> Result<Client> {
         Client::builder().url(url).connect().await
     }
 
-    /// A client with options.
+    /// Returns a builder for a client with custom options.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// The nodes as the cluster named them last; refreshed in the background. Never waits.
+    /// Returns the cached node list, without blocking. The client refreshes it in the background.
     pub fn nodes(&self) -> Vec<Node> {
         self.cluster.nodes()
     }
 
-    /// Asks the cluster for its nodes now instead of at the next refresh in the background, and gives them.
+    /// Refreshes the node list immediately and returns it.
     ///
     /// # Errors
-    /// `Unavailable` or `Timeout` when no node answers (the old list stays), `Closed`.
+    /// `Unavailable` or `Timeout` if no node responds (the client keeps the old list), `Closed`.
     pub async fn refresh_nodes(&self) -> Result<Vec<Node>> {
         self.cluster.on_client_runtime(self.cluster.refresh_nodes()).await?;
         Ok(self.nodes())
     }
 
-    /// Drops the connections that calls and appends share, resolves names again and finds the nodes anew, from the
-    /// addresses given at first, too. Rarely needed: what fails is replaced by itself. Calls under way keep their
-    /// connections; consumers and readers keep theirs.
+    /// Drops the connections that calls and appends share, resolves host names again and rediscovers the nodes.
+    ///
+    /// Discovery also uses the initial addresses. Calls in progress, consumers and readers keep their connections.
+    /// This is rarely needed, because the client replaces broken connections automatically.
     ///
     /// # Errors
     /// As [`refresh_nodes`](Client::refresh_nodes).
@@ -76,7 +80,7 @@ impl Client {
         self.cluster.on_client_runtime(self.cluster.reconnect()).await
     }
 
-    /// Membership and connection events from now on, one by one or as a stream.
+    /// Subscribes to future membership and connection events. Receive them one by one or as a stream.
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) {
@@ -96,27 +100,31 @@ impl Client {
         self.cluster.events().subscribe()
     }
 
-    /// Metrics over everything made from this client. To have them as they happen, see
-    /// [`ClientBuilder::metrics_recorder`].
+    /// Returns a snapshot of the metrics of this client and its producers, consumers and readers. To receive each
+    /// measurement as it happens, use [`ClientBuilder::metrics_recorder`].
     pub fn metrics(&self) -> MetricsSnapshot {
         self.cluster.metrics().snapshot()
     }
 
-    /// Whether `close` was called on this client or a clone of it, and has finished.
+    /// Returns whether [`close`](Self::close) has finished, on this client or a clone.
     pub fn is_closed(&self) -> bool {
         self.cluster.is_closed()
     }
 
-    /// Closes in order: producers flush, consumers hand back their acks, then calls under way end as `Closed` and
-    /// the connections go. Takes at most `timeout`; a second call waits for the first, later ones do nothing.
+    /// Closes the client gracefully, within `timeout`.
     ///
-    /// Consumers are stopped before this function returns: no handler is called after that. The future does the rest.
+    /// Producers flush and consumers send their pending acknowledgements. Then calls in progress fail with `Closed`,
+    /// and the connections are closed. A concurrent second call waits for the first; later calls do nothing.
     ///
-    /// In a handler of [`Consumer::run`](crate::Consumer::run) it returns at once, and the client closes when the handler has returned.
+    /// Consumers stop before this function returns, so no handler is called after that. The returned future does the
+    /// rest.
+    ///
+    /// Inside a handler of [`Consumer::run`](crate::Consumer::run), the future completes immediately, and the client
+    /// closes after the handler returns.
     ///
     /// # Errors
-    /// `Timeout` when something did not finish in time, or the first error of what had to be flushed. The client is
-    /// closed all the same.
+    /// `Timeout` if a step did not finish in time, or the first error from flushing. The client is closed in either
+    /// case.
     pub fn close(&self, timeout: Duration) -> impl Future<Output = Result<()>> + Send + use<> {
         self.cluster.begin_close(timeout);
         let client = self.clone();
@@ -128,8 +136,15 @@ impl Client {
     }
 }
 
-/// Options of a [`Client`]. Defaults: 5 s for connecting and for one try of a call, 30 s for a call altogether, 5 tries
-/// from 100 ms to 5 s apart, 500 ms for a silent node, discovery every 30 s, messages up to 32 MiB, one connection per node, no HTTP/2 pings.
+/// Configures and connects a [`Client`].
+///
+/// The defaults are:
+///
+/// - timeouts of 5 s for connecting, 5 s per attempt and 30 s per call, and a silence timeout of 500 ms
+/// - 5 attempts, with a back-off from 100 ms to 5 s
+/// - node discovery every 30 s
+/// - messages of up to 32 MiB
+/// - one connection per node, without HTTP/2 pings
 ///
 /// ```no_run
 /// # async fn example() -> hstreamdb::Result<()> {
@@ -152,82 +167,84 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Adds an address such as `hstream://host:6570,host2`. It is checked by `connect`.
+    /// Adds a URL such as `hstream://host:6570,host2`. `connect` validates it.
     pub fn url(mut self, url: impl Into<String>) -> Self {
         self.settings.urls.push(url.into());
         self
     }
 
-    /// Adds a host without a scheme: `host`, `host:6570` or `[::1]:6570`. Whether TLS is spoken there is said by a url, or
-    /// by [`tls`](Self::tls).
+    /// Adds a host without a scheme: `host`, `host:6570` or `[::1]:6570`. The scheme of a URL, or else
+    /// [`tls`](Self::tls), decides whether TLS is used.
     ///
     /// # Errors
-    /// None now; what is no address is refused by `connect`.
+    /// None. `connect` rejects a malformed address.
     pub fn host(self, host: impl Into<String>) -> Result<Self> {
         self.set("hosts", host.into())
     }
 
-    /// Sets an option of the table by name, in snake or camel case.
+    /// Sets an option by name, in snake case or camel case.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value that does not fit.
+    /// `InvalidArgument` if the name is unknown (the message lists the valid names) or the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         self.settings.set(name, value.into())?;
         Ok(self)
     }
 
-    /// Whether to speak TLS where only hosts are given; urls say so by their scheme.
+    /// Sets whether to use TLS when only hosts are given. For a URL, the scheme decides.
     ///
     /// # Errors
-    /// None now; what does not fit together is refused by `connect`.
+    /// None. `connect` rejects conflicting options.
     pub fn tls(self, tls: bool) -> Result<Self> {
         self.set("tls", tls)
     }
 
-    /// Certificates in PEM that the servers' certificates must lead to; default: the system's.
+    /// Sets the trusted CA certificates, in PEM format. Default: the system's root certificates.
     ///
     /// # Errors
-    /// None now; what is no PEM is refused by `connect`. So for all options of TLS.
+    /// None. `connect` validates all TLS options and rejects malformed PEM.
     pub fn ca_pem(self, pem: impl Into<Vec<u8>>) -> Result<Self> {
         self.set("tls_ca_pem", pem.into())
     }
 
-    /// The file with them. Each new connection uses what it holds then, so certificates can be renewed while the client lives.
+    /// Sets the file with the trusted CA certificates. Each new connection uses the file's current contents, so
+    /// certificates can be renewed while the client runs.
     ///
     /// # Errors
-    /// `InvalidArgument` for a path that is not Unicode.
+    /// `InvalidArgument` if the path is not valid Unicode.
     pub fn ca_path(self, path: impl AsRef<Path>) -> Result<Self> {
         self.set_path("tls_ca_path", path.as_ref())
     }
 
-    /// Trusts the system's certificates besides the given ones.
+    /// Trusts the system's root certificates in addition to the given CA certificates.
     ///
     /// # Errors
-    /// None now.
+    /// None.
     pub fn use_system_roots(self) -> Result<Self> {
         self.set("tls_use_system_roots", true)
     }
 
-    /// The client's certificate chain and private key in PEM, for servers that ask for one.
+    /// Sets the client's certificate chain and private key for mutual TLS, in PEM format.
     ///
     /// # Errors
-    /// None now; a key of another certificate is refused by `connect`.
+    /// None. `connect` rejects a key that does not match the certificate.
     pub fn identity_pem(self, chain: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Result<Self> {
         self.set("tls_cert_pem", chain.into())?.set("tls_key_pem", key.into())
     }
 
-    /// The files with them. Each new connection uses what they hold then; while they do not fit together, what they held before.
+    /// Sets the files with the client's certificate chain and private key. Each new connection uses their current
+    /// contents. While the key does not match the certificate, the client keeps using the previous pair.
     ///
     /// # Errors
-    /// `InvalidArgument` for a path that is not Unicode.
+    /// `InvalidArgument` if a path is not valid Unicode.
     pub fn identity_path(self, chain: impl AsRef<Path>, key: impl AsRef<Path>) -> Result<Self> {
         self.set_path("tls_cert_path", chain.as_ref())?.set_path("tls_key_path", key.as_ref())
     }
 
-    /// Name the servers' certificates must carry, instead of the host connected to.
+    /// Sets the host name that server certificates must contain, instead of the host in the address.
     ///
     /// # Errors
-    /// None now.
+    /// None.
     pub fn domain_name(self, name: impl Into<String>) -> Result<Self> {
         self.set("tls_domain_name", name.into())
     }
@@ -241,16 +258,16 @@ impl ClientBuilder {
         }
     }
 
-    /// Deadline of one try of a call; default 5 s, at least 1 ms.
+    /// Sets the timeout of one attempt of a call. Default: 5 s; minimum: 1 ms.
     ///
     /// # Errors
-    /// `InvalidArgument` when out of range, as for all setters of durations.
+    /// `InvalidArgument` if the value is out of range.
     pub fn request_timeout(self, timeout: Duration) -> Result<Self> {
         self.set("request_timeout_ms", millis(timeout))
     }
 
-    /// Deadline of a call altogether, tries and pauses included; default 30 s, at least 1 ms. With the other defaults tries
-    /// and pauses take at most 26.5 s.
+    /// Sets the timeout of a whole call, including retries and back-off. Default: 30 s; minimum: 1 ms. With the
+    /// other defaults, all attempts and back-off take at most 26.5 s.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -258,7 +275,7 @@ impl ClientBuilder {
         self.set("total_timeout_ms", millis(timeout))
     }
 
-    /// Deadline of connecting; default 5 s, at least 1 ms.
+    /// Sets the timeout for connecting. Default: 5 s; minimum: 1 ms.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -266,9 +283,11 @@ impl ClientBuilder {
         self.set("connect_timeout_ms", millis(timeout))
     }
 
-    /// How long a node may owe an answer without a sign of life; default 500 ms, at least four round trips. It is asked for an
-    /// echo in between. Then calls and appends that may be repeated go to another node, if there is one; all others wait
-    /// for their deadlines. Zero leaves everything to the deadlines.
+    /// Sets how long a node with an outstanding request may send no data. Default: 500 ms.
+    ///
+    /// The client waits at least four round trips and sends a liveness probe in the meantime. After the timeout,
+    /// retryable calls and appends move to another node, if there is one. Other calls wait for their deadlines. Zero
+    /// disables the check.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -276,8 +295,9 @@ impl ClientBuilder {
         self.set("silence_timeout_ms", millis(timeout))
     }
 
-    /// How long nothing may be heard of a node that consumers or readers listen to before it is asked for a sign of life;
-    /// default 2 s, zero never asks. One small call per node, however many listen.
+    /// Sets how long a node with consumers or readers may send no data before the client sends it a liveness probe.
+    /// The client sends one probe per node, however many consumers and readers there are. Default: 2 s; zero
+    /// disables the probes.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -285,7 +305,7 @@ impl ClientBuilder {
         self.set("node_check_interval_ms", millis(interval))
     }
 
-    /// Pause between two refreshes of the node list; default 30 s, at least 10 ms.
+    /// Sets the interval between refreshes of the node list. Default: 30 s; minimum: 10 ms.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -293,16 +313,16 @@ impl ClientBuilder {
         self.set("discovery_interval_ms", millis(interval))
     }
 
-    /// Tries of a call altogether; default 5, 1 never retries.
+    /// Sets the number of attempts per call, including the first. Default: 5; 1 disables retries.
     ///
     /// # Errors
-    /// `InvalidArgument` for 0 and above 1000.
+    /// `InvalidArgument` if the value is 0 or above 1000.
     pub fn retry_max_attempts(self, attempts: u32) -> Result<Self> {
         self.set("retry_max_attempts", attempts)
     }
 
-    /// Pauses between tries: random between half and all of a step that begins at `base` (default 100 ms) and doubles up to
-    /// `max` (default 5 s).
+    /// Sets the exponential back-off between attempts. It starts at `base` (default 100 ms) and doubles up to `max`
+    /// (default 5 s). The actual delay is random, between 50% and 100% of the back-off.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -310,7 +330,7 @@ impl ClientBuilder {
         self.set("retry_base_ms", millis(base))?.set("retry_max_ms", millis(max))
     }
 
-    /// Largest message accepted from a server; default 32 MiB, from 64 KiB to 2 GiB.
+    /// Sets the size limit for messages from a server. Default: 32 MiB; range: 64 KiB to 2 GiB.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -318,8 +338,8 @@ impl ClientBuilder {
         self.set("max_receive_bytes", bytes)
     }
 
-    /// Connections per node that calls and appends take in turn; default 1, at most 64. Consumers and readers have their
-    /// own.
+    /// Sets the number of connections per node, which calls and appends use round-robin. Default: 1; maximum: 64.
+    /// Consumers and readers have their own connections.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -327,9 +347,11 @@ impl ClientBuilder {
         self.set("channels_per_node", connections)
     }
 
-    /// Pause between two HTTP/2 pings on an idle connection. Default none: published servers end connections that ping
-    /// more often than every 300 s while a call is open, or than every two hours without one, and TCP finds dead peers within 40 s. For paths that forget idle
-    /// connections without a word.
+    /// Sets the interval between HTTP/2 pings on an idle connection. Use it on networks that silently drop idle
+    /// connections.
+    ///
+    /// By default the client sends no pings, and TCP detects dead peers within 40 s. Upstream servers close
+    /// connections that ping more often than every 300 s during a call, or every two hours without one.
     ///
     /// # Errors
     /// `InvalidArgument` when out of range.
@@ -337,29 +359,30 @@ impl ClientBuilder {
         self.set("http2_keepalive_ms", millis(every))
     }
 
-    /// Adds a header to every call. The client's own (`user-agent`, `grpc-…`) are refused by `connect`.
+    /// Adds a header to every call. `connect` rejects reserved names (`user-agent`, `grpc-…`).
     pub fn metadata(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.settings.metadata.push((name.into(), value.into()));
         self
     }
 
-    /// Language named in the user agent `hstreamdb-<lang>/<version>`; default `rust`.
+    /// Sets the language in the user agent `hstreamdb-<lang>/<version>`. Default: `rust`.
     ///
     /// # Errors
-    /// None now; what is not printable ASCII is refused by `connect`.
+    /// None. `connect` rejects anything but printable ASCII.
     pub fn user_agent_lang(self, language: impl Into<String>) -> Result<Self> {
         self.set("user_agent_lang", language.into())
     }
 
-    /// Connects to `to` where the cluster names `from`, each `host:port` or `host` alone; for NAT and containers. Applies
-    /// to all nodes, those found later and owners of shards and subscriptions, too. What is no address is refused by
-    /// `connect`.
+    /// Connects to `to` whenever the cluster advertises `from`, for NAT and containers.
+    ///
+    /// Each address is `host:port` or just `host`. The mapping applies to all nodes, including those discovered
+    /// later and the owners of shards and subscriptions. `connect` rejects a malformed address.
     pub fn host_mapping(mut self, from: impl Into<String>, to: impl Into<String>) -> Self {
         self.settings.host_mapping.push((from.into(), to.into()));
         self
     }
 
-    /// Resolves host names to addresses in place of the system, anew for every connection.
+    /// Replaces the system's host name resolver. The client calls it for every new connection.
     ///
     /// ```no_run
     /// # async fn example() -> hstreamdb::Result<()> {
@@ -380,31 +403,35 @@ impl ClientBuilder {
         self
     }
 
-    /// Token sent as `authorization: Basic <token>`; one that begins with `Basic ` or `Bearer ` is sent as it is.
+    /// Sets the access token, sent as `authorization: Basic <token>`. A token that begins with `Basic ` or `Bearer `
+    /// is sent unchanged.
     ///
     /// # Errors
-    /// None now; what does not fit together is refused by `connect`.
+    /// None. `connect` rejects conflicting options.
     pub fn auth_token(self, token: impl Into<String>) -> Result<Self> {
         self.set("auth_token", token.into())
     }
 
-    /// Name and password for basic authentication.
+    /// Sets the user name and password for basic authentication.
     ///
     /// # Errors
-    /// None now; what does not fit together is refused by `connect`.
+    /// None. `connect` rejects conflicting options.
     pub fn basic_auth(self, username: impl Into<String>, password: impl Into<String>) -> Result<Self> {
         self.set("username", username.into())?.set("password", password.into())
     }
 
-    /// Tells a recorder every measurement as it happens, beside [`Client::metrics`].
+    /// Sets a recorder that receives every measurement as it happens. [`Client::metrics`] keeps working.
     pub fn metrics_recorder(mut self, recorder: Arc<dyn MetricsRecorder>) -> Self {
         self.settings.recorder = Some(recorder);
         self
     }
 
-    /// Asks for a token when one is needed: before the first call, shortly before the last one ends, and once when a server
-    /// refuses it. Calls at the same time share one asking; what it takes counts for their deadlines. A token goes with
-    /// every call, those of consumers and readers and to nodes found later, too.
+    /// Sets a function that supplies access tokens.
+    ///
+    /// The client calls it before the first call, shortly before the current token expires, and once when a server
+    /// rejects the token. Concurrent calls share one invocation, and its duration counts towards their deadlines.
+    /// The token is sent with every call, including those of consumers and readers and those to nodes discovered
+    /// later.
     ///
     /// ```no_run
     /// # async fn fetch() -> hstreamdb::Result<String> { Ok(String::new()) }
@@ -424,7 +451,7 @@ impl ClientBuilder {
     /// # }
     /// ```
     ///
-    /// An error of the provider ends the call; a retryable one is tried again like a failed call.
+    /// An error from the provider fails the call. A retryable error is retried like any failed attempt.
     pub fn token_provider<F, Fut>(mut self, provider: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -434,18 +461,18 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects: all addresses at once, the first that answers decides.
+    /// Connects to the cluster. Tries all addresses concurrently and uses the first response.
     ///
     /// # Errors
-    /// Within the connect timeout: `InvalidArgument` for options that do not fit together, `Unauthenticated`,
-    /// `PermissionDenied`, `Unavailable` with what each address failed with.
+    /// Fails within the connect timeout: `InvalidArgument` if options are invalid or conflict, `Unauthenticated`,
+    /// `PermissionDenied`, or `Unavailable` with the error of each address.
     pub async fn connect(self) -> Result<Client> {
         let cluster = Cluster::connect(self.settings.finish()?).await?;
         Ok(Client { cluster, direct: Arc::default() })
     }
 }
 
-/// Whole milliseconds, a fraction rounded up so that it does not become 0.
+/// Converts to milliseconds, rounding up so that a short duration does not become 0.
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! What a client offers for writing.
+//! The methods of [`Client`] that append records and create producers.
 
 use super::Client;
 use crate::{
@@ -10,17 +10,19 @@ use crate::{
 };
 
 impl Client {
-    /// A producer to a stream.
+    /// Returns a builder for a producer that appends to `stream`.
     pub fn producer(&self, stream: &str) -> ProducerBuilder {
         ProducerBuilder::new(self.cluster.clone(), stream)
     }
 
-    /// Appends one record and waits until it is stored. For a record now and then; a [`producer`](Self::producer) has
-    /// options, and does not make each record wait for the one before.
+    /// Appends one record and waits until it is stored.
     ///
-    /// Behind it is a producer that sends at once, one per stream and options, of which the client keeps the
-    /// 64 used last; records appended at the same time share batches. What a producer promises holds here, too. Dropping
-    /// the future after the record was accepted does not take it back.
+    /// Use this for occasional records. A [`producer`](Self::producer) is configurable and does not wait for one
+    /// record before it accepts the next.
+    ///
+    /// The client uses an internal producer that sends immediately, so the guarantees of a producer apply, and
+    /// concurrent appends share batches. It caches the 64 most recently used producers, one per stream and set of
+    /// options. Dropping the future does not cancel a record that has been accepted.
     ///
     /// # Errors
     /// Those of [`Producer::append`](crate::Producer::append) and of its receipt; `NotFound` when the stream does not
@@ -40,12 +42,14 @@ impl Client {
         self.cluster.on_client_runtime(self.direct.append(&self.cluster, stream, record))
     }
 
-    /// Appends many records in order and waits until all are stored or have failed; otherwise like
-    /// [`append`](Self::append). Those of one shard are one batch, stored together or not at all, unless they take more
-    /// than a batch holds (1 MiB) or share it with others.
+    /// Appends records in order and waits until each one is stored or has failed. Otherwise like
+    /// [`append`](Self::append).
+    ///
+    /// The records for one shard are stored atomically as one batch, unless they exceed the batch size limit (1 MiB)
+    /// or share a batch with concurrent appends.
     ///
     /// # Errors
-    /// When none of them was appended; what became of each is in the outcome.
+    /// Fails only if no record was appended. The outcome has the result of each record.
     pub async fn append_batch(&self, stream: &str, batch: RecordBatch) -> Result<AppendOutcome> {
         self.append_packed(stream, batch, AppendOptions::new()).await
     }
@@ -62,7 +66,7 @@ impl Client {
     /// As [`append_batch`](Self::append_batch), with compression.
     ///
     /// # Errors
-    /// When none of them was appended, for options that do not fit as `InvalidArgument`.
+    /// Fails only if no record was appended. `InvalidArgument` if the options are invalid.
     #[doc(hidden)]
     #[deprecated(note = "use `append_batch`, or a `producer` with these options")]
     pub async fn append_batch_with(
@@ -74,7 +78,7 @@ impl Client {
         self.append_packed(stream, batch, options).await
     }
 
-    /// Which shard of the stream takes which key, as of now.
+    /// Returns the stream's current mapping from keys to shards.
     ///
     /// # Errors
     /// `NotFound` when the stream does not exist, `Unavailable`, `Closed`.

@@ -1,4 +1,4 @@
-//! The side of a producer that takes records.
+//! [`Appender`]: the half of a producer that accepts records.
 
 use super::values::Record;
 use crate::{
@@ -16,11 +16,11 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// Takes records for a [`Producer`](super::Producer). Cheap to clone; clones keep one order per key.
+/// Accepts records for a [`Producer`](super::Producer). Cloning is cheap, and the order per key holds across clones.
 #[derive(Debug, Clone)]
 pub struct Appender {
     producer: producer::Producer,
-    /// The producer waits until all of these are gone.
+    /// The producer waits until all of these senders are dropped.
     _alive: mpsc::Sender<Infallible>,
 }
 
@@ -29,17 +29,20 @@ impl Appender {
         Appender { producer, _alive: alive }
     }
 
-    /// Accepts a record, waiting for flow control; what is returned tells its id once it is stored. Records are on their way
-    /// from here on, also before [`Producer::start`](super::Producer::start).
+    /// Accepts a record, waiting for flow control if necessary. The returned future resolves to the id of the stored
+    /// record.
+    ///
+    /// Records are sent even before [`Producer::start`](super::Producer::start) is called.
     ///
     /// # Errors
-    /// `InvalidArgument` for a record that is larger than servers or flow control accept, `Closed` after the producer ended.
+    /// `InvalidArgument` if the record exceeds the server's size limit or the flow-control limit, `Closed` if the
+    /// producer has ended.
     pub async fn append(&self, record: Record) -> Result<AppendResult> {
         self.producer.append(record.into_record()?).await.map(AppendResult)
     }
 }
 
-/// What became of a record: its id, or why it has none. Dropping it does not take the record back.
+/// A future that resolves to a record's id or error. Dropping it does not cancel the append.
 #[must_use = "the record may fail"]
 #[derive(Debug)]
 pub struct AppendResult(Receipt);
@@ -52,7 +55,7 @@ impl Future for AppendResult {
     }
 }
 
-/// Never happens: there is always a result. Stands where the published crate has the error of a lost channel.
+/// An error that never occurs. It replaces the upstream crate's error for a closed channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecvError {}
 

@@ -1,4 +1,4 @@
-//! The client with its published methods.
+//! [`Client`] with the methods of the upstream crate.
 
 use super::{
     appender::Appender,
@@ -17,14 +17,14 @@ use crate::{
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// A connection to a cluster, with the methods of the published crate. [`inner`](Self::inner) has everything else.
+/// A cluster client with the methods of the upstream crate. [`inner`](Self::inner) gives access to the full API.
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: crate::Client,
     tls: Option<ClientTlsConfig>,
 }
 
-/// A client built with options that the published crate does not have.
+/// Wraps a client, for example one built with options that the upstream crate lacks.
 impl From<crate::Client> for Client {
     fn from(inner: crate::Client) -> Self {
         Client { inner, tls: None }
@@ -32,8 +32,8 @@ impl From<crate::Client> for Client {
 }
 
 impl Client {
-    /// Connects to `hstream://host:6570`; several hosts can be given, separated by commas. `hstreams://`, or TLS in the
-    /// settings, speaks TLS to all nodes.
+    /// Connects to a URL such as `hstream://host:6570`, which may list several hosts separated by commas. The scheme
+    /// `hstreams://`, or a TLS configuration in the settings, enables TLS for all nodes.
     ///
     /// # Errors
     /// As [`ClientBuilder::connect`](crate::ClientBuilder::connect).
@@ -56,12 +56,12 @@ impl Client {
         Ok(Client { inner, tls })
     }
 
-    /// The client underneath, with all that the published crate does not have.
+    /// Returns the underlying client, which has the full API.
     pub fn inner(&self) -> &crate::Client {
         &self.inner
     }
 
-    /// Sends a text to a node, which sends it back.
+    /// Sends a message to a node and returns the node's echo.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -78,7 +78,7 @@ impl Client {
         self.inner.create_stream(&stream.stream_name, options).await.map(Stream::from)
     }
 
-    /// Deletes a stream with its records.
+    /// Deletes a stream and its records.
     ///
     /// # Errors
     /// As [`delete_stream`](crate::Client::delete_stream).
@@ -92,7 +92,7 @@ impl Client {
         self.inner.delete_stream(&stream_name, options).await
     }
 
-    /// All streams.
+    /// Lists all streams.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -100,7 +100,7 @@ impl Client {
         Ok(self.inner.list_streams().await?.into_iter().map(Stream::from).collect())
     }
 
-    /// Describes a stream.
+    /// Returns the settings of a stream.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -111,14 +111,15 @@ impl Client {
     /// Creates a subscription.
     ///
     /// # Errors
-    /// `InvalidArgument` for a negative number, and as [`create_subscription`](crate::Client::create_subscription).
+    /// `InvalidArgument` if a number is negative, and the errors of
+    /// [`create_subscription`](crate::Client::create_subscription).
     pub async fn create_subscription(&self, subscription: Subscription) -> Result<Subscription> {
         let options = subscription.options()?;
         let Subscription { subscription_id, stream_name, .. } = &subscription;
         self.inner.create_subscription(subscription_id, stream_name, options).await.map(Subscription::from)
     }
 
-    /// Deletes a subscription; `force` also when consumers are attached.
+    /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
     ///
     /// # Errors
     /// As [`delete_subscription`](crate::Client::delete_subscription).
@@ -126,7 +127,7 @@ impl Client {
         self.inner.delete_subscription(&subscription_id, force).await
     }
 
-    /// All subscriptions.
+    /// Lists all subscriptions.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
@@ -134,7 +135,7 @@ impl Client {
         Ok(self.inner.list_subscriptions().await?.into_iter().map(Subscription::from).collect())
     }
 
-    /// Describes a subscription.
+    /// Returns the settings of a subscription.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -142,7 +143,7 @@ impl Client {
         Ok(self.inner.get_subscription(&subscription_id.into()).await?.0.into())
     }
 
-    /// The consumers attached to a subscription now.
+    /// Lists the consumers that are currently attached to a subscription.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -156,12 +157,15 @@ impl Client {
         Ok(consumers.into_iter().map(shape).collect())
     }
 
-    /// A producer to a stream: appenders take records, the producer waits for their end. `flow_control_bytes_limit` is what
-    /// may wait for its result, 100 MiB when not given; an append beyond it waits.
+    /// Creates a producer for a stream. The [`Appender`] accepts records, and the [`Producer`] waits for them to
+    /// complete.
+    ///
+    /// `flow_control_bytes_limit` limits the size of the unacknowledged records (default: 100 MiB). An append that
+    /// would exceed it waits.
     ///
     /// # Errors
-    /// `NotFound` for an unknown stream, `InvalidArgument` for TLS settings other than the client's, which hold for all its
-    /// connections; `Unavailable`, `Timeout`, `Closed`.
+    /// `NotFound` if the stream does not exist, `InvalidArgument` if the TLS settings differ from the client's (they
+    /// apply to all its connections), `Unavailable`, `Timeout`, `Closed`.
     pub async fn new_producer(
         &self,
         stream_name: String,
@@ -189,16 +193,16 @@ impl Client {
                 builder.on_batch(move |report| on_flush(report.result.is_ok(), report.records, report.bytes));
         }
         let producer = builder.build().await?;
-        // Nothing is ever sent over it: it tells when the last appender is gone.
+        // Nothing is sent on this channel. It closes when the last appender is dropped.
         let (alive, appenders) = mpsc::channel(1);
         Ok((Appender::new(producer.clone(), alive), Producer::new(producer, appenders)))
     }
 
-    /// Attaches to a subscription; what it delivers comes out record by record.
+    /// Attaches a consumer to a subscription and returns a stream of its records.
     ///
     /// # Errors
-    /// `NotFound` for an unknown subscription, `Unauthenticated`, `InvalidArgument`. Until the subscription's node answers,
-    /// it goes on trying in the background.
+    /// `NotFound` if the subscription does not exist, `Unauthenticated`, `InvalidArgument`. If the subscription's
+    /// owner does not respond, the consumer keeps retrying in the background.
     pub async fn streaming_fetch(
         &self,
         consumer_name: String,
@@ -208,11 +212,11 @@ impl Client {
         Ok(ConsumerStream::new(consumer))
     }
 
-    /// A polled reader of a shard; a read waits `timeout_ms` for something to come.
+    /// Creates a polled reader for a shard. Each read waits up to `timeout_ms` for records.
     ///
     /// # Errors
-    /// `AlreadyExists` for a reader id that is taken, `NotFound` for an unknown shard, `InvalidArgument` also for TLS
-    /// settings other than the client's; `Unavailable`, `Timeout`, `Closed`.
+    /// `AlreadyExists` if the reader id is in use, `NotFound` if the shard does not exist, `InvalidArgument` (also
+    /// if the TLS settings differ from the client's), `Unavailable`, `Timeout`, `Closed`.
     pub async fn create_shard_reader(
         &self,
         reader_id: String,
@@ -232,7 +236,8 @@ impl Client {
         reader.open().await.map(ShardReader::new)
     }
 
-    /// Connections are the client's: other TLS settings than its own would be passed over in silence.
+    /// Rejects TLS settings that differ from the client's. The client owns the connections, so they would be
+    /// silently ignored.
     fn check(&self, settings: &ChannelProviderSettings, operation: &'static str) -> Result<()> {
         if settings.tls.is_none() || settings.tls == self.tls {
             return Ok(());

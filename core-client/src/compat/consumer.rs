@@ -1,4 +1,4 @@
-//! What a subscription delivers, record by record.
+//! [`ConsumerStream`]: the records of a subscription, one at a time.
 
 use super::values::Payload;
 use crate::{
@@ -16,8 +16,9 @@ use std::{
     task::{Context, Poll},
 };
 
-/// Records of a subscription with what acknowledges each; a [`Stream`]. Dropping it ends delivery; the consumer leaves when
-/// the last [`Responder`] is gone, too.
+/// A [`Stream`] of a subscription's records, each with a [`Responder`] that acknowledges it.
+///
+/// Dropping the stream ends delivery. The consumer detaches when the last responder has also been dropped.
 pub struct ConsumerStream {
     consumer: Consumer,
     records: BoxStream<'static, (Payload, Responder)>,
@@ -44,23 +45,24 @@ impl ConsumerStream {
         ConsumerStream { consumer, records: records.boxed(), error }
     }
 
-    /// The next record; `None` when it is over, see [`error`](Self::error). Lost connections do not end it.
+    /// Returns the next record, or `None` if the stream has ended; see [`error`](Self::error). A lost connection
+    /// does not end it.
     pub async fn next(&mut self) -> Option<(Payload, Responder)> {
         self.records.next().await
     }
 
-    /// Why it is over; `None` while it is not, or when the client was closed.
+    /// Returns the error that ended the stream, or `None` if it is still running or the client was closed.
     pub fn error(&self) -> Option<Error> {
         self.error.lock().clone()
     }
 
-    /// The consumer behind it, for its state, its counters and an orderly [`stop`](Consumer::stop).
+    /// Returns the underlying consumer, for its state, its statistics and a graceful [`stop`](Consumer::stop).
     pub fn consumer(&self) -> &Consumer {
         &self.consumer
     }
 }
 
-/// The next record that can be read.
+/// Returns the next record, skipping batches that cannot be decoded.
 async fn next(
     consumer: &Consumer,
     ready: &mut Option<(VecDeque<ReceivedRecord>, Handover)>,
@@ -80,7 +82,7 @@ async fn next(
                 let mut handover = consumer.hand_over(batch.clone());
                 match batch.records() {
                     Ok(records) => *ready = Some((records.into(), handover)),
-                    // Not acknowledged: a client that can read it may.
+                    // Leave it unacknowledged, because another client may be able to decode it.
                     Err(error) => {
                         tracing::error!(%error, "a batch cannot be decoded and is passed over");
                         handover.begin(batch.len()).await;
@@ -116,21 +118,21 @@ impl fmt::Debug for ConsumerStream {
 }
 
 impl Responder {
-    /// Acknowledges the record. Never blocks: acknowledgements go out together in the background, and again after a
+    /// Acknowledges the record without blocking. Acknowledgements are batched in the background and resent after a
     /// reconnect.
     ///
     /// # Errors
-    /// `Closed` when the consumer has stopped, `Overloaded` when far too many wait for a connection.
+    /// `Closed` if the consumer has stopped, `Overloaded` if too many acknowledgements are waiting for a connection.
     pub fn ack(self) -> Result<()> {
         self.consumer.ack(&[self.record.id])
     }
 
-    /// The record's id.
+    /// Returns the record's id.
     pub fn record_id(&self) -> RecordId {
         self.record.id
     }
 
-    /// The whole record: key, attributes and time of the append as well.
+    /// Returns the whole record, including its key, attributes and append time.
     pub fn record(&self) -> &ReceivedRecord {
         &self.record
     }

@@ -1,11 +1,15 @@
-//! The public API of the published crate `hstreamdb` 0.2, over this client: a program written for it compiles after
-//! `hstreamdb::` was replaced by `hstreamdb::compat::`.
+//! The API of the upstream crate `hstreamdb` 0.2, implemented on this client.
 //!
-//! Modules, names, argument orders and shapes are the published ones; what happens underneath is not. Batches of a shard keep
-//! their order, calls have deadlines and are repeated where that is safe, producers and consumers outlive lost
-//! connections, every result comes exactly once. `docs/migrating-from-the-published-rust-client.md` has the table of
-//! differences. New programs use [`Client`](crate::Client) itself; [`compat::Client::inner`](Client::inner) leads there
-//! step by step.
+//! To migrate a program, replace `hstreamdb::` with `hstreamdb::compat::`. Modules, names, argument order and types
+//! are the same, but the behaviour differs:
+//!
+//! - The batches of a shard keep their order.
+//! - Calls have deadlines and are retried where that is safe.
+//! - Producers and consumers survive lost connections.
+//! - Every result is reported exactly once.
+//!
+//! `docs/migrating-from-the-published-rust-client.md` lists all differences. New programs should use
+//! [`Client`](crate::Client) directly, and [`compat::Client::inner`](Client::inner) allows a gradual migration.
 
 pub mod appender;
 pub mod client;
@@ -26,11 +30,11 @@ pub mod common {
     };
     pub use crate::{error::Error, record::RecordId};
 
-    /// Result of everything here.
+    /// The result type of this module.
     pub type Result<T> = crate::error::Result<T>;
 }
 
-/// Small helpers.
+/// Record id formatting and TLS configuration from files.
 pub mod utils {
     use super::tls::{Certificate, ClientTlsConfig, Identity};
     use crate::{
@@ -39,12 +43,12 @@ pub mod utils {
     };
     use std::{fs, path::Path};
 
-    /// `<shard>-<batch>-<index>`, as `to_string` gives it.
+    /// Formats an id as `<shard>-<batch>-<index>`, like `to_string`.
     pub fn record_id_to_string(record_id: &RecordId) -> String {
         record_id.to_string()
     }
 
-    /// TLS settings from PEM files: the certificate to trust, the client's own, and its key.
+    /// Reads a TLS configuration from PEM files: the CA certificate, the client certificate and its key.
     ///
     /// # Errors
     /// `InvalidArgument` when a file cannot be read.

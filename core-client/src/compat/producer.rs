@@ -1,4 +1,4 @@
-//! The side of a producer that waits for the end.
+//! [`Producer`]: the half of a producer that waits for all records to complete.
 
 pub use super::settings::{FlushSettings, FlushSettingsBuilder};
 
@@ -6,13 +6,13 @@ use crate::producer;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
-/// Told of every batch: whether it was stored, how many records and how many encoded bytes it has.
+/// Called for every batch with whether it was stored, its number of records and its encoded size in bytes.
 pub type FlushCallback = Arc<dyn Fn(bool, usize, usize) + Send + Sync>;
 
-/// How long the end waits for what the delivery timeout has let go by then.
+/// Timeout for closing the producer. After the flush, all records already have a result.
 const END: Duration = Duration::from_secs(5);
 
-/// Sends what its [`Appender`](super::Appender)s take. Dropping it stops nothing: they go on.
+/// Sends the records of its [`Appender`](super::Appender)s. They keep working if it is dropped.
 #[derive(Debug)]
 pub struct Producer {
     producer: producer::Producer,
@@ -24,14 +24,14 @@ impl Producer {
         Producer { producer, appenders }
     }
 
-    /// Resolves when all appenders are dropped and everything they took has a result: at the latest when the delivery
-    /// timeout (120 s) of the last record is over.
+    /// Waits until all appenders are dropped and all their records have a result. The wait for the last record is
+    /// limited by the delivery timeout (120 s).
     pub async fn start(mut self) {
-        // Nothing is ever sent: this is the end of the last appender.
+        // Nothing is ever sent, so this returns when the last appender is dropped.
         if let Some(never) = self.appenders.recv().await {
             match never {}
         }
-        // Who wants to know what failed has the results of the records.
+        // Failures are reported through each record's result.
         let _ = self.producer.flush().await;
         match self.producer.close(END).await {
             Ok(report) if report.failed + report.unresolved == 0 => {}

@@ -1,4 +1,4 @@
-//! The polled reader of a shard.
+//! [`ShardReader`]: a polled reader of one shard.
 
 use super::values::Payload;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     record::{ReceivedBatch, RecordId},
 };
 
-/// A reader of one shard that the server keeps and that is polled.
+/// A polled reader of one shard. The server stores its position.
 #[derive(Debug, Clone)]
 pub struct ShardReader(PolledReader);
 
@@ -16,12 +16,14 @@ impl ShardReader {
         ShardReader(reader)
     }
 
-    /// What follows the last read, of at most so many **batches**; nothing when none came within the reader's wait. A batch
-    /// that cannot be decoded gives its ids with the reason.
+    /// Reads the next records. Despite its name, `max_records` limits the number of **batches**.
+    ///
+    /// The result is empty if nothing arrived within the reader's timeout. For a batch that cannot be decoded, each
+    /// id comes with the error.
     ///
     /// # Errors
-    /// `NotFound` when the shard is gone, `InvalidArgument` for 0, `Unavailable`, `Timeout`, `Closed`. The reader goes on
-    /// where it was when it is read again.
+    /// `NotFound` if the shard no longer exists, `InvalidArgument` if `max_records` is 0, `Unavailable`, `Timeout`,
+    /// `Closed`. After an error, the next read continues from the same position.
     pub async fn read(&self, max_records: u32) -> Result<Vec<(RecordId, Result<Payload>)>> {
         Ok(self.0.read(max_records).await?.iter().flat_map(records).collect())
     }
@@ -29,7 +31,7 @@ impl ShardReader {
     /// Deletes the reader on the server. Dropping the last clone does that in the background.
     ///
     /// # Errors
-    /// When it could not be deleted; the text names what is left.
+    /// Fails if the reader could not be deleted. The message names the reader that remains.
     pub async fn delete(&self) -> Result<()> {
         self.0.close().await
     }

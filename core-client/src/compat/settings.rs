@@ -1,12 +1,12 @@
-//! Settings of clients and producers under their published names.
+//! Client and producer settings under their upstream names.
 
 use super::tls::ClientTlsConfig;
 use std::time::Duration;
 
-/// What a batch may hold so that no server refuses it, in encoded bytes; servers refuse more than 1,048,576.
+/// Maximum encoded batch size in bytes, safely below the servers' limit of 1,048,576.
 const LARGEST_BATCH: usize = 1_000_000;
 
-/// How a client connects.
+/// The connection settings of a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChannelProviderSettings {
     pub(super) tls: Option<ClientTlsConfig>,
@@ -18,33 +18,33 @@ pub struct ChannelProviderSettings {
 pub struct ChannelProviderSettingsBuilder(ChannelProviderSettings);
 
 impl ChannelProviderSettings {
-    /// The defaults: no TLS unless the url asks for it.
+    /// Returns a builder. By default, TLS is used only if the URL asks for it.
     pub fn builder() -> ChannelProviderSettingsBuilder {
         ChannelProviderSettingsBuilder::default()
     }
 }
 
 impl ChannelProviderSettingsBuilder {
-    /// Accepted and not used: connections are shared and carry any number of calls at a time. What is on its way is bounded
-    /// by flow control and by the batches in flight per shard.
+    /// Has no effect. Connections are shared and carry any number of concurrent calls. Flow control and the limit of
+    /// in-flight batches per shard bound the data in flight.
     pub fn set_concurrency_limit(self, _concurrency_limit: usize) -> Self {
         self
     }
 
-    /// Speaks TLS, also to `hstream://`.
+    /// Enables TLS, even for an `hstream://` URL.
     pub fn set_tls_config(mut self, tls_config: ClientTlsConfig) -> Self {
         self.0.tls = Some(tls_config);
         self
     }
 
-    /// The settings.
+    /// Returns the settings.
     #[must_use]
     pub fn build(self) -> ChannelProviderSettings {
         self.0
     }
 }
 
-/// When a producer sends a batch. With nothing set every record is a batch of its own.
+/// The limits at which a producer sends a batch. With no limit set, each record is sent as its own batch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FlushSettings {
     len: Option<usize>,
@@ -58,12 +58,12 @@ pub struct FlushSettings {
 pub struct FlushSettingsBuilder(FlushSettings);
 
 impl FlushSettings {
-    /// Settings with nothing set.
+    /// Returns a builder with no limit set.
     pub fn builder() -> FlushSettingsBuilder {
         FlushSettingsBuilder::default()
     }
 
-    /// Every record is a batch of its own.
+    /// Returns settings that send each record as its own batch.
     #[must_use]
     pub fn sync() -> Self {
         Self::default()
@@ -81,7 +81,7 @@ impl FlushSettings {
         self.size.unwrap_or(LARGEST_BATCH).clamp(1, LARGEST_BATCH)
     }
 
-    /// Without one a batch leaves as the producer's default has it, so that no record waits without need.
+    /// `None` keeps the producer's default, which does not delay records unnecessarily.
     pub(super) fn max_age(&self) -> Option<Duration> {
         self.deadline.map(|ms| {
             Duration::from_millis(u64::try_from(ms).unwrap_or(u64::MAX)).min(Duration::from_secs(86_400))
@@ -90,26 +90,27 @@ impl FlushSettings {
 }
 
 impl FlushSettingsBuilder {
-    /// Records after which a batch is sent.
+    /// Sets the maximum number of records in a batch.
     pub fn set_max_batch_len(mut self, len: usize) -> Self {
         self.0.len = Some(len);
         self
     }
 
-    /// Encoded bytes a batch does not exceed; more than 1,000,000 count as that, since servers refuse more.
+    /// Sets the maximum encoded size of a batch in bytes. It is clamped to 1,000,000 to stay within the servers'
+    /// limit.
     pub fn set_max_batch_size(mut self, size: usize) -> Self {
         self.0.size = Some(size);
         self
     }
 
-    /// Age in milliseconds at which a batch is sent that is not full. When it is not set, such a batch is sent at once if
-    /// nothing of its shard is in flight, otherwise after the answer to that.
+    /// Sets the age in milliseconds at which a partial batch is sent. By default, a partial batch is sent as soon as
+    /// its shard has no batch in flight.
     pub fn set_batch_deadline(mut self, deadline: usize) -> Self {
         self.0.deadline = Some(deadline);
         self
     }
 
-    /// The settings.
+    /// Returns the settings.
     #[must_use]
     pub fn build(self) -> FlushSettings {
         self.0

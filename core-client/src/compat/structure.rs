@@ -1,4 +1,4 @@
-//! JSON-like values as the published crate shows them: a Struct of named values.
+//! The upstream crate's JSON-like value types, which mirror the protobuf `Struct`.
 
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ pub struct Struct {
     pub fields: BTreeMap<String, Value>,
 }
 
-/// Values in a row.
+/// A list of values.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ListValue {
     /// The values.
@@ -22,18 +22,18 @@ pub struct ListValue {
 /// A value; `None` counts as null.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Value {
-    /// What it is.
+    /// The value.
     pub kind: Option<value::Kind>,
 }
 
-/// What a [`Value`] can be.
+/// The variants of a [`Value`].
 pub mod value {
     use super::{ListValue, Struct};
 
-    /// What a value is.
+    /// The type and content of a value.
     #[derive(Debug, Clone, PartialEq)]
     pub enum Kind {
-        /// Nothing; the number says nothing either.
+        /// Null. The number is ignored.
         NullValue(i32),
         /// A number; whole numbers are exact up to 2^53.
         NumberValue(f64),
@@ -43,16 +43,16 @@ pub mod value {
         BoolValue(bool),
         /// Named values.
         StructValue(Struct),
-        /// Values in a row.
+        /// A list of values.
         ListValue(ListValue),
     }
 }
 
-/// Deepest nesting that is written; more could not be read again.
+/// Maximum nesting depth. Protobuf decoders would reject a deeper value.
 const MAX_DEPTH: usize = 30;
 
 impl Struct {
-    /// As a record's payload.
+    /// Encodes the struct as a record's payload.
     ///
     /// # Errors
     /// `InvalidArgument` when it is nested deeper than 30 levels.
@@ -64,7 +64,7 @@ impl Struct {
         Ok(Bytes::from(wire.encode_to_vec()))
     }
 
-    /// From a record's payload; `None` when it is none.
+    /// Decodes a record's payload. Returns `None` if it is not a protobuf `Struct`.
     pub(super) fn decode(payload: &Bytes) -> Option<Self> {
         prost_types::Struct::decode(payload.clone()).ok().map(struct_from_wire)
     }
@@ -95,7 +95,7 @@ fn to_wire(value: Value, depth: usize) -> Option<prost_types::Value> {
     Some(prost_types::Value { kind })
 }
 
-// The decoder accepts 100 levels of messages, which bounds the depth here.
+// The protobuf decoder limits nesting to 100 levels, which bounds this recursion.
 fn struct_from_wire(wire: prost_types::Struct) -> Struct {
     Struct { fields: wire.fields.into_iter().map(|(name, value)| (name, from_wire(value))).collect() }
 }

@@ -1,10 +1,10 @@
-//! TLS of a [`Client`](super::Client).
+//! TLS configuration for a [`Client`](super::Client).
 
 use crate::{client::ClientBuilder, error::Result};
 use std::fmt;
 
-/// How servers are trusted and how the client identifies itself. The system's roots are trusted when no certificate is
-/// given.
+/// The trusted CA and the identity of a TLS client. Without a CA certificate, the client trusts the system's root
+/// certificates.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ClientTlsConfig {
     ca: Option<Certificate>,
@@ -24,26 +24,26 @@ pub struct Identity {
 }
 
 impl ClientTlsConfig {
-    /// Trusts the system's roots and sends no certificate.
+    /// Creates a configuration that trusts the system's root certificates and has no client certificate.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Trusts what this certificate has signed, instead of the system's roots.
+    /// Trusts this CA certificate instead of the system's root certificates.
     #[must_use]
     pub fn ca_certificate(mut self, certificate: Certificate) -> Self {
         self.ca = Some(certificate);
         self
     }
 
-    /// Sends this certificate to servers that ask for one.
+    /// Sets the client certificate for mutual TLS.
     #[must_use]
     pub fn identity(mut self, identity: Identity) -> Self {
         self.identity = Some(identity);
         self
     }
 
-    /// Name that the servers' certificates must carry, instead of the host connected to.
+    /// Sets the host name that server certificates must contain, instead of the host in the address.
     #[must_use]
     pub fn domain_name(mut self, name: impl Into<String>) -> Self {
         self.domain_name = Some(name.into());
@@ -65,14 +65,14 @@ impl ClientTlsConfig {
 }
 
 impl Certificate {
-    /// From the text of a PEM file; it is read when the client connects.
+    /// Creates a certificate from PEM text, which is parsed when the client connects.
     pub fn from_pem(pem: impl AsRef<[u8]>) -> Self {
         Certificate(pem.as_ref().to_vec())
     }
 }
 
 impl Identity {
-    /// From the texts of two PEM files; they are read when the client connects.
+    /// Creates an identity from PEM text, which is parsed when the client connects.
     pub fn from_pem(cert: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         Identity { cert: cert.as_ref().to_vec(), key: key.as_ref().to_vec() }
     }
@@ -94,7 +94,7 @@ impl fmt::Debug for Certificate {
     }
 }
 
-/// Leaves the key out.
+/// Omits the private key.
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Identity({} bytes)", self.cert.len())

@@ -1,4 +1,4 @@
-//! Streams, subscriptions, records and where to start, in their published shapes.
+//! The upstream crate's types for streams, subscriptions, records and offsets.
 
 use super::structure::Struct;
 use crate::{
@@ -8,19 +8,19 @@ use crate::{
     record::{self, Offset, PayloadKind, ReceivedRecord, RecordId},
 };
 
-/// Number of a shard.
+/// Id of a shard.
 pub type ShardId = u64;
-/// Key by which a record finds its shard.
+/// The key that determines a record's shard.
 pub type PartitionKey = String;
 /// Id of a subscription.
 pub type SubscriptionId = String;
 
-/// A time.
+/// A point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Timestamp {
-    /// Seconds since 1970.
+    /// Seconds since the Unix epoch.
     pub seconds: i64,
-    /// Billionths of a second on top.
+    /// The fraction of the second, in nanoseconds.
     pub nanos: i32,
 }
 
@@ -31,18 +31,18 @@ impl Timestamp {
     }
 }
 
-/// A stream.
+/// The settings of a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Stream {
     /// Name, unique in the cluster.
     pub stream_name: String,
-    /// Copies of every record.
+    /// Number of replicas of each record.
     pub replication_factor: u32,
-    /// Retention in seconds; 0 keeps records for ever.
+    /// Retention time in seconds. 0 keeps records indefinitely.
     pub backlog_duration: u32,
-    /// Shards.
+    /// Number of shards.
     pub shard_count: u32,
-    /// Creation; not looked at when a stream is created.
+    /// Creation time. Ignored when creating a stream.
     pub creation_time: Option<Timestamp>,
 }
 
@@ -51,7 +51,7 @@ impl Stream {
         let options =
             StreamOptions::new().backlog_duration_secs(self.backlog_duration).shard_count(self.shard_count);
         match self.replication_factor {
-            // Also what those pass who have not chosen: there is no other way to say so.
+            // The upstream API cannot express "unset", so 1 lets the server decide.
             1 => options,
             copies => options.replication_factor(copies),
         }
@@ -70,7 +70,7 @@ impl From<StreamInfo> for Stream {
     }
 }
 
-/// One of the two ends of what is stored.
+/// The start or the end of the stored records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum SpecialOffset {
     /// The oldest record.
@@ -80,20 +80,20 @@ pub enum SpecialOffset {
     Latest,
 }
 
-/// A subscription.
+/// The settings of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Subscription {
     /// Id, unique in the cluster.
     pub subscription_id: SubscriptionId,
-    /// Stream it reads.
+    /// The stream that the subscription reads.
     pub stream_name: String,
-    /// Seconds after which a record that is not acknowledged is delivered again.
+    /// Seconds after which the server redelivers an unacknowledged record.
     pub ack_timeout_seconds: i32,
-    /// Delivery pauses while this many records wait for their acknowledgement.
+    /// Number of unacknowledged records at which the server suspends delivery.
     pub max_unacked_records: i32,
-    /// Where it starts.
+    /// Where the subscription starts.
     pub offset: SpecialOffset,
-    /// Creation; not looked at when a subscription is created.
+    /// Creation time. Ignored when creating a subscription.
     pub creation_time: Option<Timestamp>,
 }
 
@@ -134,10 +134,10 @@ impl From<SubscriptionInfo> for Subscription {
     }
 }
 
-/// How batches are compressed.
+/// The compression algorithm for batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum CompressionType {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip.
@@ -159,7 +159,7 @@ impl From<CompressionType> for Compression {
 /// A record to append.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
-    /// Records of one key go to one shard, in order.
+    /// Records with the same key go to the same shard, in order.
     pub partition_key: PartitionKey,
     /// The content.
     pub payload: Payload,
@@ -187,7 +187,7 @@ impl From<Struct> for Payload {
 }
 
 impl Payload {
-    /// Bytes that were marked as named values and are none come as bytes, so that nothing is lost.
+    /// A malformed HRecord payload is returned as raw bytes, so that no data is lost.
     pub(super) fn received(record: &ReceivedRecord) -> Self {
         match record.kind {
             PayloadKind::HRecord => Struct::decode(&record.payload).map(Payload::HRecord),
@@ -210,7 +210,7 @@ impl Record {
 /// Where a shard reader starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StreamShardOffset {
-    /// At one of the ends.
+    /// At the start or the end of the shard.
     Special(SpecialOffset),
     /// At a record.
     Normal(RecordId),
@@ -229,11 +229,11 @@ impl From<StreamShardOffset> for Offset {
 /// A consumer attached to a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Consumer {
-    /// Name, unique in its subscription.
+    /// Name, unique within the subscription.
     pub name: String,
-    /// Where it connects from.
+    /// The address that the consumer connects from.
     pub uri: String,
-    /// Its software.
+    /// The consumer's user agent.
     pub user_agent: String,
 }
 

@@ -1,10 +1,10 @@
-//! What a user can do about an error, in a few words at the end of its text.
+//! The suggested remedy at the end of an error message.
 
 use super::ErrorKind;
 use crate::spelling;
 use hstreamdb_proto::api::ErrorCode;
 
-/// `None` where the message says it all, or nothing can be done.
+/// Returns the remedy for an error, or `None` if the message needs none or there is none.
 pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool) -> Option<String> {
     let code = code.and_then(|code| ErrorCode::try_from(code).ok());
     let advice = match (kind, code) {
@@ -16,7 +16,7 @@ pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool) -> O
             Some("stop its consumers first, or use force")
         }
         (_, Some(ErrorCode::SubscriptionCreationOnNonExistentStream)) => Some("create the stream first"),
-        // A single record, refused before it was sent.
+        // The client rejected a single record before sending it.
         (_, Some(ErrorCode::StreamInvalidRecordSize)) if !from_server => Some("split it"),
         (_, Some(ErrorCode::StreamInvalidRecordSize)) => {
             Some("[lower {batch_max_bytes}, or ]raise the server's max-record-size")

@@ -1,8 +1,8 @@
-//! The kinds of failures, with their names in every language.
+//! [`ErrorKind`] and its names in the bindings.
 
 use std::fmt;
 
-/// A kind with its number, its name, the words in an error's text, and one sentence for reference pages.
+/// Defines each kind with its number, its name, its phrase in error messages and a sentence for reference pages.
 macro_rules! kinds {
     (
         $(#[$attribute:meta])*
@@ -19,35 +19,35 @@ macro_rules! kinds {
             /// All kinds, in the order of their numbers.
             pub const ALL: &'static [ErrorKind] = &[$(ErrorKind::$kind),+];
 
-            /// Name in snake case: atoms in Erlang, string literals in TypeScript.
+            /// Returns the name in snake case. It is an atom in Erlang and a string literal in TypeScript.
             pub fn name(self) -> &'static str {
                 match self {
                     $(ErrorKind::$kind => $name,)+
                 }
             }
 
-            /// Name of the exception class, such as `UnavailableError`.
+            /// Returns the name of the exception class, such as `UnavailableError`.
             pub fn class_name(self) -> &'static str {
                 match self {
                     $(ErrorKind::$kind => concat!(stringify!($kind), "Error"),)+
                 }
             }
 
-            /// One sentence for reference pages.
+            /// Returns a one-sentence description for reference pages.
             pub fn doc(self) -> &'static str {
                 match self {
                     $(ErrorKind::$kind => $sentence,)+
                 }
             }
 
-            /// Stable number, from 1.
+            /// Returns the kind's stable number, starting at 1.
             pub fn number(self) -> u16 {
                 match self {
                     $(ErrorKind::$kind => $number,)+
                 }
             }
 
-            /// The words in an error's text.
+            /// Returns the phrase used in error messages.
             pub(super) fn words(self) -> &'static str {
                 match self {
                     $(ErrorKind::$kind => $words,)+
@@ -58,19 +58,19 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// What kind of failure an [`Error`](super::Error) is. Names, class names and numbers never change their meaning.
+    /// The category of an [`Error`](super::Error). Names, class names and numbers are stable across releases.
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum ErrorKind {
         /// No node could serve the call.
         Unavailable = 1, "unavailable", "unavailable", "No node could serve the call.";
-        /// The call reached a node that does not own the resource, also after looking the owner up again.
+        /// The call reached a node that does not own the resource, even after a new owner lookup.
         Routing = 2, "routing", "no owner found", "The call reached a node that does not own the resource, also after a new lookup.";
         /// The stream, shard, subscription or other resource does not exist.
         NotFound = 3, "not_found", "not found", "The resource does not exist.";
-        /// A resource of that name exists already.
+        /// A resource with that name already exists.
         AlreadyExists = 4, "already_exists", "already exists", "A resource of that name exists already.";
-        /// The caller's input was refused; repeating it unchanged cannot succeed.
+        /// The input is invalid. Retrying with the same input cannot succeed.
         InvalidArgument = 5, "invalid_argument", "invalid argument", "The input was refused; repeating it unchanged cannot succeed.";
         /// The state of the resource does not allow the call.
         FailedPrecondition = 6, "failed_precondition", "not possible in this state", "The state of the resource does not allow the call.";
@@ -78,11 +78,12 @@ kinds! {
         Unauthenticated = 7, "unauthenticated", "not authenticated", "Credentials are missing or wrong.";
         /// The credentials do not allow the call.
         PermissionDenied = 8, "permission_denied", "permission denied", "The credentials do not allow the call.";
-        /// The deadline passed. For a call that changes something see also `OutcomeUnknown`.
+        /// The deadline passed. For calls with side effects, see also `OutcomeUnknown`.
         Timeout = 9, "timeout", "timed out", "The deadline passed.";
-        /// The connection was lost or the deadline passed after a changing call was sent: it may have been applied.
+        /// The connection was lost or the deadline passed after a call with side effects was sent. The call may have
+        /// been applied.
         OutcomeUnknown = 10, "outcome_unknown", "outcome unknown", "The answer was lost after the call was sent: it may have been applied.";
-        /// A limit was reached: flow control, a queue, or a quota of the server.
+        /// A limit was reached: flow control, a queue or a server quota.
         Overloaded = 11, "overloaded", "overloaded", "A limit was reached: flow control, a queue, or a quota of the server.";
         /// The client, producer, consumer or reader was closed.
         Closed = 12, "closed", "closed", "The client, producer, consumer or reader was closed.";
@@ -90,15 +91,15 @@ kinds! {
         Cancelled = 13, "cancelled", "cancelled", "The caller cancelled the call.";
         /// Bytes could not be decoded or encoded.
         Codec = 14, "codec", "cannot decode or encode", "Bytes could not be decoded or encoded.";
-        /// The server does not know the call, or was built without it.
+        /// The server does not support the call, or was built without it.
         Unimplemented = 15, "unimplemented", "not offered by the server", "The server does not offer the call.";
-        /// The server failed, or answered something that cannot be.
+        /// The server failed or sent an invalid response.
         Internal = 16, "internal", "internal error", "The server failed, or answered something that cannot be.";
     }
 }
 
 impl ErrorKind {
-    /// The kind of that [`name`](Self::name).
+    /// Returns the kind with this [`name`](Self::name).
     pub fn from_name(name: &str) -> Option<ErrorKind> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
     }

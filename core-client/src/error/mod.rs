@@ -1,5 +1,4 @@
-//! The one error of this crate: what was tried, on what, where, what came back, and whether it may have
-//! been applied all the same.
+//! The crate's error type.
 
 mod advice;
 mod kind;
@@ -11,13 +10,17 @@ pub use kind::ErrorKind;
 use serde_json::Value;
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
 
-/// Characters of a resource in an error: a name of 255 with what stands around it.
+/// Maximum length of the resource in an error: enough for a 255-character name and its context.
 const MAX_RESOURCE_CHARS: usize = 400;
 
-/// Result of everything in this crate.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A failure: cheap to clone, and its text is one line a user can act on.
+/// The error type of this crate.
+///
+/// An error records the operation, the resource, the node and the server's response. It displays as one line and is
+/// cheap to clone. Use [`kind`](Self::kind), [`is_retryable`](Self::is_retryable) and
+/// [`may_have_been_applied`](Self::may_have_been_applied) to decide how to handle it.
 ///
 /// ```
 /// use hstreamdb::{Error, ErrorKind};
@@ -47,7 +50,7 @@ struct Inner {
 }
 
 impl Error {
-    /// An error of a kind, on an operation such as `create stream`.
+    /// Creates an error of the given kind for an operation such as `create stream`.
     pub fn new(kind: ErrorKind, operation: impl Into<Cow<'static, str>>) -> Self {
         Error(Arc::new(Inner {
             kind,
@@ -68,7 +71,7 @@ impl Error {
         }))
     }
 
-    /// With the stream, subscription or other thing it happened on. A text that is longer than any name is shortened.
+    /// Sets the resource, such as a stream or a subscription. Text beyond 400 characters is truncated.
     #[must_use]
     pub fn with_resource(mut self, resource: impl Into<String>) -> Self {
         let mut resource = resource.into();
@@ -80,21 +83,21 @@ impl Error {
         self
     }
 
-    /// With the node it happened at, as `host:port`.
+    /// Sets the node where the error occurred, as `host:port`.
     #[must_use]
     pub fn with_node(mut self, node: impl fmt::Display) -> Self {
         self.inner_mut().node = Some(node.to_string());
         self
     }
 
-    /// With what happened, in words.
+    /// Sets the message.
     #[must_use]
     pub fn with_message(mut self, message: impl Into<String>) -> Self {
         self.inner_mut().message = message.into();
         self
     }
 
-    /// With what the server said as `change` puts it.
+    /// Applies `change` to the message, and to the detail if that is a string.
     #[must_use]
     pub(crate) fn map_message(mut self, change: impl Fn(&str) -> String) -> Self {
         let inner = self.inner_mut();
@@ -105,14 +108,15 @@ impl Error {
         self
     }
 
-    /// With another operation, for code that runs a call on behalf of something larger.
+    /// Replaces the operation, for a call that is one step of a larger operation.
     #[must_use]
     pub fn with_operation(mut self, operation: impl Into<Cow<'static, str>>) -> Self {
         self.inner_mut().operation = operation.into();
         self
     }
 
-    /// With another kind; the predicates stay as they are, except that `OutcomeUnknown` is never retryable.
+    /// Replaces the kind. The predicates are unchanged, except that `OutcomeUnknown` is never retryable and always
+    /// may have been applied.
     #[must_use]
     pub fn with_kind(mut self, kind: ErrorKind) -> Self {
         let inner = self.inner_mut();
@@ -124,7 +128,7 @@ impl Error {
         self
     }
 
-    /// With the number of tries and the time they took together.
+    /// Sets the number of attempts and their total duration.
     #[must_use]
     pub fn with_tries(mut self, tries: u32, elapsed: Duration) -> Self {
         let inner = self.inner_mut();
@@ -133,102 +137,102 @@ impl Error {
         self
     }
 
-    /// With the answer to [`may_have_been_applied`](Self::may_have_been_applied).
+    /// Sets the value of [`may_have_been_applied`](Self::may_have_been_applied).
     #[must_use]
     pub fn with_may_have_been_applied(mut self, unclear: bool) -> Self {
         self.inner_mut().may_have_been_applied = unclear;
         self
     }
 
-    /// With the answer to [`is_retryable`](Self::is_retryable).
+    /// Sets the value of [`is_retryable`](Self::is_retryable).
     #[must_use]
     pub fn with_retryable(mut self, retryable: bool) -> Self {
         self.inner_mut().retryable = retryable;
         self
     }
 
-    /// With the answer to `is_transport`.
+    /// Sets the value of `is_transport`.
     #[must_use]
     pub(crate) fn with_transport(mut self, transport: bool) -> Self {
         self.inner_mut().transport = transport;
         self
     }
 
-    /// With the error below this one.
+    /// Sets the underlying error.
     #[must_use]
     pub fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
         self.inner_mut().source = Some(Arc::new(source));
         self
     }
 
-    /// With a server error code, for inputs refused here on the same grounds.
+    /// Sets the server error code, for input that the client rejects for the same reason as a server would.
     #[must_use]
     pub fn with_code(mut self, code: i32) -> Self {
         self.inner_mut().code = Some(code);
         self
     }
 
-    /// What kind of failure.
+    /// Returns the category of the error.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// What was tried, such as `create stream`.
+    /// Returns the operation that failed, such as `create stream`.
     pub fn operation(&self) -> &str {
         &self.0.operation
     }
 
-    /// The stream, subscription or other thing it was tried on.
+    /// Returns the resource of the operation, such as a stream or a subscription.
     pub fn resource(&self) -> Option<&str> {
         self.0.resource.as_deref()
     }
 
-    /// gRPC status number, when a call failed.
+    /// Returns the gRPC status code, if a gRPC call failed.
     pub fn status(&self) -> Option<u8> {
         self.0.status
     }
 
-    /// The server's error code, when it sent one.
+    /// Returns the server's error code, if it sent one.
     pub fn code(&self) -> Option<i32> {
         self.0.code
     }
 
-    /// What happened: the server's words where it sent some. May be empty when the kind says it all.
+    /// Returns the message, which is the server's if it sent one. It may be empty if the kind is self-explanatory.
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// Detail the server added: text, number or object.
+    /// Returns the detail that the server added: a string, a number or an object.
     pub fn extra(&self) -> Option<&Value> {
         self.0.extra.as_ref()
     }
 
-    /// [`extra`](Self::extra) as JSON text.
+    /// Returns [`extra`](Self::extra) as JSON text.
     pub fn extra_json(&self) -> Option<String> {
         self.0.extra.as_ref().map(Value::to_string)
     }
 
-    /// The node it happened at, as `host:port`.
+    /// Returns the node where the error occurred, as `host:port`.
     pub fn node(&self) -> Option<&str> {
         self.0.node.as_deref()
     }
 
-    /// How often it was tried.
+    /// Returns the number of attempts.
     pub fn tries(&self) -> u32 {
         self.0.tries
     }
 
-    /// Whether the same call may succeed later, without any change to its input.
+    /// Returns whether the same call may succeed later with the same input.
     pub fn is_retryable(&self) -> bool {
         self.0.retryable
     }
 
-    /// Whether the call may have taken effect although it failed: repeating it could apply it twice.
+    /// Returns whether the call may have taken effect despite the error. If so, a retry could apply it twice.
     pub fn may_have_been_applied(&self) -> bool {
         self.0.may_have_been_applied
     }
 
-    /// Whether the connection failed rather than the server refused.
+    /// Whether the connection failed, as opposed to the server rejecting the call.
     pub(crate) fn is_transport(&self) -> bool {
         self.0.transport
     }
@@ -238,7 +242,7 @@ impl Error {
     }
 }
 
-/// How servers say that a change may have been made although its call failed.
+/// The phrase that servers use when a failed call may have taken effect.
 const APPLIED: &str = "may have been applied";
 
 impl fmt::Display for Error {
@@ -267,7 +271,7 @@ impl fmt::Display for Error {
             None => {}
         }
         if inner.may_have_been_applied {
-            // The server may have said so already.
+            // The server's message may already say so.
             let is_said = inner.message.contains(APPLIED);
             f.write_str(if is_said { "; " } else { "; it may have been applied, " })?;
             f.write_str("check before repeating it")?;

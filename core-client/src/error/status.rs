@@ -1,4 +1,4 @@
-//! What a gRPC status means: its kind, whether a repeat may help, whether the call may have been applied.
+//! Maps a gRPC status to an error: its kind, whether it is retryable, and whether the call may have been applied.
 
 use super::{Error, ErrorKind, transport::is_unprocessed};
 use crate::spelling;
@@ -11,7 +11,8 @@ use std::{borrow::Cow, error::Error as StdError, sync::Arc};
 use tonic::Code;
 
 impl Error {
-    /// The error of a call that met a node of another cluster. The node has done nothing, and does not count as one that answers.
+    /// The error for a call that reached a node of another cluster. The node did nothing, and it counts as
+    /// unreachable.
     pub(crate) fn other_cluster(operation: impl Into<Cow<'static, str>>) -> Self {
         let advice = "[; if your cluster announces it for a node, map it with {host_mapping}]";
         let mut error = Error::new(ErrorKind::Unavailable, operation)
@@ -21,12 +22,13 @@ impl Error {
         error
     }
 
-    /// Whether a node of another cluster has answered.
+    /// Whether a node of another cluster responded.
     pub(crate) fn is_other_cluster(&self) -> bool {
         self.0.other_cluster
     }
 
-    /// The error of a failed gRPC call: kind by status and server code, details from the JSON body if there is one.
+    /// Converts a failed gRPC call. The status and the server's code determine the kind; the JSON body, if any, has
+    /// the details.
     pub(crate) fn from_status(operation: impl Into<Cow<'static, str>>, status: &tonic::Status) -> Self {
         let body = ErrorBody::parse(status.message());
         if status.code() == Code::Unavailable
@@ -34,9 +36,9 @@ impl Error {
         {
             return Error::other_cluster(operation);
         }
-        // Such as the failure of a token provider: the call never left this client.
+        // An error from this client, such as a token provider failure. The request was never sent.
         let own = status.source().and_then(|source| source.downcast_ref::<Error>());
-        // What a server sent has no source; what broke on the way names it, under changing codes.
+        // A status from a server has no source. A transport failure has one, and its status code varies.
         let transport = status.source().is_some() && own.is_none();
         let kind = match kind_of(status.code(), body.as_ref()) {
             ErrorKind::Timeout => ErrorKind::Timeout,
@@ -59,7 +61,7 @@ impl Error {
                     inner.extra = Some(body.extra);
                 }
             }
-            // Only this side sends it.
+            // Only the client produces this code.
             None if status.code() == Code::OutOfRange => {
                 inner.message = plain_message(status) + &spelling::advice("[; raise {max_receive_bytes}]");
             }
@@ -69,7 +71,7 @@ impl Error {
     }
 }
 
-/// The code of a routing error, the only `FAILED_PRECONDITION` that a new lookup cures.
+/// Whether the body reports a routing error, the only `FAILED_PRECONDITION` that a new lookup fixes.
 fn is_wrong_server(body: Option<&ErrorBody>) -> bool {
     body.is_some_and(|body| body.error == ErrorCode::WrongServer as i32)
 }
@@ -78,7 +80,7 @@ fn kind_of(code: Code, body: Option<&ErrorBody>) -> ErrorKind {
     match code {
         Code::Cancelled => ErrorKind::Cancelled,
         Code::InvalidArgument => ErrorKind::InvalidArgument,
-        // No server sends it; here it says that a message is larger than `max_receive_bytes`.
+        // Servers never send this code. It means that a message exceeds `max_receive_bytes`.
         Code::OutOfRange => ErrorKind::Overloaded,
         Code::DeadlineExceeded => ErrorKind::Timeout,
         Code::NotFound => ErrorKind::NotFound,
@@ -97,7 +99,7 @@ fn kind_of(code: Code, body: Option<&ErrorBody>) -> ErrorKind {
 
 fn is_retryable(code: Code, body: Option<&ErrorBody>) -> bool {
     match code {
-        // A query that does not run will not do so for being asked again.
+        // A retry does not start a query that is not running.
         Code::Aborted => body.is_none_or(|body| body.error != ErrorCode::QueryNotRunning as i32),
         Code::Unavailable | Code::DeadlineExceeded => true,
         Code::FailedPrecondition => is_wrong_server(body),
@@ -106,7 +108,7 @@ fn is_retryable(code: Code, body: Option<&ErrorBody>) -> bool {
     }
 }
 
-/// Whether the status of an answer leaves open if the call took effect. Refusals do not.
+/// Whether a call that ended with this status may have taken effect. A rejected call has not.
 fn is_unclear(code: Code, body: Option<&ErrorBody>) -> bool {
     match code {
         Code::Cancelled
@@ -115,15 +117,15 @@ fn is_unclear(code: Code, body: Option<&ErrorBody>) -> bool {
         | Code::Internal
         | Code::OutOfRange
         | Code::DataLoss => true,
-        // With a body a server said it; without one the connection may have broken after the call was sent.
+        // A body means that the server rejected the call. Without one, the connection may have broken after sending.
         Code::Unavailable => body.is_none(),
-        // With a body, too: a batch out of sequence, a subscription that somebody else is deleting.
+        // Likewise. With a body, it is a batch out of sequence, or a subscription that another call is deleting.
         Code::Aborted => body.is_none(),
         _ => false,
     }
 }
 
-/// The words of a status without a body, with the innermost cause, which says more than "transport error".
+/// Returns the message of a status without a body. Adds the root cause, which is more useful than "transport error".
 fn plain_message(status: &tonic::Status) -> String {
     let mut innermost = None;
     let mut next = status.source();

@@ -1,10 +1,12 @@
-//! What a call that failed on the way says about its processing.
+//! Decides whether the server may have processed a call that failed in transit.
 
 use std::error::Error as StdError;
 
-/// Whether the server certainly did not process the call: there was no connection, the call never left this client, or the
-/// server refused its stream. RFC 9113, 8.7: a stream that was reset with `REFUSED_STREAM`, or is above the last one of a
-/// `GOAWAY`, was not processed. Any other end leaves it open, whatever the gRPC status that was made of it.
+/// Whether the server certainly did not process the call: there was no connection, the request was never sent, or
+/// the server refused the HTTP/2 stream.
+///
+/// By RFC 9113, section 8.7, a stream was not processed if it was reset with `REFUSED_STREAM` or its id is above the
+/// last stream id of a `GOAWAY`. After any other failure the outcome is unknown, regardless of the gRPC status.
 pub(super) fn is_unprocessed(status: &tonic::Status) -> bool {
     let mut next = status.source();
     while let Some(error) = next {
@@ -19,7 +21,7 @@ pub(super) fn is_unprocessed(status: &tonic::Status) -> bool {
     false
 }
 
-/// A `GOAWAY` is the error of those streams only that are above its last one.
+/// `h2` reports a `GOAWAY` only on the streams above its last stream id.
 fn is_refusal(error: &h2::Error) -> bool {
     error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
 }
@@ -39,7 +41,7 @@ mod tests {
     const SETTINGS: u8 = 4;
     const GOAWAY: u8 = 7;
 
-    /// What the peer does once it has a whole request.
+    /// The peer's action after it has received a whole request.
     #[derive(Debug, Clone, Copy)]
     enum End {
         Reset(h2::Reason),
@@ -56,7 +58,7 @@ mod tests {
         socket.write_all(&frame).await
     }
 
-    /// Speaks just enough HTTP/2 to take a request and end it.
+    /// Implements enough HTTP/2 to receive one request and end it.
     async fn take_and_end(mut socket: TcpStream, end: End) -> io::Result<()> {
         socket.read_exact(&mut [0; 24]).await?;
         send(&mut socket, SETTINGS, 0, 0, &[]).await?;
@@ -105,7 +107,7 @@ mod tests {
                 let mut client = HStreamApiClient::new(endpoint.connect().await.unwrap());
                 client.echo(EchoRequest { msg: "x".into() }).await.unwrap_err()
             };
-            // The peer goes on until the client hangs up.
+            // The peer runs until the client disconnects.
             let (status, _) = tokio::join!(call, serve);
             let error = Error::from_status("echo", &status);
             assert_eq!(error.may_have_been_applied(), may_be_applied, "{end:?}: {status:?}");

@@ -1,4 +1,6 @@
-//! The table of all options: names, kinds, units, defaults and texts. Parsing, type stubs and reference pages are made from it.
+//! The table of all options, with their names, kinds, units, defaults and documentation.
+//!
+//! Option parsing, the type stubs of the bindings and the reference pages all derive from it.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::named_enum::named_enum;
@@ -27,12 +29,12 @@ named_enum! {
     }
 }
 
-/// What values an option takes.
+/// The kind of value that an option accepts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum OptionKind {
     /// True or false.
     Bool,
-    /// A whole number, both ends inclusive.
+    /// An integer in an inclusive range.
     Integer {
         /// Smallest value.
         min: i64,
@@ -43,39 +45,39 @@ pub enum OptionKind {
     Number,
     /// Text.
     Text,
-    /// Bytes; text is accepted too.
+    /// Bytes or text.
     Bytes,
     /// One of these words.
     Choice(&'static [&'static str]),
-    /// Text to text.
+    /// A map of strings to strings.
     TextMap,
-    /// Several texts; one text is accepted too.
+    /// A list of strings, or a single string.
     TextList,
 }
 
-/// One option.
+/// The description of one option.
 #[derive(Debug, Clone, Copy)]
 pub struct OptionSpec {
-    /// The handle or call that it belongs to.
+    /// The handle or call that the option belongs to.
     pub scope: OptionScope,
-    /// Name in snake case, with its unit where it has one.
+    /// Name in snake case, including the unit if there is one.
     pub name: &'static str,
-    /// What values it takes.
+    /// The kind of value that the option accepts.
     pub kind: OptionKind,
-    /// Unit in words, empty where there is none.
+    /// The unit in words, or empty if there is none.
     pub unit: &'static str,
-    /// The default as text, empty where there is none.
+    /// The default as text, or empty if there is none.
     pub default: &'static str,
-    /// What it does.
+    /// Documentation, shared by all languages.
     pub doc: &'static str,
 }
 
-/// A value on its way from a language or a configuration file to an option.
+/// The value of an option that is set by name, for example from a binding or a configuration file.
 #[derive(Clone, PartialEq)]
 pub enum OptionValue {
     /// True or false.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Integer(i64),
     /// A number.
     Number(f64),
@@ -83,9 +85,9 @@ pub enum OptionValue {
     Text(String),
     /// Bytes.
     Bytes(Bytes),
-    /// Text to text.
+    /// A map of strings to strings.
     TextMap(Vec<(String, String)>),
-    /// Several texts.
+    /// A list of strings.
     TextList(Vec<String>),
 }
 
@@ -123,7 +125,7 @@ value_from! {
     i64 => |value| OptionValue::Integer(value);
     i32 => |value| OptionValue::Integer(i64::from(value));
     u32 => |value| OptionValue::Integer(i64::from(value));
-    // Out of range saturates; every integer option has a maximum below it, so such a value is refused.
+    // Saturates. Every integer option has a maximum below `i64::MAX`, so a saturated value is rejected.
     u64 => |value| OptionValue::Integer(i64::try_from(value).unwrap_or(i64::MAX));
     usize => |value| OptionValue::Integer(i64::try_from(value).unwrap_or(i64::MAX));
     f64 => |value| OptionValue::Number(value);
@@ -135,7 +137,7 @@ value_from! {
     Vec<String> => |value| OptionValue::TextList(value);
 }
 
-/// All options of all scopes.
+/// Returns all options of all scopes.
 pub fn option_table() -> &'static [OptionSpec] {
     TABLE
 }
@@ -144,11 +146,11 @@ const fn integer(min: i64, max: i64) -> OptionKind {
     OptionKind::Integer { min, max }
 }
 
-/// Longest duration an option takes: ten years in milliseconds, far below what a clock can add.
+/// Maximum of a duration option: ten years, in milliseconds. Adding it to an `Instant` cannot overflow.
 const MAX_MS: i64 = 10 * 365 * 86_400_000;
 /// The same limit for durations that are not set through an option.
 pub(crate) const MAX_DURATION: Duration = Duration::from_millis(MAX_MS.unsigned_abs());
-/// Largest number of bytes or records an option takes.
+/// Maximum of an option that counts bytes or records.
 const MAX_COUNT: i64 = 1 << 40;
 const MAX_U32: i64 = u32::MAX as i64;
 const MAX_I32: i64 = i32::MAX as i64;
@@ -258,7 +260,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Reader, "reader_id", Text, "", "", "Id of a polled reader on the server. Default: reader- and 16 random hexadecimal digits."),
 ];
 
-/// A value that was checked against its row of the table.
+/// An option value that has been validated against the table.
 pub(crate) struct Setting {
     spec: &'static OptionSpec,
     value: OptionValue,
@@ -268,7 +270,8 @@ impl Setting {
     /// Looks the option up and checks the value. Names in snake case and in camel case are accepted.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value of another kind or range.
+    /// `InvalidArgument` if the name is unknown (the message lists the valid names), or if the value has the wrong
+    /// kind or is out of range.
     pub(crate) fn new(scope: OptionScope, name: &str, value: impl Into<OptionValue>) -> Result<Setting> {
         let wanted = snake_case(name);
         let spec = TABLE.iter().find(|row| row.scope == scope && row.name == wanted).ok_or_else(|| {
@@ -285,7 +288,7 @@ impl Setting {
         self.spec.name
     }
 
-    /// Whether the value is an empty text.
+    /// Whether the value is an empty string.
     pub(crate) fn is_empty(&self) -> bool {
         matches!(&self.value, OptionValue::Text(text) if text.is_empty())
     }
@@ -315,7 +318,7 @@ impl Setting {
         }
     }
 
-    /// The text as a value of a type of its own; errors name the option.
+    /// Parses the text value. An error names the option.
     pub(crate) fn parse<T: FromStr<Err = Error>>(self) -> Result<T> {
         let spec = self.spec;
         self.text()?.parse().map_err(|error: Error| refuse(spec.scope, spec.name, error.message().to_owned()))
@@ -352,12 +355,12 @@ impl Setting {
     }
 }
 
-/// An error about an option of the table.
+/// Builds an error for an option in the table.
 fn refuse(scope: OptionScope, name: &'static str, reason: String) -> Error {
     refuse_as(scope, &typed(name), reason)
 }
 
-/// An error about an option by the name that the user gave.
+/// Builds an error for an option, under the name that the user gave.
 fn refuse_as(scope: OptionScope, name: &str, reason: String) -> Error {
     let name: String = name.chars().take(80).collect();
     Error::new(ErrorKind::InvalidArgument, format!("set {} option", scope.name()))
@@ -365,7 +368,7 @@ fn refuse_as(scope: OptionScope, name: &str, reason: String) -> Error {
         .with_message(reason)
 }
 
-/// Brings a value into the kind of its option, or says why it cannot.
+/// Converts a value to the option's kind and checks its range.
 fn check(spec: &'static OptionSpec, value: OptionValue) -> Result<OptionValue> {
     use OptionValue as V;
     let wanted = |value: &OptionValue, what: &str| {
@@ -382,7 +385,7 @@ fn check(spec: &'static OptionSpec, value: OptionValue) -> Result<OptionValue> {
         (OptionKind::Integer { min, max }, value) => {
             let number = match &value {
                 V::Integer(number) => Some(*number),
-                // Languages with one number type, and text from configuration files.
+                // Accept floats from languages with one number type, and text from configuration files.
                 V::Number(number) if number.fract() == 0.0 && number.abs() < 9e15 => Some(*number as i64),
                 V::Text(text) => text.parse().ok(),
                 _ => None,
@@ -403,7 +406,7 @@ fn check(spec: &'static OptionSpec, value: OptionValue) -> Result<OptionValue> {
         (OptionKind::Number, value) => Err(wanted(&value, "a number")),
         (OptionKind::Text, V::Text(text)) => Ok(V::Text(text)),
         (OptionKind::Text, V::Integer(number)) => Ok(V::Text(number.to_string())),
-        // Languages with one number type, and times such as `time() * 1000`.
+        // Accept floats from languages with one number type, and times such as `time() * 1000`.
         (OptionKind::Text, V::Number(number)) => Ok(V::Text(number.to_string())),
         (OptionKind::Text, value) => Err(wanted(&value, "text")),
         (OptionKind::Bytes, V::Bytes(bytes)) => Ok(V::Bytes(bytes)),
@@ -425,7 +428,7 @@ fn check(spec: &'static OptionSpec, value: OptionValue) -> Result<OptionValue> {
     }
 }
 
-/// A name as the tables have it: `batchMaxAgeMs` -> `batch_max_age_ms`; snake case stays as it is.
+/// Converts a name to snake case: `batchMaxAgeMs` becomes `batch_max_age_ms`.
 pub(crate) fn snake_case(name: &str) -> String {
     let mut snake = String::with_capacity(name.len() + 4);
     for letter in name.chars() {

@@ -1,28 +1,28 @@
-//! Many records in a few buffers, the form in which bindings hand them over.
+//! [`RecordBatch`] and [`RecordView`]: records to append, without an allocation per record.
 
 use super::{PayloadKind, Record};
 use std::ops::Range;
 
-/// A record to append that lies in memory of the application, see [`post_views`](crate::bindings::post_views).
+/// A record to append that borrows the application's memory. See [`post_views`](crate::bindings::post_views).
 #[derive(Debug, Clone, Copy)]
 pub struct RecordView<'a> {
-    /// Partition key; empty for none.
+    /// The partition key, or empty for none.
     pub key: &'a str,
     /// The content: opaque bytes, or an encoded Struct for [`PayloadKind::HRecord`].
     pub payload: &'a [u8],
-    /// What `payload` is.
+    /// The kind of `payload`.
     pub kind: PayloadKind,
-    /// Text pairs that travel with the record. Of equal names the last one wins.
+    /// Name-value pairs that are stored with the record. If a name repeats, the last value wins.
     pub attributes: &'a [(String, String)],
 }
 
 impl<'a> RecordView<'a> {
-    /// A record of opaque bytes; the key may be empty.
+    /// Creates a record with an opaque payload. The key may be empty.
     pub fn raw(key: &'a str, payload: &'a [u8]) -> Self {
         RecordView { key, payload, kind: PayloadKind::Raw, attributes: &[] }
     }
 
-    /// What the record counts for in flow control: everything the caller put into it.
+    /// The size that counts towards flow control: key, payload and attributes.
     pub(crate) fn flow_bytes(&self) -> usize {
         self.key.len()
             + self.payload.len()
@@ -30,18 +30,18 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// Records of one call, wherever they lie.
+/// The records of one append call, owned or borrowed.
 pub(crate) trait Records {
-    /// How many there are.
+    /// The number of records.
     fn count(&self) -> usize;
 
-    /// What they count for in flow control.
+    /// The size that counts towards flow control.
     fn flow_bytes(&self) -> usize;
 
-    /// Their number in reports of batches.
+    /// The tag that identifies the records in batch reports.
     fn tag(&self) -> u64;
 
-    /// All of them, in order.
+    /// Iterates over the records in order.
     fn views(&self) -> impl Iterator<Item = RecordView<'_>>;
 }
 
@@ -81,9 +81,10 @@ impl Records for [RecordView<'_>] {
     }
 }
 
-/// Records to append together, in columns: one buffer of payloads, one of keys, and where each ends.
+/// Records to append in one call.
 ///
-/// Pushing a record copies its bytes and allocates nothing beyond the buffers' growth.
+/// The batch stores all payloads in one buffer and all keys in another. Pushing a record copies its bytes, and a
+/// record without attributes needs no allocation of its own.
 #[derive(Debug, Clone, Default)]
 pub struct RecordBatch {
     payloads: Vec<u8>,
@@ -103,7 +104,7 @@ struct Ends {
 }
 
 impl RecordBatch {
-    /// An empty batch with room for so many records and payload bytes.
+    /// Creates an empty batch with capacity for `records` records and `bytes` payload bytes.
     pub fn with_capacity(records: usize, bytes: usize) -> Self {
         RecordBatch {
             payloads: Vec::with_capacity(bytes),
@@ -112,24 +113,24 @@ impl RecordBatch {
         }
     }
 
-    /// A number by which the application knows these records again when
-    /// [`on_batch`](crate::ProducerBuilder::on_batch) tells of them; 0 by default. It is not sent.
+    /// Sets a tag that identifies these records in the reports of [`on_batch`](crate::ProducerBuilder::on_batch).
+    /// Default: 0. The tag is not sent to the server.
     pub fn with_tag(mut self, tag: u64) -> Self {
         self.tag = tag;
         self
     }
 
-    /// The number given with [`with_tag`](Self::with_tag).
+    /// Returns the tag set by [`with_tag`](Self::with_tag).
     pub fn tag(&self) -> u64 {
         self.tag
     }
 
-    /// Adds a record of opaque bytes; the key may be empty.
+    /// Adds a record with an opaque payload. The key may be empty.
     pub fn push(&mut self, key: &str, payload: &[u8]) {
         self.push_view(RecordView::raw(key, payload));
     }
 
-    /// Adds a record with all it has.
+    /// Adds a copy of a record, including its kind and attributes.
     pub fn push_record(&mut self, record: &Record) {
         self.push_view(record.view());
     }
@@ -144,7 +145,7 @@ impl RecordBatch {
         self.ends.push(Ends { payload: self.payloads.len(), key: self.keys.len(), kind: view.kind });
     }
 
-    /// The records at these positions, which ascend.
+    /// Copies the records at `positions`, which must be ascending.
     pub(crate) fn select(&self, positions: &[usize]) -> RecordBatch {
         let mut selected = RecordBatch::default();
         let mut wanted = positions.iter().peekable();
@@ -156,22 +157,22 @@ impl RecordBatch {
         selected
     }
 
-    /// Number of records.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// Whether there is no record in it.
+    /// Returns whether the batch has no records.
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// Sum of the payloads' lengths in bytes.
+    /// Returns the total size of the payloads in bytes.
     pub fn payload_bytes(&self) -> usize {
         self.payloads.len()
     }
 
-    /// What the batch counts for in flow control, in bytes: payloads, keys and attributes.
+    /// Returns the size in bytes that counts towards flow control: payloads, keys and attributes.
     pub fn flow_bytes(&self) -> usize {
         self.payloads.len() + self.keys.len() + self.attribute_bytes
     }

@@ -1,12 +1,13 @@
-//! The records of a batch in place: one buffer, and where the parts of each record lie in it.
+//! Zero-copy access to a received batch: one buffer, and the location of each record in it.
 
 use super::{PayloadKind, ReceivedRecord, RecordId, codec};
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::ops::Range;
 
-/// The records of a received batch as one buffer: a language outside of Rust takes it over as a whole, and makes a record of it when
-/// the application looks at one.
+/// The records of a received batch in a single buffer.
+///
+/// A binding takes over the whole buffer and creates a record object only when the application accesses it.
 ///
 /// ```no_run
 /// # fn example(batch: hstreamdb::ReceivedBatch) -> hstreamdb::Result<()> {
@@ -22,21 +23,21 @@ use std::ops::Range;
 pub struct BatchContent {
     bytes: Bytes,
     records: Vec<RecordLocation>,
-    /// Names and values, those of a record next to each other.
+    /// Name-value pairs. Those of one record are contiguous.
     attributes: Vec<[Part; 2]>,
 }
 
-/// Where the parts of a record lie in the bytes of its [`BatchContent`].
+/// The location of a record's parts in the buffer of its [`BatchContent`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RecordLocation {
     payload: Part,
     key: Part,
-    /// In the list of attributes.
+    /// A range in `BatchContent::attributes`.
     attributes: Part,
     kind: PayloadKind,
 }
 
-/// Some of the bytes.
+/// A compact range of indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Part {
     start: u32,
@@ -50,55 +51,55 @@ impl Part {
 }
 
 impl RecordLocation {
-    /// The payload.
+    /// Returns the byte range of the payload.
     pub fn payload(&self) -> Range<usize> {
         self.payload.range()
     }
 
-    /// The key: UTF-8, empty for a record without one.
+    /// Returns the byte range of the UTF-8 key. It is empty if the record has no key.
     pub fn key(&self) -> Range<usize> {
         self.key.range()
     }
 
-    /// What the payload is.
+    /// Returns the kind of the payload.
     pub fn kind(&self) -> PayloadKind {
         self.kind
     }
 
-    /// Whether the record has attributes.
+    /// Returns whether the record has attributes.
     pub fn has_attributes(&self) -> bool {
         self.attributes.start < self.attributes.end
     }
 }
 
 impl BatchContent {
-    /// All bytes of the batch, decompressed. Between the parts of the records lies what belongs to the format.
+    /// Returns the whole decompressed batch, including the protobuf framing between the records' parts.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// One place for each id of the batch, in the order of the ids.
+    /// Returns one location for each id of the batch, in the order of the ids.
     pub fn records(&self) -> &[RecordLocation] {
         &self.records
     }
 
-    /// The key of a record; empty if it has none.
+    /// Returns the key of a record, or an empty string if it has none.
     pub fn key_of(&self, record: &RecordLocation) -> &str {
         self.text(record.key)
     }
 
-    /// The attributes of a record, ordered by name.
+    /// Returns the attributes of a record, ordered by name.
     pub fn attributes_of(&self, record: &RecordLocation) -> impl ExactSizeIterator<Item = (&str, &str)> {
         let attributes = self.attributes.get(record.attributes.range()).unwrap_or_default();
         attributes.iter().map(|[name, value]| (self.text(*name), self.text(*value)))
     }
 
     fn text(&self, part: Part) -> &str {
-        // It was looked at when its place was noted.
+        // The UTF-8 was validated during parsing.
         self.bytes.get(part.range()).and_then(|text| std::str::from_utf8(text).ok()).unwrap_or_default()
     }
 
-    /// The records as values of their own, which share the buffer.
+    /// Creates owned records whose payloads share the buffer.
     pub(super) fn to_records(&self, ids: &[RecordId], publish_time_ms: i64) -> Vec<ReceivedRecord> {
         let record = |(id, place): (&RecordId, &RecordLocation)| ReceivedRecord {
             id: *id,
@@ -117,7 +118,7 @@ impl BatchContent {
     /// Finds the records in decompressed content: an encoded `BatchHStreamRecords`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of the malformed part.
     pub(super) fn new(bytes: Bytes) -> Result<Self, String> {
         let end = u32::try_from(bytes.len()).map_err(|_| "it is larger than 4 GiB".to_owned())?;
         let mut content = BatchContent { bytes: Bytes::new(), records: Vec::new(), attributes: Vec::new() };
@@ -134,10 +135,10 @@ impl BatchContent {
         Ok(content)
     }
 
-    /// Keeps the records of these ids, of which there are fewer than records: their indexes say which.
+    /// Keeps only the records at the batch indexes of `ids`.
     ///
     /// # Errors
-    /// The index that no record has.
+    /// The first index that is out of range.
     pub(super) fn select(&mut self, ids: &[RecordId]) -> Result<(), u32> {
         let record = |id: &RecordId| self.records.get(id.batch_index as usize).copied().ok_or(id.batch_index);
         self.records = ids.iter().map(record).collect::<Result<_, _>>()?;
@@ -171,7 +172,7 @@ impl BatchContent {
         while let Some((number, field)) = fields.next()? {
             match number {
                 codec::HEADER_FLAG => {
-                    // Numbers of 32 bits, as protobuf reads an enumeration.
+                    // Protobuf reads an enum as 32 bits.
                     let is_raw = field.number()? as u32 == codec::FLAG_RAW as u32;
                     place.kind = if is_raw { PayloadKind::Raw } else { PayloadKind::HRecord };
                 }
@@ -194,21 +195,21 @@ impl BatchContent {
         Ok(())
     }
 
-    /// Brings the attributes from `first` on into order. Of equal names the last one counts.
+    /// Sorts the attributes from index `first` by name. If a name repeats, the last value wins.
     fn sort_attributes(&mut self, bytes: &[u8], first: usize) -> Part {
         let name = |pair: &[Part; 2]| bytes.get(pair[0].range()).unwrap_or_default();
         let mut of_record = self.attributes.split_off(first);
         of_record.reverse();
-        // It keeps the order of equal ones: the last one is the first now.
+        // The sort is stable, so after the reversal the last duplicate comes first.
         of_record.sort_by(|one, other| name(one).cmp(name(other)));
         of_record.dedup_by(|later, earlier| name(later) == name(earlier));
         self.attributes.append(&mut of_record);
-        // Each took some of the bytes, which are fewer than 4 GiB.
+        // Each attribute occupies part of a buffer below 4 GiB, so the count fits.
         Part { start: first as u32, end: self.attributes.len() as u32 }
     }
 }
 
-/// The fields of a protobuf message, one after the other.
+/// A cursor over the fields of a protobuf message.
 struct Fields<'a> {
     bytes: &'a [u8],
     rest: Part,
@@ -291,7 +292,7 @@ mod tests {
         content.records().iter().map(plain).collect()
     }
 
-    /// What a protobuf library makes of the same bytes.
+    /// Decodes the same bytes with prost, as the reference.
     fn expected(bytes: &[u8]) -> Option<Vec<Plain>> {
         let plain = |record: HStreamRecord| {
             let header = record.header.unwrap_or_default();
@@ -319,7 +320,7 @@ mod tests {
     fn of_a_field_that_comes_twice_the_last_one_counts_and_attributes_are_joined() {
         let mut twice = record("first", b"one", &[("b", "1"), ("a", "1")]);
         twice.extend(record("second", b"two", &[("c", ""), ("a", "2")]));
-        // Of a later version.
+        // Unknown fields, as a later version might add.
         twice.extend([0x7a, 2, 1, 1, 0x78, 5]);
         let bytes = batch_of(&twice);
         let content = BatchContent::new(bytes.clone().into()).unwrap();

@@ -1,4 +1,4 @@
-//! Records that are JSON objects.
+//! [`HRecord`]: a record payload that is a JSON object.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::field_path::FieldPath;
@@ -11,10 +11,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 use std::{fmt, str::FromStr};
 
-/// A JSON object as it travels: a protobuf Struct, which every client of HStreamDB can read.
+/// A JSON object stored as a protobuf `Struct`, which every HStreamDB client can read.
 ///
-/// Numbers are stored as IEEE doubles, which hold integers up to 2^53 and some larger ones; an object with any other integer is
-/// refused (write those as text). Members lose their order.
+/// Numbers are stored as IEEE doubles. An integer that a double cannot represent exactly (most above 2^53) is
+/// rejected; write it as a string. The order of the fields is not preserved.
 ///
 /// ```
 /// # fn main() -> hstreamdb::Result<()> {
@@ -34,16 +34,16 @@ use std::{fmt, str::FromStr};
 /// ```
 #[derive(Clone, PartialEq)]
 pub struct HRecord {
-    /// Its numbers are finite.
+    /// Invariant: all numbers are finite.
     fields: Struct,
 }
 
 impl HRecord {
-    /// From the text of a JSON object.
+    /// Parses the text of a JSON object.
     ///
     /// # Errors
-    /// `InvalidArgument` when the text is not JSON, not an object, nested deeper than 30 levels, or has an integer that a double
-    /// does not hold.
+    /// `InvalidArgument` if the text is not a JSON object, is nested deeper than 30 levels, or has an integer that a
+    /// double cannot represent exactly.
     pub fn from_json(text: &str) -> Result<Self> {
         structure::parse(text)
             .map(|fields| HRecord { fields })
@@ -55,11 +55,12 @@ impl HRecord {
         Ok(HRecord { fields })
     }
 
-    /// From anything that serialises to a JSON object: a struct, or a map with text keys. NaN and infinities become
-    /// null, as in JSON.
+    /// Converts a value that serialises to a JSON object, such as a struct or a map with string keys. NaN and
+    /// infinities become null.
     ///
     /// # Errors
-    /// `InvalidArgument` when it does not, is nested deeper than 30 levels, or has an integer that a double does not hold.
+    /// `InvalidArgument` if the value is not a JSON object, is nested deeper than 30 levels, or has an integer that
+    /// a double cannot represent exactly.
     pub fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Self> {
         let json = serde_json::to_value(value)
             .map_err(|error| invalid(format!("the value has no JSON form: {error}")))?;
@@ -72,22 +73,22 @@ impl HRecord {
             .map_err(|refused| with_path(&refused, || serde_json::to_value(value).ok()))
     }
 
-    /// As the text of a JSON object, members in alphabetical order, whole numbers without a fraction.
+    /// Returns the object as JSON text, with fields in alphabetical order and whole numbers without a fraction.
     pub fn to_json(&self) -> String {
         self.to_string()
     }
 
-    /// As a value of a type that deserialises from a JSON object.
+    /// Deserialises the object into `T`.
     ///
     /// # Errors
-    /// `Codec` when the object is not one of that type.
+    /// `Codec` if the object does not match `T`.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::to_value(Object(&self.fields))
             .and_then(serde_json::from_value)
             .map_err(|error| codec(format!("the HRecord does not have the requested type: {error}")))
     }
 
-    /// From a record's payload.
+    /// Decodes a record's payload.
     pub(super) fn decode(payload: &Bytes) -> Result<Self> {
         let fields = Struct::decode(payload.clone())
             .map_err(|error| codec(format!("the payload is not a protobuf Struct: {error}")))?;
@@ -97,7 +98,7 @@ impl HRecord {
         Ok(HRecord { fields })
     }
 
-    /// As a record's payload.
+    /// Encodes the object as a record's payload.
     pub(super) fn encode(&self) -> Bytes {
         Bytes::from(self.fields.encode_to_vec())
     }
@@ -111,7 +112,7 @@ impl FromStr for HRecord {
     }
 }
 
-/// The object as JSON; with `{:#}` on many lines.
+/// Formats the object as JSON. `{:#}` pretty-prints it.
 impl fmt::Display for HRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let object = Object(&self.fields);
@@ -123,7 +124,7 @@ impl fmt::Display for HRecord {
     }
 }
 
-/// Contents are the user's: they do not belong into logs.
+/// Omits the contents, to keep user data out of logs.
 impl fmt::Debug for HRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HRecord").field("members", &self.fields.fields.len()).finish_non_exhaustive()
@@ -134,7 +135,7 @@ fn invalid(message: String) -> Error {
     Error::new(ErrorKind::InvalidArgument, "encode hrecord").with_message(message)
 }
 
-/// The error for a refused object. A number in a nested value is named with its whole path.
+/// Builds the error for a rejected object, with the full path of a nested number.
 fn with_path(refused: &Refused, object: impl FnOnce() -> Option<Json>) -> Error {
     let path = match refused {
         Refused::Rounded(rounded) => object()
@@ -145,7 +146,7 @@ fn with_path(refused: &Refused, object: impl FnOnce() -> Option<Json>) -> Error 
     invalid(path.unwrap_or_default().describe(&refused.to_string()))
 }
 
-/// The first position of a number in `value`, which is the content of `member`.
+/// Returns the path of the first occurrence of `rounded` in `value`, which is the value of the field `member`.
 fn path_of(rounded: &Rounded, member: &str, value: &Json) -> Option<FieldPath> {
     match value {
         Json::Number(number) if member == rounded.member => {

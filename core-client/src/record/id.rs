@@ -1,17 +1,19 @@
-//! Where a record is.
+//! [`RecordId`]: the identity and position of a stored record.
 
 use crate::error::{Error, ErrorKind};
 use hstreamdb_proto::api;
 use std::{fmt, str::FromStr};
 
-/// Identity and position of a stored record. Ordered within a shard; text form `<shard>-<batch>-<index>`.
+/// The identity and position of a stored record.
+///
+/// Ids are ordered within a shard. The text form is `<shard>-<batch>-<index>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct RecordId {
-    /// Shard the record is in.
+    /// The shard that stores the record.
     pub shard_id: u64,
-    /// Log sequence number of its batch. Grows with gaps.
+    /// Log sequence number of the record's batch. It increases, but not contiguously.
     pub batch_id: u64,
-    /// Place in its batch, from 0.
+    /// Index of the record in its batch, starting at 0.
     pub batch_index: u32,
 }
 

@@ -1,4 +1,4 @@
-//! What goes into a stream and what comes out: records, their ids, positions, and whole batches of them.
+//! Records, record ids, offsets and batches, both to append and as received.
 
 mod batch;
 pub(crate) mod codec;
@@ -20,7 +20,7 @@ pub use received::{ReceivedBatch, ReceivedRecord};
 use crate::error::Result;
 use bytes::Bytes;
 
-/// What a record's payload is.
+/// The format of a record's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum PayloadKind {
     /// Opaque bytes.
@@ -31,7 +31,7 @@ pub enum PayloadKind {
 }
 
 impl PayloadKind {
-    /// `raw` or `hrecord`.
+    /// Returns `raw` or `hrecord`.
     pub fn name(self) -> &'static str {
         match self {
             PayloadKind::Raw => "raw",
@@ -40,7 +40,7 @@ impl PayloadKind {
     }
 }
 
-/// One record to append.
+/// A record to append: a payload with an optional partition key and attributes.
 ///
 /// ```
 /// use hstreamdb::Record;
@@ -49,17 +49,17 @@ impl PayloadKind {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {
-    /// Partition key: records of one key go to one shard, in order. The empty key is a key like any other.
+    /// The partition key. Records with the same key go to the same shard, in order. The empty key is not special.
     pub key: String,
     /// The content: opaque bytes, or an encoded Struct for [`PayloadKind::HRecord`].
     pub payload: Bytes,
-    /// What `payload` is.
+    /// The kind of `payload`.
     pub kind: PayloadKind,
-    /// Free text pairs that travel with the record. Of equal names the last one wins.
+    /// Name-value pairs that are stored with the record. If a name repeats, the last value wins.
     pub attributes: Vec<(String, String)>,
 }
 
-/// A received record for another append: the same payload, kind, key and attributes.
+/// Converts a received record for appending again, with the same payload, kind, key and attributes.
 impl From<ReceivedRecord> for Record {
     fn from(ReceivedRecord { key, payload, kind, attributes, .. }: ReceivedRecord) -> Self {
         Record { key, payload, kind, attributes }
@@ -67,12 +67,12 @@ impl From<ReceivedRecord> for Record {
 }
 
 impl Record {
-    /// A record of opaque bytes, without a key.
+    /// Creates a record with an opaque payload and no key.
     pub fn raw(payload: impl Into<Bytes>) -> Self {
         Record { payload: payload.into(), ..Record::default() }
     }
 
-    /// A record from the text of a JSON object.
+    /// Creates a record from the text of a JSON object.
     ///
     /// Its numbers are stored as IEEE doubles.
     ///
@@ -82,32 +82,33 @@ impl Record {
         HRecord::from_json(json).map(|hrecord| Record::hrecord(&hrecord))
     }
 
-    /// The same for languages whose numbers are doubles already. Their texts have other digits at the end of integers beyond 2^53.
+    /// Like `hrecord_json`, for languages whose numbers are already doubles. They print integers above 2^53 with
+    /// inexact trailing digits, so rounding is accepted.
     #[doc(hidden)]
     pub fn hrecord_json_of_doubles(json: &str) -> Result<Self> {
         HRecord::from_json_of_doubles(json).map(|hrecord| Record::hrecord(&hrecord))
     }
 
-    /// A record of an [`HRecord`], without a key.
+    /// Creates a record from an [`HRecord`], with no key.
     pub fn hrecord(hrecord: &HRecord) -> Self {
         Record { payload: hrecord.encode(), kind: PayloadKind::HRecord, ..Record::default() }
     }
 
-    /// With a partition key.
+    /// Sets the partition key.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<String>) -> Self {
         self.key = key.into();
         self
     }
 
-    /// With one more attribute.
+    /// Adds an attribute.
     #[must_use]
     pub fn with_attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.attributes.push((name.into(), value.into()));
         self
     }
 
-    /// The record in place.
+    /// Borrows the record as a [`RecordView`].
     pub fn view(&self) -> RecordView<'_> {
         RecordView { key: &self.key, payload: &self.payload, kind: self.kind, attributes: &self.attributes }
     }

@@ -1,4 +1,4 @@
-//! A place in a shard or stream, and its text.
+//! [`Offset`]: a position in a shard or stream, and its text form.
 
 use super::id::RecordId;
 use crate::error::{Error, ErrorKind, Result};
@@ -8,24 +8,24 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// Where reading starts or ends.
+/// A position where reading starts or ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Offset {
     /// The oldest record that is still stored.
     Earliest,
-    /// After the newest record there is now.
+    /// After the newest record that currently exists.
     Latest,
-    /// A record, itself included.
+    /// The given record, inclusive.
     Record(RecordId),
-    /// The first record appended at or after this time, in milliseconds since 1970.
+    /// The first record appended at or after this time, in milliseconds since the Unix epoch.
     Timestamp(i64),
 }
 
 impl Offset {
-    /// Refuses a time that can only be in another unit than milliseconds.
+    /// Rejects a timestamp that is evidently in a unit other than milliseconds.
     ///
     /// # Errors
-    /// `InvalidArgument` with the number in milliseconds.
+    /// `InvalidArgument`. The message has the value converted to milliseconds.
     pub(crate) fn check(self) -> Result<Self> {
         match self {
             Offset::Timestamp(ms) => time::check(ms).map(|()| self).map_err(refuse),
@@ -45,10 +45,11 @@ impl From<SystemTime> for Offset {
     }
 }
 
-/// From `earliest`, `latest`, a record id, a time in ISO 8601, milliseconds since 1970, or a span back from now such as `-10m`.
+/// Parses `earliest`, `latest`, a record id, an ISO 8601 time, milliseconds since the Unix epoch, or a relative time
+/// such as `-10m`.
 ///
-/// A time is `2026-01-31T13:00:00Z` or has an offset such as `+01:00`. Without either it is local time, as ISO 8601 has it,
-/// and a date alone is its midnight. Seconds and their fraction may be left out, and a space may stand for the `T`.
+/// A time ends in `Z` or a UTC offset such as `+01:00`; otherwise it is local time. A date alone means midnight.
+/// Seconds and their fraction are optional, and a space may replace the `T`.
 ///
 /// ```
 /// use hstreamdb::Offset;
@@ -70,7 +71,7 @@ impl FromStr for Offset {
         if text.eq_ignore_ascii_case("latest") {
             return Ok(Offset::Latest);
         }
-        // Before record ids: a date has their two hyphens.
+        // Try times before record ids, because a date also has two hyphens.
         if let Some(ms) = time::parse(text, Zone::Local) {
             return ms.map(Offset::Timestamp).map_err(refuse);
         }

@@ -1,4 +1,4 @@
-//! Batches as they arrive: decoded on demand, once, without copying payloads.
+//! Received batches and records. A batch is decoded lazily, once, without copying payloads.
 
 use super::{BatchContent, HRecord, PayloadKind, RecordId, codec};
 use crate::error::{Error, ErrorKind, Result};
@@ -10,7 +10,9 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-/// A batch of records as delivered by a consumer or a reader. Cheap to clone; clones share the decoded form.
+/// A batch of records from a consumer or a reader.
+///
+/// Cloning is cheap, and clones share the decoded records.
 #[derive(Clone)]
 pub struct ReceivedBatch(Arc<Inner>);
 
@@ -28,31 +30,33 @@ struct Inner {
     decoded: OnceLock<Vec<ReceivedRecord>>,
 }
 
-/// Told when a batch turns out to be undecodable.
+/// Receives a notification when a batch fails to decode.
 pub(crate) trait DecodeWatch: Send + Sync {
-    /// At most once per batch.
+    /// Called at most once per batch.
     fn unreadable(&self, ids: &[RecordId], error: &Error);
 }
 
-/// One received record. Its payload is a slice of the batch's buffer: keep it, and the batch's memory stays.
+/// A record from a [`ReceivedBatch`].
+///
+/// The payload is a slice of the batch's buffer, so keeping it keeps the whole buffer in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReceivedRecord {
-    /// Identity and position; what is acknowledged.
+    /// The record's identity and position. Use it to acknowledge the record.
     pub id: RecordId,
     /// Partition key, possibly empty.
     pub key: String,
-    /// Text pairs, ordered by name.
+    /// Name-value pairs, ordered by name.
     pub attributes: Vec<(String, String)>,
-    /// Time of the append in milliseconds since 1970, set by the server.
+    /// Time of the append in milliseconds since the Unix epoch, set by the server.
     pub publish_time_ms: i64,
-    /// What `payload` is.
+    /// The kind of `payload`.
     pub kind: PayloadKind,
     /// The content.
     pub payload: Bytes,
 }
 
 impl ReceivedRecord {
-    /// The payload of an HRecord as the text of a JSON object, members in alphabetical order.
+    /// Returns an HRecord payload as JSON text, with fields in alphabetical order.
     ///
     /// # Errors
     /// Those of [`to_hrecord`](Self::to_hrecord).
@@ -60,11 +64,11 @@ impl ReceivedRecord {
         self.to_hrecord().map(|hrecord| hrecord.to_json())
     }
 
-    /// The payload of an HRecord.
+    /// Decodes an HRecord payload.
     ///
     /// # Errors
-    /// `InvalidArgument` for a raw record; `Codec` when the payload is not a protobuf Struct or holds a
-    /// number that JSON cannot say.
+    /// `InvalidArgument` if the record is raw. `Codec` if the payload is not a protobuf `Struct`, or contains NaN or
+    /// an infinity.
     pub fn to_hrecord(&self) -> Result<HRecord> {
         let result = match self.kind {
             PayloadKind::HRecord => HRecord::decode(&self.payload),
@@ -74,22 +78,22 @@ impl ReceivedRecord {
         result.map_err(|error| error.with_resource(format!("record {}", self.id)))
     }
 
-    /// The payload of an HRecord as a value of a type of the application.
+    /// Deserialises an HRecord payload into `T`.
     ///
     /// # Errors
-    /// Those of [`to_hrecord`](Self::to_hrecord); `Codec` when the object is not one of that type.
+    /// Those of [`to_hrecord`](Self::to_hrecord), and `Codec` if the object does not match `T`.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
         self.to_hrecord()?.deserialize().map_err(|error| error.with_resource(format!("record {}", self.id)))
     }
 
-    /// An attribute's value.
+    /// Returns the value of an attribute.
     pub fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 }
 
 impl ReceivedBatch {
-    /// A batch off the wire; `limit` is the most bytes its records may take decompressed.
+    /// Wraps a batch from the server. `limit` is its maximum decompressed size in bytes.
     ///
     /// # Errors
     /// `Codec` when the message holds no batch.
@@ -117,7 +121,8 @@ impl ReceivedBatch {
         })))
     }
 
-    /// A batch that came without its content: it can only be acknowledged. It tells no watch.
+    /// Wraps ids that arrived without content. The batch can only be acknowledged, and it notifies no
+    /// [`DecodeWatch`].
     pub(crate) fn without_content(ids: Vec<api::RecordId>) -> Self {
         let ids: Vec<RecordId> = ids.into_iter().map(RecordId::from).collect();
         let error = Error::new(ErrorKind::Codec, "receive batch")
@@ -139,7 +144,7 @@ impl ReceivedBatch {
         batch
     }
 
-    /// As delivered to a consumer. For a batch that nobody else has yet.
+    /// Adds a consumer's delivery details. Has no effect if the batch is already shared.
     pub(crate) fn delivered(
         mut self,
         redelivered: bool,
@@ -154,53 +159,56 @@ impl ReceivedBatch {
         self
     }
 
-    /// `Suspect` or `LastAttempt`, if the server says that these records may have ended an earlier consumer.
+    /// `Suspect` or `LastAttempt` if the server reports that these records may have crashed an earlier consumer.
     pub(crate) fn warning(&self) -> Option<Directive> {
         self.0.warning
     }
 
-    /// Number of records.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.0.ids.len()
     }
 
-    /// Whether there is no record in it.
+    /// Returns whether the batch has no records.
     pub fn is_empty(&self) -> bool {
         self.0.ids.is_empty()
     }
 
-    /// One id per record, in order. Known without decoding.
+    /// Returns one id per record, in order, without decoding the batch.
     pub fn ids(&self) -> &[RecordId] {
         &self.0.ids
     }
 
-    /// Whether a consumer got it, or a part of it, before: its acknowledgement did not come in time or was lost. Best
-    /// effort: what only other consumers got, or this one before it was started, is not known.
+    /// Returns whether this consumer has received all or part of the batch before, because its acknowledgement was
+    /// late or lost.
+    ///
+    /// This is best effort. The consumer does not know about deliveries to other consumers, or from before it
+    /// started.
     pub fn is_redelivered(&self) -> bool {
         self.0.redelivered
     }
 
-    /// The shard all records are from.
+    /// Returns the shard that the records come from.
     pub fn shard_id(&self) -> u64 {
         self.0.shard_id
     }
 
-    /// Time of the append in milliseconds since 1970, set by the server.
+    /// Returns the time of the append in milliseconds since the Unix epoch, set by the server.
     pub fn publish_time_ms(&self) -> i64 {
         self.0.publish_time_ms
     }
 
-    /// Bytes of the batch as received, possibly compressed.
+    /// Returns the size in bytes of the batch as received, possibly compressed.
     pub fn encoded_bytes(&self) -> usize {
         self.0.encoded_bytes
     }
 
-    /// The records where they lie, in one buffer: for languages that take a batch over as a whole. They are looked for at the first
-    /// call.
+    /// Returns the records as locations in one buffer, for bindings that take over a whole batch. The first call
+    /// parses the batch.
     ///
     /// # Errors
-    /// `Codec` when the content cannot be decompressed or is not a list of records, or would be larger than
-    /// the limit. The batch can still be acknowledged through [`ids`](Self::ids).
+    /// `Codec` if the content cannot be decompressed, is not a list of records, or exceeds the size limit. The batch
+    /// can still be acknowledged through [`ids`](Self::ids).
     pub fn content(&self) -> Result<&BatchContent> {
         let content = self.0.content.get_or_init(|| {
             codec::decode_batch(&self.0.encoded, &self.0.ids, self.0.limit).map_err(|error| {
@@ -214,7 +222,7 @@ impl ReceivedBatch {
         content.as_ref().map_err(Error::clone)
     }
 
-    /// The records, decoded at the first call and kept.
+    /// Returns the records. The first call decodes and caches them.
     ///
     /// # Errors
     /// Those of [`content`](Self::content).
@@ -223,12 +231,12 @@ impl ReceivedBatch {
         Ok(self.0.decoded.get_or_init(|| content.to_records(&self.0.ids, self.0.publish_time_ms)))
     }
 
-    /// Whether somebody has looked and found that the batch cannot be decoded.
+    /// Whether decoding has been attempted and has failed.
     pub(crate) fn is_known_unreadable(&self) -> bool {
         matches!(self.0.content.get(), Some(Err(_)))
     }
 
-    /// The records as values of their own; the payloads still share one buffer.
+    /// Returns owned records. Their payloads still share one buffer.
     ///
     /// # Errors
     /// Those of [`decoded`](Self::decoded).
@@ -250,7 +258,7 @@ impl ReceivedBatch {
 
 impl fmt::Debug for ReceivedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Contents are the user's: they do not belong into logs.
+        // Omit the contents, to keep user data out of logs.
         f.debug_struct("ReceivedBatch")
             .field("first_id", &self.0.ids.first())
             .field("records", &self.len())

@@ -1,39 +1,39 @@
-//! Stopping a call from outside.
+//! [`CancelToken`]: cancellation of calls from a binding.
 
 use std::fmt;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Cancels the calls it was given to. All clones are one token; once cancelled it stays so.
+/// Cancels the calls that it is passed to. Clones share their state, and cancellation is permanent.
 #[derive(Clone, Default)]
 pub struct CancelToken(CancellationToken);
 
 impl CancelToken {
-    /// A token that is not cancelled.
+    /// Creates a token that is not cancelled.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A token that is cancelled with this one and can be cancelled alone.
+    /// Creates a token that is cancelled with this one, and that can also be cancelled on its own.
     pub fn child(&self) -> CancelToken {
         CancelToken(self.0.child_token())
     }
 
-    /// Cancels; further calls do nothing. Never waits, and may be called from any thread.
+    /// Cancels the token. Idempotent, non-blocking and safe to call from any thread.
     pub fn cancel(&self) {
         self.0.cancel();
     }
 
-    /// Whether it was cancelled.
+    /// Returns whether the token is cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.0.is_cancelled()
     }
 
-    /// Resolves when it is cancelled.
+    /// Waits until the token is cancelled.
     pub async fn cancelled(&self) {
         self.0.cancelled().await;
     }
 
-    /// Cancels when the guard is dropped.
+    /// Returns a guard that cancels the token when it is dropped.
     pub(super) fn guard(&self) -> DropGuard {
         self.0.clone().drop_guard()
     }

@@ -1,5 +1,6 @@
-//! The time limit that a caller in another language has set for one call. The call keeps to it by itself where it can, because it knows
-//! what it waits for; see [`Runtime::spawn_within`](super::Runtime::spawn_within).
+//! The per-call deadline that a binding sets with [`Runtime::spawn_within`](super::Runtime::spawn_within).
+//!
+//! Where possible the call enforces the deadline itself, so that its error can say what it was waiting for.
 
 use crate::{error::Error, options::MAX_DURATION};
 use futures::{FutureExt as _, future::Either};
@@ -16,10 +17,10 @@ tokio::task_local! {
     static LIMIT: Option<CallLimit>;
 }
 
-/// How long a call that keeps to its limit may take to say how it ended.
+/// Extra time for a call that enforces its own deadline to return its result.
 const RESULT_GRACE: Duration = Duration::from_millis(250);
 
-/// The limit of one call.
+/// The deadline of one call.
 #[derive(Debug, Clone)]
 pub(crate) struct CallLimit {
     end: Instant,
@@ -27,27 +28,27 @@ pub(crate) struct CallLimit {
 }
 
 impl CallLimit {
-    /// A limit from now on.
+    /// Creates a deadline `limit` from now.
     pub fn new(limit: Duration) -> Self {
         CallLimit { end: Instant::now() + limit.min(MAX_DURATION), is_kept: Arc::default() }
     }
 
-    /// Runs a call that can ask for this limit.
+    /// Runs `call` with `limit` as its task-local deadline.
     pub fn set_for<F: Future>(limit: Option<Self>, call: F) -> impl Future<Output = F::Output> {
         LIMIT.scope(limit, call)
     }
 
-    /// When the present call has to be over, if its caller has set a limit. Code that asks for it ends the call by itself then.
+    /// Returns the deadline of the current call, if it has one. The code that calls this must enforce the deadline.
     pub fn end() -> Option<Instant> {
         let limit = LIMIT.try_with(Clone::clone).ok().flatten()?;
         limit.is_kept.store(true, Ordering::Relaxed);
         Some(limit.end)
     }
 
-    /// The outcome of a part of the present call, or `error` if the call's time is over first.
+    /// Runs `part` of the current call, and fails with `error` if the deadline passes first.
     ///
     /// # Errors
-    /// Those of the part, and `error`.
+    /// Those of `part`, and `error`.
     pub fn keep<T>(
         part: impl Future<Output = Result<T, Error>>,
         error: impl FnOnce() -> Error,
@@ -61,7 +62,7 @@ impl CallLimit {
         }
     }
 
-    /// Resolves when the time is over and the call does not end by itself.
+    /// Waits until the deadline has passed, plus a grace period if the call enforces the deadline itself.
     pub async fn exceeded(&self) {
         sleep_until(self.end).await;
         if self.is_kept.load(Ordering::Relaxed) {

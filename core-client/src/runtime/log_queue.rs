@@ -1,4 +1,4 @@
-//! Log lines on their way to a language's own logging: one bounded queue that drops the oldest and counts.
+//! A bounded queue that passes log lines to the logging system of a binding's language.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::{Condvar, Mutex};
@@ -15,22 +15,22 @@ use tracing::{
     span,
 };
 
-/// Longest message kept, in bytes.
+/// Maximum message length in bytes. Longer messages are truncated.
 const MAX_MESSAGE: usize = 4096;
 
 named_enum! {
-    /// How important a log line is.
+    /// The severity of a log line.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
     pub enum LogLevel {
-        /// Every step.
+        /// Detailed tracing of every step.
         Trace = "trace",
-        /// What helps to find a fault.
+        /// Information for debugging.
         Debug = "debug",
-        /// What an operator may like to know.
+        /// Events of interest to an operator.
         Info = "info",
-        /// Something is wrong, and the client deals with it.
+        /// A problem that the client handles.
         Warn = "warn",
-        /// Something is wrong, and the client cannot deal with it.
+        /// A problem that the client cannot handle.
         Error = "error",
     }
 }
@@ -47,18 +47,18 @@ impl LogLevel {
     }
 }
 
-/// One line.
+/// One log line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
-    /// How important it is.
+    /// The severity.
     pub level: LogLevel,
-    /// Module it comes from.
+    /// The module that logged the line.
     pub target: String,
-    /// Its text with its fields, at most 4 KiB.
+    /// The message followed by its fields, at most 4 KiB.
     pub message: String,
 }
 
-/// The queue. Cheap to clone; all clones are one queue.
+/// A bounded queue of log lines that drops the oldest line when it is full. Clones share the queue.
 #[derive(Debug, Clone)]
 pub struct LogQueue(Arc<Shared>);
 
@@ -66,11 +66,11 @@ pub struct LogQueue(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     arrived: Notify,
-    /// For a thread that waits.
+    /// Wakes a thread that is blocked in `wait_next`.
     awake: Condvar,
     capacity: usize,
     least: LogLevel,
-    /// What is used instead in a forked child.
+    /// The replacement queue in a forked child.
     in_child: OnceLock<LogQueue>,
 }
 
@@ -82,7 +82,7 @@ struct State {
 }
 
 impl LogQueue {
-    /// A queue of at most `capacity` lines (at least 1) of at least this level.
+    /// Creates a queue for up to `capacity` lines (at least 1) of level `least` or above.
     pub fn new(capacity: usize, least: LogLevel) -> Self {
         LogQueue(Arc::new(Shared {
             state: Mutex::default(),
@@ -94,11 +94,11 @@ impl LogQueue {
         }))
     }
 
-    /// To be called in a forked child, before anything else is done with the queue there: all clones go on with an empty queue. A thread
-    /// that stayed in the parent may have held the lock of the old one.
+    /// Switches all clones to a new, empty queue. Call it in a forked child before any other use of the queue,
+    /// because a thread of the parent may have held the old queue's lock.
     pub fn after_fork(&self) {
         let old = self.shared();
-        // Only the thread that forked is there, so it is not set yet.
+        // Only the forking thread exists in the child, so the cell is still empty.
         let _ = old.in_child.set(LogQueue::new(old.capacity, old.least));
     }
 
@@ -110,10 +110,11 @@ impl LogQueue {
         shared
     }
 
-    /// Receives the log lines of this process from now on: those of this crate, and warnings of others.
+    /// Installs the queue as the global `tracing` subscriber. It receives this crate's log lines, and the warnings
+    /// and errors of other crates.
     ///
     /// # Errors
-    /// `FailedPrecondition` when the process has another receiver already, which then keeps receiving them.
+    /// `FailedPrecondition` if the process already has a global subscriber. That subscriber stays installed.
     pub fn install(&self) -> Result<()> {
         tracing::subscriber::set_global_default(Receiver(self.clone())).map_err(|error| {
             Error::new(ErrorKind::FailedPrecondition, "receive log lines")
@@ -122,7 +123,7 @@ impl LogQueue {
         })
     }
 
-    /// Adds a line; the oldest is dropped and counted when the queue is full. Never waits.
+    /// Adds a line without blocking. If the queue is full, the oldest line is dropped and counted.
     pub fn push(&self, line: LogLine) {
         {
             let mut state = self.shared().state.lock();
@@ -138,7 +139,7 @@ impl LogQueue {
         self.notify();
     }
 
-    /// Takes back a line that found no receiver: it comes next.
+    /// Puts an undelivered line back at the front of the queue.
     pub fn put_back(&self, line: LogLine) {
         self.shared().state.lock().lines.push_front(line);
         self.notify();
@@ -149,12 +150,13 @@ impl LogQueue {
         self.shared().awake.notify_one();
     }
 
-    /// The oldest line, if there is one. Never waits.
+    /// Removes and returns the oldest line, if there is one, without blocking.
     pub fn try_next(&self) -> Option<LogLine> {
         self.shared().state.lock().lines.pop_front()
     }
 
-    /// The oldest line, when there is one; `None` after `close`. Dropping the future loses nothing. For one reader.
+    /// Waits for the next line. Returns `None` once the queue is closed and empty. Cancel-safe; intended for a
+    /// single reader.
     pub async fn next(&self) -> Option<LogLine> {
         loop {
             {
@@ -163,7 +165,7 @@ impl LogQueue {
                     return Some(line);
                 }
                 if state.closed {
-                    // Another reader may wait as well.
+                    // Wake any other waiting reader.
                     self.shared().arrived.notify_one();
                     return None;
                 }
@@ -172,24 +174,26 @@ impl LogQueue {
         }
     }
 
-    /// As [`next`](Self::next), for a thread that waits with nothing else. A forked child may go on using the queue although that
-    /// thread stayed in the parent; with a future that waits there it may not.
+    /// Like [`next`](Self::next), but blocks the thread.
+    ///
+    /// A forked child can keep using the queue if a thread of the parent was blocked here. That is not safe if a
+    /// future was waiting in `next`.
     pub fn wait_next(&self) -> Option<LogLine> {
         let waiting = |state: &mut State| state.lines.is_empty() && !state.closed;
         let line = self.shared().awake.wait_while(self.shared().state.lock(), waiting).lines.pop_front();
         if line.is_none() {
-            // Another thread may wait as well.
+            // Wake any other waiting thread.
             self.shared().awake.notify_one();
         }
         line
     }
 
-    /// How many lines were dropped.
+    /// Returns the number of dropped lines.
     pub fn dropped(&self) -> u64 {
         self.shared().state.lock().dropped
     }
 
-    /// Takes no further lines; readers end after what is there.
+    /// Stops accepting lines. Readers receive the remaining lines and then `None`.
     pub fn close(&self) {
         self.shared().state.lock().closed = true;
         self.notify();
@@ -202,7 +206,7 @@ impl LogQueue {
     }
 }
 
-/// The side that the `tracing` macros see; spans are not followed.
+/// The `tracing` subscriber. It ignores spans.
 struct Receiver(LogQueue);
 
 impl Subscriber for Receiver {

@@ -1,5 +1,5 @@
-//! What every binding needs around the client: an owned runtime that survives neither a fork nor its owner, calls
-//! that end by callback, waiting that lets signals through, and a bounded queue of log lines.
+//! Runtime support for bindings: an owned, fork-aware tokio runtime, calls that complete through a callback,
+//! blocking waits that allow signal handling, and a bounded log queue.
 
 mod cancel;
 mod limit;
@@ -27,12 +27,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How a [`Runtime`] is started.
+/// Options for [`Runtime::start`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuntimeOptions {
-    /// Threads that run the client; default 2, at least 1, at most 256.
+    /// Number of worker threads, from 1 to 256. Default: 2.
     pub worker_threads: usize,
-    /// Name of the threads; default `hstreamdb`.
+    /// Name of the threads. Default: `hstreamdb`.
     pub name: String,
 }
 
@@ -42,10 +42,10 @@ impl Default for RuntimeOptions {
     }
 }
 
-/// Threads that a binding owns and runs the client on.
+/// A thread pool that a binding owns and runs the client on.
 ///
-/// Dropping it ends the threads without waiting. In a forked child, where the threads do not exist, everything
-/// fails as `Closed` and nothing is waited for.
+/// Dropping it stops the threads without waiting for them. In a forked child the threads do not exist, so every call
+/// fails immediately with `Closed`.
 pub struct Runtime {
     handle: Handle,
     /// Present until shutdown.
@@ -59,7 +59,7 @@ impl Runtime {
     /// Starts the threads.
     ///
     /// # Errors
-    /// `InvalidArgument` for a number of threads out of range, `Internal` when the system gives no threads.
+    /// `InvalidArgument` if the number of threads is out of range, `Internal` if the threads cannot be created.
     pub fn start(options: RuntimeOptions) -> Result<Arc<Runtime>> {
         if !(1..=256).contains(&options.worker_threads) {
             return Err(Error::new(ErrorKind::InvalidArgument, "start runtime")
@@ -86,15 +86,16 @@ impl Runtime {
         }))
     }
 
-    /// For work that ends with the runtime.
+    /// Returns the tokio handle, for tasks that end with the runtime.
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
     }
 
-    /// Whether this process is the one that started the runtime, and the runtime still runs. Call it on every entry.
+    /// Checks that the runtime is running and was started by this process. Call it at every entry point of a
+    /// binding.
     ///
     /// # Errors
-    /// `Closed`: in a forked child, with both process ids, and after shutdown.
+    /// `Closed` after shutdown, or in a forked child (the message has both process ids).
     pub fn check_process(&self) -> Result<()> {
         check_fork(self.process, std::process::id())?;
         if self.closed.is_cancelled() {
@@ -103,12 +104,13 @@ impl Runtime {
         Ok(())
     }
 
-    /// Runs a future; `done` is called exactly once, usually from a runtime thread: with the result, with `Cancelled` when
-    /// the token fires first, with `Closed` at shutdown. When the runtime cannot take it (see
-    /// [`check_process`](Self::check_process)), `done` is called before this returns.
+    /// Runs a future and calls `done` exactly once, usually on a runtime thread.
     ///
-    /// A cancelled future is dropped where it stands; what it had sent may still be applied. The error says whether it had sent
-    /// something that changes something.
+    /// `done` receives the result, `Cancelled` if the token fires first, or `Closed` at shutdown. If
+    /// [`check_process`](Self::check_process) fails, `done` is called before this function returns.
+    ///
+    /// A cancelled future is dropped, but requests that it has already sent may still be applied. The error reports
+    /// whether it sent a request with side effects.
     pub fn spawn<T, F>(&self, cancel: &CancelToken, future: F, done: impl FnOnce(Result<T>) + Send + 'static)
     where
         T: Send + 'static,
@@ -117,8 +119,8 @@ impl Runtime {
         self.spawn_within(None, cancel, future, done);
     }
 
-    /// The same for a call that may take no longer than `limit`. Calls of the client then end by themselves and say what they waited for;
-    /// any other future ends with `Timeout`.
+    /// Like [`spawn`](Self::spawn), with a time limit. Client calls enforce the limit themselves and report what
+    /// they were waiting for. Any other future fails with `Timeout`.
     pub fn spawn_within<T, F>(
         &self,
         limit: Option<Duration>,
@@ -132,7 +134,7 @@ impl Runtime {
         self.spawn_boxed(limit, cancel, Box::pin(future), Done(Some(Box::new(done))));
     }
 
-    /// Compiled once for each kind of result, and not for each call of a binding.
+    /// Takes a boxed future, so that it is monomorphised per result type rather than per call site.
     fn spawn_boxed<T: Send + 'static>(
         &self,
         limit: Option<Duration>,
@@ -151,7 +153,7 @@ impl Runtime {
                 let changes = SideEffects::default();
                 let call_limit = limit.map(CallLimit::new);
                 let mut future = pin!(CallLimit::set_for(call_limit.clone(), changes.noted_of(future)));
-                // A panic must not swallow the answer.
+                // `done` must be called even after a panic.
                 let guarded = std::future::poll_fn(|context| {
                     catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))).unwrap_or_else(|_| {
                         std::task::Poll::Ready(Err(Error::new(ErrorKind::Internal, "run call")
@@ -160,7 +162,7 @@ impl Runtime {
                 });
                 tokio::select! {
                     biased;
-                    // First: a result that is there is not thrown away.
+                    // Poll the call first, so that a ready result is not discarded.
                     result = guarded => result,
                     () = closed_token.cancelled() => Err(closed("the runtime was shut down")),
                     () = cancel.cancelled() => Err(ended(ErrorKind::Cancelled, &changes, "the caller cancelled it")),
@@ -174,13 +176,16 @@ impl Runtime {
         });
     }
 
-    /// Runs a future on the calling thread's time and returns its result. Every `tick` the thread wakes and calls `on_tick`,
-    /// whose error ends the wait; that is where a language looks for signals. A tick below 1 ms counts as 1 ms.
+    /// Runs a future and blocks the calling thread until it completes.
+    ///
+    /// The thread calls `on_tick` every `tick` (at least 1 ms), so that a binding can check for signals. An error
+    /// from `on_tick` ends the wait.
     ///
     /// Must not be called from a runtime thread.
     ///
     /// # Errors
-    /// The future's, `on_tick`'s, or `Closed` as for [`check_process`](Self::check_process) and at shutdown.
+    /// The error of the future or of `on_tick`; `Closed` at shutdown or if [`check_process`](Self::check_process)
+    /// fails.
     pub fn block_on<T, F>(
         &self,
         future: F,
@@ -193,7 +198,7 @@ impl Runtime {
     {
         let tick = tick.max(Duration::from_millis(1));
         let cancel = CancelToken::new();
-        // Whatever ends the wait, also a panic in `on_tick`, ends the work.
+        // Cancel the future on every exit, including a panic in `on_tick`.
         let _guard = cancel.guard();
         let (send, receive) = std::sync::mpsc::sync_channel(1);
         self.spawn(&cancel, future, move |result| {
@@ -214,7 +219,7 @@ impl Runtime {
         }
     }
 
-    /// Starts work that nobody waits for, such as pumping events; it ends with the runtime.
+    /// Starts a background task, such as one that forwards events. It ends with the runtime.
     ///
     /// # Errors
     /// `Closed` as for [`check_process`](Self::check_process).
@@ -231,12 +236,13 @@ impl Runtime {
         Ok(())
     }
 
-    /// Ends every call as `Closed` and joins the threads, for at most `timeout`. Tells whether they ended in time; idempotent:
-    /// later calls return true at once. In a forked child nothing is joined, because the threads are not there.
+    /// Fails every call with `Closed` and waits up to `timeout` for the threads to exit. Returns whether they did.
     ///
-    /// Close clients first: this ends calls, it does not flush. Must not be called from a runtime thread.
+    /// Later calls return true immediately. So does a call in a forked child, which has no threads to join.
+    ///
+    /// Close clients first, because this does not flush. Must not be called from a runtime thread.
     pub fn shutdown(&self, timeout: Duration) -> bool {
-        // A lock may have been held by a thread that the child does not have; nothing is touched there.
+        // Touch nothing in a forked child: a thread of the parent may have held a lock.
         if self.process != std::process::id() {
             return true;
         }
@@ -244,7 +250,7 @@ impl Runtime {
         let Some(runtime) = self.threads.lock().take() else { return true };
         let started = Instant::now();
         runtime.shutdown_timeout(timeout);
-        // tokio does not tell, but it returns early when all threads ended.
+        // tokio does not report success, but it returns early if all threads have exited.
         started.elapsed() < timeout
     }
 }
@@ -259,7 +265,7 @@ impl Drop for Runtime {
                 runtime.shutdown_background();
             }
         } else {
-            // In a child both may hold locks of threads that are not there.
+            // In a forked child, both may contain locks held by threads of the parent.
             std::mem::forget(runtime);
             std::mem::forget(std::mem::take(&mut self.closed));
         }
@@ -283,7 +289,7 @@ pub(crate) fn spawn_on<T: Send + 'static>(
     runtime.spawn::<BoxFuture<'static, T>>(Box::pin(work))
 }
 
-/// A callback that is called once whatever happens: the task it lives in may be dropped unpolled at shutdown.
+/// A callback that runs exactly once, even if its task is dropped unpolled at shutdown.
 struct Done<T>(Option<Callback<T>>);
 
 type Callback<T> = Box<dyn FnOnce(Result<T>) + Send>;
@@ -308,12 +314,12 @@ fn closed(message: &'static str) -> Error {
     Error::new(ErrorKind::Closed, "use client").with_message(message)
 }
 
-/// The error of a call that was ended before it had a result.
+/// Builds the error for a call that was aborted before it had a result.
 fn ended(kind: ErrorKind, changes: &SideEffects, message: impl Into<String>) -> Error {
     Error::new(kind, "run call").with_message(message).with_may_have_been_applied(changes.are_possible())
 }
 
-/// Resolves when the time is over; never without a limit.
+/// Waits until the limit is exceeded, or indefinitely if there is none.
 async fn exceeded(limit: Option<CallLimit>) {
     match limit {
         Some(limit) => limit.exceeded().await,
@@ -321,7 +327,7 @@ async fn exceeded(limit: Option<CallLimit>) {
     }
 }
 
-/// The fork check, apart from the clock of the operating system: process ids in, verdict out.
+/// Fails if the process id has changed. The ids are parameters so that tests need not fork.
 fn check_fork(started_in: u32, now: u32) -> Result<()> {
     if started_in == now {
         return Ok(());
@@ -446,7 +452,7 @@ mod tests {
 
     #[test]
     fn a_child_neither_joins_nor_runs_anything() {
-        // What a forked child sees: the same memory, another process id.
+        // Simulate a forked child: the same memory, another process id.
         let mut child = Arc::into_inner(runtime()).unwrap();
         child.process = child.process.wrapping_add(1);
         assert!(child.check_process().unwrap_err().message().contains("after fork"));

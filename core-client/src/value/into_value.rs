@@ -1,20 +1,20 @@
-//! How what the client gives becomes a value of every language.
+//! Conversion of call results to the language-neutral [`Value`].
 
 use super::{Shape, StructSpec, Value};
 use crate::{error::Error, record::RecordId};
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 
-/// What a call can give.
+/// A type that a management call can return.
 pub(crate) trait IntoValue {
-    /// What values it becomes.
+    /// The shape of the converted value.
     const SHAPE: Shape;
 
-    /// The value.
+    /// Converts `self`.
     fn into_value(self) -> Value;
 }
 
-/// A count in 64 bits: a number like others, not the name of something.
+/// A 64-bit count, which converts to an integer rather than an id.
 pub(crate) struct Count(u64);
 
 impl From<u64> for Count {
@@ -76,13 +76,14 @@ impl<K: IntoValue, T: IntoValue> IntoValue for BTreeMap<K, T> {
     }
 }
 
-/// Something described by [`described!`].
+/// A struct defined with [`described!`].
 pub(crate) trait Described {
-    /// Its fields.
+    /// The description of the struct and its fields.
     const SPEC: &'static StructSpec;
 }
 
-/// A struct whose documentation is that of every language. `as` names a type that a field is made into on the way.
+/// Defines a struct that bindings expose with the same documentation. `as T` converts a field to `T` for the
+/// bindings.
 macro_rules! described {
     (
         $(#[$($attribute:tt)+])*
@@ -129,7 +130,7 @@ macro_rules! described {
     };
 }
 
-/// The type that a field is shown as.
+/// Expands to the type that bindings see for a field.
 macro_rules! shown {
     ($type:ty) => {
         $type
@@ -139,7 +140,7 @@ macro_rules! shown {
     };
 }
 
-/// A line of documentation; nothing for another attribute.
+/// Expands to the text of a `doc` attribute, or to an empty string for any other attribute.
 macro_rules! doc_line {
     (doc = $line:literal) => {
         concat!($line, "\n")
@@ -151,7 +152,7 @@ macro_rules! doc_line {
 
 pub(crate) use {described, doc_line, shown};
 
-/// A type whose values are a few words.
+/// Implements [`IntoValue`] for enums that convert to their name.
 macro_rules! words {
     ($($type:ty: $words:expr;)*) => {
         $(impl $crate::value::IntoValue for $type {

@@ -1,4 +1,4 @@
-//! Values as every language has them, and the shapes that describe them: what calls of the table take and give.
+//! Language-neutral values and their types, used for the arguments and results of management calls.
 
 mod into_value;
 
@@ -9,17 +9,17 @@ use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use std::{borrow::Cow, collections::HashSet, fmt};
 
-/// A value on its way between a language and a call of the [table](crate::bindings::call_table).
+/// An argument or a result of a call in the [call table](crate::bindings::call_table).
 #[non_exhaustive]
 #[derive(Clone)]
 pub enum Value {
-    /// Nothing: an optional value that is not there, or the answer of a call that gives none.
+    /// An absent optional value, or the result of a call that returns nothing.
     Null,
     /// True or false.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Integer(i64),
-    /// A number that names something, such as a shard; it may need all 64 bits.
+    /// An unsigned id, such as a shard id. It may need all 64 bits.
     Id(u64),
     /// A hash of a key.
     Hash(u128),
@@ -27,28 +27,28 @@ pub enum Value {
     Number(f64),
     /// Text.
     Text(String),
-    /// Bytes, which options may be. No call gives them.
+    /// Bytes. Only options use them; no call returns them.
     Bytes(Bytes),
     /// One of the words that the shape lists.
     Word(&'static str),
     /// The id of a record.
     RecordId(RecordId),
-    /// Why something failed that is told beside what did not.
+    /// An error that is part of a partially successful result.
     Error(Error),
-    /// What a server or a connector wrote as JSON.
+    /// JSON from a server or a connector.
     Json(Json),
-    /// Several values.
+    /// A list of values.
     List(Vec<Value>),
-    /// Values by text or by id.
+    /// A map whose keys are strings or ids.
     Map(Vec<(Value, Value)>),
-    /// The fields of something that is described, in their order.
+    /// The fields of a struct, in the order of its [`StructSpec`].
     Struct(&'static StructSpec, Vec<Value>),
 }
 
-/// What kind of value it is. An answer keeps to its shape; an optional one may be [`Value::Null`] instead.
+/// The type of a [`Value`]. A result always matches its shape.
 #[derive(Debug, Clone, Copy)]
 pub enum Shape {
-    /// [`Value::Null`] always.
+    /// Always [`Value::Null`].
     Nothing,
     /// [`Value::Bool`]
     Bool,
@@ -70,7 +70,7 @@ pub enum Shape {
     Error,
     /// [`Value::Json`]: an object.
     Row,
-    /// It may be missing.
+    /// The given shape, or [`Value::Null`].
     Optional(&'static Shape),
     /// [`Value::List`]
     List(&'static Shape),
@@ -80,30 +80,30 @@ pub enum Shape {
     Struct(&'static StructSpec),
 }
 
-/// Something that has fields, such as a stream.
+/// The description of a struct that calls accept or return, such as the settings of a stream.
 #[derive(Debug)]
 pub struct StructSpec {
-    /// Name of its type in Rust.
+    /// Name of the Rust type.
     pub name: &'static str,
-    /// What it is.
+    /// Documentation, shared by all languages.
     pub doc: &'static str,
-    /// Its fields in their order.
+    /// The fields, in order.
     pub fields: &'static [FieldSpec],
 }
 
-/// One field.
+/// The description of one field of a struct.
 #[derive(Debug)]
 pub struct FieldSpec {
-    /// Name in snake case, with its unit where it has one.
+    /// Name in snake case, including the unit if there is one.
     pub name: &'static str,
-    /// What it says.
+    /// Documentation, shared by all languages.
     pub doc: &'static str,
-    /// What values it has.
+    /// The type of the field.
     pub shape: Shape,
 }
 
 impl Value {
-    /// For messages about values of a wrong kind.
+    /// Describes the kind of value, for error messages.
     pub(crate) fn kind_name(&self) -> &'static str {
         match self {
             Value::Null => "nothing",
@@ -127,11 +127,12 @@ impl fmt::Debug for Value {
     }
 }
 
-/// Largest integer up to which a double holds every integer.
+/// A double represents every integer up to this value exactly.
 const MAX_EXACT: u64 = 1 << 53;
 
-/// As JSON: ids and hashes that a double cannot hold, record ids and errors become text, and so do numbers that are none. Bytes
-/// that are not UTF-8 become a list of numbers. [`Value::check_json`] finds the values that do not come back from their JSON.
+/// Converts a value to JSON. Integers above 2^53, record ids, errors and non-finite numbers become strings. Bytes
+/// that are not UTF-8 become a list of numbers. [`Value::check_json`] detects values that do not survive a round
+/// trip.
 impl From<Value> for Json {
     fn from(value: Value) -> Json {
         match value {
@@ -168,8 +169,10 @@ impl From<Value> for Json {
     }
 }
 
-/// From JSON, as arguments are written there: objects become maps. Whole numbers that a double cannot hold stay JSON: who wrote
-/// them may have lost their last digits, so that they are no ids, but a configuration keeps them as they are.
+/// Converts JSON arguments to a value. Objects become maps.
+///
+/// Integers above 2^53 remain JSON. The writer may have rounded them, so they are not accepted as ids, but a
+/// connector configuration keeps them unchanged.
 impl From<Json> for Value {
     fn from(json: Json) -> Value {
         match json {
@@ -190,11 +193,11 @@ impl From<Json> for Value {
 }
 
 impl Value {
-    /// Checks that an application's value keeps its content as JSON.
+    /// Checks that the value converts to JSON without loss.
     ///
     /// # Errors
-    /// The field and the reason: bytes that are not UTF-8, a number that is not finite, a map key that is neither text nor a number,
-    /// or two keys with the same text.
+    /// The path of the field and the reason: bytes that are not UTF-8, a non-finite number, a map key that is
+    /// neither text nor a number, or two keys with the same text.
     pub fn check_json(&self) -> Result<(), (FieldPath, String)> {
         let refuse = |reason: String| Err((FieldPath::default(), reason));
         match self {
@@ -233,7 +236,7 @@ impl Value {
         }
     }
 
-    /// As JSON for programs that read whole numbers of any size, which stay numbers.
+    /// Converts to JSON and keeps large integers as numbers, for programs that read them exactly.
     pub(crate) fn into_exact_json(self) -> Json {
         match self {
             Value::Integer(number) => number.into(),
@@ -248,7 +251,7 @@ impl Value {
         }
     }
 
-    /// The text that stands for it where only text can be, as for the members of a JSON object.
+    /// Converts the value to a string, for use as the key of a JSON object.
     fn into_name(self) -> String {
         match Json::from(self) {
             Json::String(text) => text,

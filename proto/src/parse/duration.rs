@@ -1,25 +1,27 @@
-//! Time spans: `90s`, `1.5h`, `1h 30m`, `7 days`.
+//! Parses durations such as `90s`, `1.5h`, `1h 30m` and `7 days`.
 
 use super::quoted;
 use std::time::Duration;
 
-/// Reads a number with its unit, or several of them. Units are those of [`humantime`]: `ms`, `s`, `m`, `h`, `d`, `w`, their long
-/// forms, `M` for months and `y`. Other capitals count as small letters.
+/// Parses one or more numbers with units.
+///
+/// The units are those of [`humantime`]: `ms`, `s`, `m`, `h`, `d`, `w`, `M` (months), `y` and their long forms.
+/// Except for `M`, they are case-insensitive.
 ///
 /// # Errors
-/// What is wrong, with examples.
+/// A message with the reason and valid examples.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    // `M` is a month and `m` a minute, so letters are changed only if the text means nothing as it is.
+    // `M` is a month and `m` a minute, so convert to lower case only if the original text does not parse.
     let read = humantime::parse_duration(text)
         .or_else(|error| humantime::parse_duration(&text.to_ascii_lowercase()).map_err(|_| error));
     read.map_err(|error| format!("{} is not a time span such as 90s, 10m, 2h or 7d: {error}", quoted(text)))
 }
 
-/// Reads whole seconds: a number of them, or a time span.
+/// Parses a whole number of seconds, given as a plain number or as a duration.
 ///
 /// # Errors
-/// What is wrong, with examples.
+/// A message with the reason and valid examples.
 pub fn seconds(text: &str) -> Result<u32, String> {
     if let Ok(seconds) = text.trim().parse() {
         return Ok(seconds);

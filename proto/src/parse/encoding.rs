@@ -1,30 +1,31 @@
-//! Texts as editors and spreadsheets save them: UTF-8, with a byte-order mark or without, or UTF-16, which is what Windows calls
-//! Unicode.
+//! Detects and decodes text encodings: UTF-8 with or without a byte-order mark, and UTF-16 ("Unicode" on Windows).
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::borrow::Cow;
 use std::path::Path;
 
-/// Bytes that [`detect`] needs to see.
+/// Number of leading bytes that [`detect`] needs.
 pub const DETECTABLE: usize = 4;
 
-/// What a text is encoded in as far as its first bytes tell, and how long its byte-order mark is. `None` if nothing tells: such a text is
-/// UTF-8, or in a code page that only its user knows. UTF-16 without a mark shows by its first characters, if they are ASCII.
+/// Detects the encoding from the first bytes, and returns it with the length of the byte-order mark.
+///
+/// UTF-16 without a mark is detected if its first characters are ASCII. `None` means UTF-8 or an unknown code page.
 pub fn detect(start: &[u8]) -> Option<(&'static Encoding, usize)> {
     Encoding::for_bom(start).or(match *start {
         [0, a, 0, b, ..] if a != 0 && b != 0 => Some((UTF_16BE, 0)),
         [a, 0, b, 0, ..] if a != 0 && b != 0 => Some((UTF_16LE, 0)),
-        // A whole text of one character.
+        // The whole text is a single character.
         [0, a] if a != 0 => Some((UTF_16BE, 0)),
         [a, 0] if a != 0 => Some((UTF_16LE, 0)),
         _ => None,
     })
 }
 
-/// The text that these bytes stand for, without its mark.
+/// Decodes bytes to text and removes the byte-order mark.
 ///
 /// # Errors
-/// The line in which they are not text, as the end of a sentence. Never with what is in it, which may be a secret.
+/// A sentence fragment that says why decoding failed, and in which line. It never quotes the line, which may contain
+/// a secret.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     let (encoding, mark) = detect(bytes).unwrap_or((UTF_8, 0));
     let text = bytes.get(mark..).unwrap_or_default();
@@ -49,13 +50,13 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
 /// Reads a file as text.
 ///
 /// # Errors
-/// Why it cannot be read, as the end of a sentence.
+/// A sentence fragment that says why the file cannot be read or decoded.
 pub fn read(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     decode(&bytes).map(Cow::into_owned)
 }
 
-/// The same text in UTF-8 without a mark if its encoding can be told; anything else as it is.
+/// Converts bytes to UTF-8 without a byte-order mark. Returns them unchanged if no encoding is detected.
 pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
     match detect(&bytes) {
         None => bytes,

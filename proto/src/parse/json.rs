@@ -1,6 +1,6 @@
-//! JSON as people and programs of other languages write it by mistake.
+//! Hints for common JSON syntax errors.
 
-/// What such a text begins with in the place where JSON ends, and what is right.
+/// The text at the position of the error, and the hint for it.
 const MISTAKES: [(&str, &str); 14] = [
     ("NaN", NO_NUMBER),
     ("Infinity", NO_NUMBER),
@@ -21,7 +21,7 @@ const MISTAKES: [(&str, &str); 14] = [
 const NO_NUMBER: &str = "JSON has no NaN and no infinity; write null";
 const QUOTES: &str = "JSON has texts and names in double quotes";
 
-/// What is right instead of a mistake that is known, as the end of a sentence about the error; empty for others.
+/// Returns a hint to append to the error message, or an empty string if the mistake is not a known one.
 pub fn advice(text: &[u8], error: &serde_json::Error) -> String {
     let line = text.split(|byte| *byte == b'\n').nth(error.line().saturating_sub(1));
     let rest = line.and_then(|line| line.get(error.column().saturating_sub(1)..)).unwrap_or_default();

@@ -1,21 +1,21 @@
-//! Line ends: LF, CR LF, and CR alone, as old programs of the Macintosh and some spreadsheets write them.
+//! Splits text into lines that end with LF, CR LF, or a lone CR (classic Mac OS and some spreadsheets).
 
 use memchr::memchr;
 
-/// How the lines of a text end.
+/// The line ending of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LineEnd {
-    /// With LF or CR LF. A CR elsewhere belongs to its line.
+    /// LF or CR LF. Any other CR is part of the line.
     #[default]
     Lf,
-    /// With CR.
+    /// A lone CR.
     Cr,
 }
 
 impl LineEnd {
-    /// Looks at the beginning of a text, as much as one reads at a time. Lines end with CR if there are some and no LF.
+    /// Detects the line ending from the first block of a text. It is CR if the block has a CR and no LF.
     pub fn detect(start: &[u8]) -> LineEnd {
-        // At the very end of what was read a CR may be the first half of CR LF.
+        // A CR at the end of the block may be the first half of CR LF.
         let inside = start.split_last().map_or(start, |(_, inside)| inside);
         match memchr(b'\n', start).is_none() && memchr(b'\r', inside).is_some() {
             true => LineEnd::Cr,
@@ -23,7 +23,7 @@ impl LineEnd {
         }
     }
 
-    /// The byte that ends a line.
+    /// Returns the byte that ends a line.
     pub fn byte(self) -> u8 {
         match self {
             LineEnd::Lf => b'\n',
@@ -31,7 +31,7 @@ impl LineEnd {
         }
     }
 
-    /// A line without its end, as far as it has one.
+    /// Removes the line ending, if there is one.
     pub fn strip(self, line: &[u8]) -> &[u8] {
         let line = line.strip_suffix(&[self.byte()]).unwrap_or(line);
         match self {
@@ -41,7 +41,7 @@ impl LineEnd {
     }
 }
 
-/// The lines of a whole text without their ends. What stands behind the last end is a line only if it is not empty.
+/// Splits a text into lines without their endings. A final line ending does not start an empty line.
 pub fn split(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let end = LineEnd::detect(text);
     text.split_inclusive(move |byte| *byte == end.byte()).map(move |line| end.strip(line))

@@ -1,7 +1,7 @@
-//! How people and programs write times, numbers, sizes, names and texts.
+//! Parsers for user input: times, numbers, sizes, names and text.
 //!
-//! Server, clients and the command line read what users write here, and only here: what one of them accepts, all accept. Each
-//! module has one table of accepted spellings as its test.
+//! The server, the clients and the CLI all use these parsers, so they accept the same input. The tests of each
+//! module have a table of the accepted forms.
 
 pub mod duration;
 pub mod encoding;
@@ -12,7 +12,7 @@ pub mod number;
 pub mod size;
 pub mod time;
 
-/// A user's text for an error message: quoted, with escapes, and cut off after 80 characters.
+/// Quotes and escapes user input for an error message, truncated to 80 characters.
 pub(crate) fn quoted(text: &str) -> String {
     const MAX_QUOTED_CHARS: usize = 80;
     match text.char_indices().nth(MAX_QUOTED_CHARS) {

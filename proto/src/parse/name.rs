@@ -1,18 +1,18 @@
-//! Names of streams, subscriptions, readers, queries, views and connectors.
+//! Validates the names of streams, subscriptions, readers, queries, views and connectors.
 
 use std::fmt;
 
-/// Longest name in characters.
+/// Maximum length of a name in characters.
 pub const MAX_CHARS: usize = 255;
 
-/// Why a text is not a name, in the sentences of published servers.
+/// The reason why a name is invalid. It displays as the upstream server's message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BadName {
-    /// It is empty or longer than [`MAX_CHARS`].
+    /// The name is empty or longer than [`MAX_CHARS`].
     Length,
-    /// It does not begin with a letter.
+    /// The name does not begin with a letter.
     FirstCharacter,
-    /// It has this character, which is not a letter, a digit, `-` or `_`.
+    /// The name contains this character, which is not a letter, a digit, `-` or `_`.
     Character(char),
 }
 
@@ -21,7 +21,7 @@ impl fmt::Display for BadName {
         match self {
             BadName::Length => write!(f, "The length must be between 1 and {MAX_CHARS} characters."),
             BadName::FirstCharacter => f.write_str("The first character of a name must be a letter"),
-            // What moves the cursor or hides text is named by its code.
+            // Escape control characters, which could move the cursor or hide text.
             BadName::Character(illegal) if illegal.is_control() => {
                 write!(f, "Illegal character '{}' found", illegal.escape_default())
             }
@@ -32,10 +32,10 @@ impl fmt::Display for BadName {
 
 impl std::error::Error for BadName {}
 
-/// Checks a name: letters and digits of any script, `-` and `_`, with a letter at its beginning.
+/// Checks that a name begins with a letter and has only letters and digits of any script, `-` and `_`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The rule that the name violates.
 pub fn check(name: &str) -> Result<(), BadName> {
     check_length(name)?;
     if !name.starts_with(char::is_alphabetic) {
@@ -44,7 +44,7 @@ pub fn check(name: &str) -> Result<(), BadName> {
     check_characters(name)
 }
 
-/// The weaker rule of lookups, where an id may begin with a digit.
+/// Checks an id for a lookup. Unlike a name, it need not begin with a letter.
 ///
 /// # Errors
 /// As [`check`].
@@ -54,7 +54,7 @@ pub fn check_id(id: &str) -> Result<(), BadName> {
 }
 
 fn check_length(name: &str) -> Result<(), BadName> {
-    // Counting stops early: a name may be as long as a message.
+    // Stop counting at the limit, because the name may be as long as a whole message.
     match name.chars().take(MAX_CHARS + 1).count() {
         1..=MAX_CHARS => Ok(()),
         _ => Err(BadName::Length),

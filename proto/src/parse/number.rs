@@ -1,18 +1,18 @@
-//! Numbers: which of them a double holds, and their one spelling as a key.
+//! Detects integers that a double cannot represent, and normalises numbers that are used as keys.
 
 use std::borrow::Cow;
 use std::fmt;
 
-/// A number of JSON that a double would change.
+/// A JSON number that a double cannot represent exactly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rounded {
-    /// The member that holds it, alone or in a list; empty if there is none.
+    /// The field that contains the number, directly or in a list. Empty if there is none.
     pub member: String,
     /// The number as it was written.
     pub number: String,
 }
 
-/// `the number 9007199254740993 in "id"`.
+/// Formats as `the number 9007199254740993 in "id"`.
 impl fmt::Display for Rounded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the number {}", shortened(&self.number))?;
@@ -27,18 +27,18 @@ fn shortened(number: &str) -> Cow<'_, str> {
     }
 }
 
-/// Every number of this many digits has a double of its own.
+/// A double represents every integer with this many digits exactly.
 const EXACT_DIGITS: usize = 15;
 
-/// Whether a double holds a whole number, which is written without a fraction or an exponent.
+/// Returns whether a double represents an integer exactly. `number` must have no fraction or exponent.
 pub fn is_exact(number: &str) -> bool {
     number.len() <= EXACT_DIGITS
         || number.parse().is_ok_and(|double: f64| format!("{double:.0}") == number || double == 0.0)
 }
 
-/// The first whole number in a text that is JSON which a double does not hold.
+/// Returns the first integer in a JSON text that a double cannot represent exactly.
 pub fn rounded(json: &str) -> Option<Rounded> {
-    // Most records have no number as long as that, and looking for one is quick.
+    // Fast path: most records have no number that long.
     if !has_long_number(json.as_bytes()) {
         return None;
     }
@@ -86,14 +86,14 @@ fn end_of_string(text: &str) -> Option<&str> {
     None
 }
 
-/// The key that a number of JSON stands for: one text for each value, however it was written. `7.0` and `7e0` are `7`.
+/// Returns the canonical key for a JSON number, so that equal values have equal keys. `7.0` and `7e0` become `7`.
 pub fn key(number: &str) -> Cow<'_, str> {
     if !number.contains(['.', 'e', 'E']) {
         return if number == "-0" { "0".into() } else { number.into() };
     }
     match number.parse::<f64>() {
         Ok(0.0) => "0".into(),
-        // The digits that the record itself shows.
+        // Use the same digits as the record's JSON output.
         Ok(double) if double.fract() == 0.0 && double.abs() < 1.8e19 => format!("{double:.0}").into(),
         Ok(double) if (1e-7..1e21).contains(&double.abs()) => double.to_string().into(),
         Ok(double) if double.is_finite() => format!("{double:e}").into(),
@@ -101,8 +101,10 @@ pub fn key(number: &str) -> Cow<'_, str> {
     }
 }
 
-/// The key that a cell of a table stands for. Programs write whole numbers of a column that has gaps as `7.0`, and pad them with spaces: that
-/// is `7`, as in a table without gaps. Any other text is a key as it is.
+/// Returns the canonical key for a table cell.
+///
+/// Some programs write the integers of a column with missing values as `7.0`, or pad them with spaces. Both become
+/// `7`. Any other text is returned unchanged.
 pub fn key_of_cell(cell: &str) -> &str {
     let trimmed = cell.trim();
     let whole = match trimmed.split_once('.') {

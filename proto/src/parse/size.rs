@@ -1,4 +1,4 @@
-//! Sizes in bytes: `512MB`, `2GiB`, `4096`.
+//! Parses byte sizes such as `512MB`, `2GiB` and `4096`.
 
 use super::quoted;
 
@@ -20,11 +20,11 @@ const UNITS: [(&str, f64); 15] = [
     ("pib", 1_125_899_906_842_624.0),
 ];
 
-/// Reads a number of bytes, with a unit or without. `kB` and `MB` count thousands, `KiB`, `MiB` and single letters 1024; capitals make no
-/// difference.
+/// Parses a number of bytes with an optional, case-insensitive unit. `kB` and `MB` are powers of 1000; `KiB`, `MiB`
+/// and single letters are powers of 1024.
 ///
 /// # Errors
-/// What is wrong, with examples.
+/// A message with valid examples.
 pub fn parse(text: &str) -> Result<u64, String> {
     let refused = || format!("{} is not a size such as 512MB, 2GiB or 4096", quoted(text));
     let lower = text.trim().to_ascii_lowercase();
@@ -32,7 +32,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     let (number, unit) = lower.split_at(end);
     let (_, factor) = UNITS.iter().find(|(known, _)| *known == unit.trim()).ok_or_else(refused)?;
     let bytes = number.parse::<f64>().map_err(|_| refused())? * factor;
-    // Above 2^53 neighbours are one number; no memory or disk is so large.
+    // Doubles are inexact above 2^53, and no memory or disk is that large.
     if (0.0..=9e15).contains(&bytes) { Ok(bytes as u64) } else { Err(refused()) }
 }
 

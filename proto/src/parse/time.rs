@@ -1,4 +1,4 @@
-//! Points in time: ISO 8601, milliseconds since 1970, and spans back from now such as `-10m`.
+//! Parses times: ISO 8601, milliseconds since the Unix epoch, and relative times such as `-10m`.
 
 use super::{duration, quoted};
 use chrono::{
@@ -6,36 +6,37 @@ use chrono::{
 };
 use std::ops::RangeInclusive;
 
-/// What the accepted spellings are, for the end of an error message.
+/// A description of the accepted forms, for the end of an error message.
 pub const SPELLINGS: &str =
     "a time such as 2026-01-31T13:00:00Z, milliseconds since 1970, or a span back from now such as -10m";
 
-/// Where a time without an offset from UTC is.
+/// The time zone of a time that has no UTC offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Zone {
-    /// The time zone of this machine, as ISO 8601 has it: for programs that run where their user is.
+    /// The machine's time zone, as ISO 8601 specifies. For programs that run on the user's machine.
     Local,
     /// UTC: for servers.
     Utc,
 }
 
-/// Seconds since 1970 from 1973 to 2100. Taken for milliseconds they are days in 1970, when no record was appended.
+/// Unix times in seconds from 1973 to 2100. As milliseconds they would fall in 1970, before any record was appended.
 const SECONDS: RangeInclusive<i64> = 100_000_000..=4_102_444_800;
 
-/// Units that clocks give, with their number per second.
+/// Other common timestamp units, with their ticks per second.
 const OTHER_UNITS: [(&str, i64); 3] =
     [("seconds", 1), ("microseconds", 1_000_000), ("nanoseconds", 1_000_000_000)];
 
-/// Milliseconds since 1970 out of any accepted spelling. `None` for a text that does not look like a time.
+/// Parses any accepted form to milliseconds since the Unix epoch. Returns `None` if the text does not look like a
+/// time.
 ///
 /// # Errors
-/// Why it is not a time that records can have.
+/// A message that says why the time is invalid.
 pub fn parse(text: &str, zone: Zone) -> Option<Result<i64, String>> {
     let text = text.trim();
     parse_ago(text, Utc::now().timestamp_millis()).or_else(|| parse_absolute(text, zone))
 }
 
-/// A span back from now: `-10m`, `-1h 30m`. `None` for other texts; -5 is a time in 1969.
+/// Parses a relative time such as `-10m` or `-1h 30m`. Returns `None` for other text; `-5` is a time in 1969.
 fn parse_ago(text: &str, now_ms: i64) -> Option<Result<i64, String>> {
     let back = text.strip_prefix('-')?;
     if !back.trim_start().starts_with(|first: char| first.is_ascii_digit()) || is_number(back) {
@@ -48,10 +49,10 @@ fn parse_ago(text: &str, now_ms: i64) -> Option<Result<i64, String>> {
     Some(ago)
 }
 
-/// A date with or without a time of day, or a number of milliseconds. `None` for other texts.
+/// Parses a date with an optional time of day, or a number of milliseconds. Returns `None` for other text.
 ///
 /// # Errors
-/// Why it is not a time that records can have.
+/// A message that says why the time is invalid.
 pub fn parse_absolute(text: &str, zone: Zone) -> Option<Result<i64, String>> {
     if starts_with_date(text) {
         return Some(match zone {
@@ -65,7 +66,7 @@ pub fn parse_absolute(text: &str, zone: Zone) -> Option<Result<i64, String>> {
     if let Ok(ms) = text.parse() {
         return Some(check(ms).map(|()| ms));
     }
-    // As languages write `time() * 1000`.
+    // A float, such as the result of `time() * 1000`.
     let ms = text.parse::<f64>().ok()?.floor();
     if ms.abs() >= i64::MAX as f64 {
         let text = quoted(text);
@@ -78,10 +79,10 @@ fn is_number(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_digit()) && text.parse::<f64>().is_ok()
 }
 
-/// Refuses a number of milliseconds that can only be a time in another unit.
+/// Rejects a timestamp that is evidently in a unit other than milliseconds.
 ///
 /// # Errors
-/// The words for it, with the number in milliseconds.
+/// A message with the value converted to milliseconds.
 pub fn check(ms: i64) -> Result<(), String> {
     match OTHER_UNITS.iter().find(|(_, per_second)| SECONDS.contains(&(ms / per_second))) {
         None => Ok(()),
@@ -92,8 +93,8 @@ pub fn check(ms: i64) -> Result<(), String> {
     }
 }
 
-/// Whether a text is a date, or begins with one: `2026-01-31`. Record ids and positions do not look like that, as
-/// batches have 19 digits.
+/// Returns whether a text begins with a date such as `2026-01-31`. Record ids and positions never match, because
+/// batch ids have 19 digits.
 pub fn starts_with_date(text: &str) -> bool {
     let shape = |(at, byte): (usize, &u8)| match at {
         4 | 7 => *byte == b'-',
@@ -105,11 +106,11 @@ pub fn starts_with_date(text: &str) -> bool {
         && matches!(bytes.get(10), None | Some(b'T' | b't' | b' '))
 }
 
-/// A text without an offset is a time in `zone`.
+/// Parses an ISO 8601 time. Without a UTC offset, it is a time in `zone`.
 fn parse_in<Z: TimeZone>(text: &str, zone: &Z) -> Result<i64, String> {
-    // The shape was checked: it is ASCII up to there.
+    // The caller checked that the text begins with an ASCII date.
     let text = match text.get(11..) {
-        // In the query of a URL a plus sign means a space.
+        // URL query decoding turns the plus sign of an offset into a space.
         Some(time) => format!("{}T{}", text.get(..10).unwrap_or_default(), time.replacen(' ', "+", 1)),
         None => text.to_owned(),
     };
@@ -125,7 +126,7 @@ fn parse_in<Z: TimeZone>(text: &str, zone: &Z) -> Result<i64, String> {
         format!("{} is not a time in ISO 8601, such as 2026-01-31T13:00:00Z: {reason}", quoted(&text))
     };
     let naive = naive.map_err(|error| wrong(&error.to_string()))?;
-    // An hour that clocks skip is the one after it.
+    // A time in an hour that daylight saving skips moves to the next hour.
     [TimeDelta::zero(), TimeDelta::hours(1)]
         .into_iter()
         .find_map(|skipped| {
@@ -134,7 +135,8 @@ fn parse_in<Z: TimeZone>(text: &str, zone: &Z) -> Result<i64, String> {
         .ok_or_else(|| wrong("the clock skips it"))
 }
 
-/// Of an hour that comes twice the first one. Zones name the two in different orders: the earlier one is ahead of UTC by more.
+/// Resolves an ambiguous local time to the earlier instant. Zones list the two in either order; the earlier one has
+/// the larger UTC offset.
 fn first<O: chrono::Offset>(offsets: MappedLocalTime<O>, naive: NaiveDateTime) -> Option<i64> {
     let ahead = match offsets {
         MappedLocalTime::None => return None,
@@ -236,7 +238,7 @@ mod tests {
         }
     }
 
-    /// The zone of a process is read from its environment, so a process of its own looks at it.
+    /// The time zone comes from the environment, so this test runs in a child process.
     #[test]
     fn of_an_hour_that_comes_twice_it_is_the_first_and_of_a_skipped_one_the_next() {
         const NAME: &str =

@@ -1,10 +1,10 @@
-//! What is counted: one table of statistics with name, unit and place on the wire.
+//! The table of server statistics, with their names, units and wire representation.
 
 use crate::named_enum::named_enum;
 use hstreamdb_proto::api::{self, stat_type::Stat as Wire};
 
 named_enum! {
-    /// What a statistic is counted about.
+    /// The kind of resource that a statistic describes.
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum StatSubject {
@@ -24,7 +24,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// What a statistic's number counts.
+    /// The unit of a statistic.
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum StatUnit {
@@ -38,15 +38,15 @@ named_enum! {
         Calls = "calls",
         /// Errors.
         Errors = "errors",
-        /// 1 where it is so, 0 where not.
+        /// 1 for true, 0 for false.
         Flag = "flag",
     }
 }
 
 macro_rules! stats {
     ($($(#[doc = $doc:literal])+ $variant:ident = $subject:ident $name:literal $unit:ident $level:literal $oneof:ident($wire:path);)*) => {
-        /// A statistic that nodes keep about each stream, subscription, connector, query or view. They are kept in memory and
-        /// begin at 0 when a node starts.
+        /// A statistic that nodes keep for each stream, subscription, connector, query or view. Statistics are held
+        /// in memory and reset to 0 when a node starts.
         #[non_exhaustive]
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Stat {
@@ -57,35 +57,35 @@ macro_rules! stats {
             /// All statistics.
             pub const ALL: &'static [Stat] = &[$(Stat::$variant,)*];
 
-            /// What it is counted about.
+            /// Returns the kind of resource that the statistic describes.
             pub fn subject(self) -> StatSubject {
                 match self {
                     $(Stat::$variant => StatSubject::$subject,)*
                 }
             }
 
-            /// What its number counts.
+            /// Returns the unit.
             pub fn unit(self) -> StatUnit {
                 match self {
                     $(Stat::$variant => StatUnit::$unit,)*
                 }
             }
 
-            /// Whether its number goes down as well: how much there is now, instead of how much there was altogether.
+            /// Returns whether the statistic is a gauge, which can decrease, rather than a cumulative counter.
             pub fn is_level(self) -> bool {
                 match self {
                     $(Stat::$variant => $level,)*
                 }
             }
 
-            /// Subject and name in snake case, such as `stream.append_in_bytes`.
+            /// Returns the subject and the name in snake case, such as `stream.append_in_bytes`.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Stat::$variant => $name,)*
                 }
             }
 
-            /// One sentence for reference pages.
+            /// Returns a one-sentence description for reference pages.
             pub fn doc(self) -> &'static str {
                 match self {
                     $(Stat::$variant => concat!($($doc),+).trim_ascii_start(),)*
@@ -103,27 +103,27 @@ macro_rules! stats {
 }
 
 stats! {
-    /// Payload appended.
+    /// Payload bytes appended.
     StreamAppendInBytes = Stream "stream.append_in_bytes" Bytes false StreamStat(api::StreamStats::AppendInBytes);
     /// Records appended.
     StreamAppendInRecords = Stream "stream.append_in_records" Records false StreamStat(api::StreamStats::AppendInRecords);
-    /// Appends.
+    /// Append requests.
     StreamAppendTotal = Stream "stream.append_total" Calls false StreamStat(api::StreamStats::AppendTotal);
-    /// Appends that failed.
+    /// Failed append requests.
     StreamAppendFailed = Stream "stream.append_failed" Calls false StreamStat(api::StreamStats::AppendFailed);
-    /// Payload read.
+    /// Payload bytes read.
     StreamReadInBytes = Stream "stream.read_in_bytes" Bytes false StreamStat(api::StreamStats::ReadInBytes);
     /// Batches read.
     StreamReadInBatches = Stream "stream.read_in_batches" Batches false StreamStat(api::StreamStats::ReadInBatches);
-    /// Payload delivered.
+    /// Payload bytes delivered.
     SubscriptionSendOutBytes = Subscription "subscription.send_out_bytes" Bytes false SubStat(api::SubscriptionStats::SendOutBytes);
     /// Records delivered.
     SubscriptionSendOutRecords = Subscription "subscription.send_out_records" Records false SubStat(api::SubscriptionStats::SendOutRecords);
     /// Records whose delivery failed.
     SubscriptionSendOutRecordsFailed = Subscription "subscription.send_out_records_failed" Records false SubStat(api::SubscriptionStats::SendOutRecordsFailed);
-    /// Records delivered again.
+    /// Records redelivered.
     SubscriptionResendRecords = Subscription "subscription.resend_records" Records false SubStat(api::SubscriptionStats::ResendRecords);
-    /// Records whose delivery failed when it was tried again.
+    /// Records whose redelivery failed.
     SubscriptionResendRecordsFailed = Subscription "subscription.resend_records_failed" Records false SubStat(api::SubscriptionStats::ResendRecordsFailed);
     /// Records acknowledged.
     SubscriptionReceivedAcks = Subscription "subscription.received_acks" Records false SubStat(api::SubscriptionStats::ReceivedAcks);
@@ -131,44 +131,44 @@ stats! {
     SubscriptionRequestMessages = Subscription "subscription.request_messages" Calls false SubStat(api::SubscriptionStats::RequestMessages);
     /// Messages to consumers.
     SubscriptionResponseMessages = Subscription "subscription.response_messages" Calls false SubStat(api::SubscriptionStats::ResponseMessages);
-    /// Records that wait for their acknowledgement.
+    /// Delivered records that are not yet acknowledged.
     SubscriptionChecklistSize = Subscription "subscription.checklist_size" Records true SubStat(api::SubscriptionStats::ChecklistSize);
-    /// Records moved.
+    /// Records transferred.
     ConnectorDeliveredInRecords = Connector "connector.delivered_in_records" Records false ConnStat(api::ConnectorStats::DeliveredInRecords);
-    /// Payload moved.
+    /// Payload bytes transferred.
     ConnectorDeliveredInBytes = Connector "connector.delivered_in_bytes" Bytes false ConnStat(api::ConnectorStats::DeliveredInBytes);
-    /// Whether it runs.
+    /// Whether the connector is running.
     ConnectorIsAlive = Connector "connector.is_alive" Flag true ConnStat(api::ConnectorStats::IsAlive);
     /// Records read.
     QueryTotalInputRecords = Query "query.total_input_records" Records false QueryStat(api::QueryStats::TotalInputRecords);
     /// Records written.
     QueryTotalOutputRecords = Query "query.total_output_records" Records false QueryStat(api::QueryStats::TotalOutputRecords);
-    /// Records that could not be worked on.
+    /// Records that the query failed to process.
     QueryTotalExecuteErrors = Query "query.total_execute_errors" Errors false QueryStat(api::QueryStats::TotalExecuteErrors);
-    /// Selects from it.
+    /// `SELECT` statements run on the view.
     ViewTotalExecuteQueries = View "view.total_execute_queries" Calls false ViewStat(api::ViewStats::TotalExecuteQueries);
-    /// Payload appended to the cache store.
+    /// Payload bytes appended to the cache store.
     CacheStoreAppendInBytes = CacheStore "cache_store.append_in_bytes" Bytes false CacheStoreStat(api::CacheStoreStats::CsAppendInBytes);
     /// Records appended to the cache store.
     CacheStoreAppendInRecords = CacheStore "cache_store.append_in_records" Records false CacheStoreStat(api::CacheStoreStats::CsAppendInRecords);
     /// Appends to the cache store.
     CacheStoreAppendTotal = CacheStore "cache_store.append_total" Calls false CacheStoreStat(api::CacheStoreStats::CsAppendTotal);
-    /// Appends to the cache store that failed.
+    /// Failed appends to the cache store.
     CacheStoreAppendFailed = CacheStore "cache_store.append_failed" Calls false CacheStoreStat(api::CacheStoreStats::CsAppendFailed);
-    /// Payload read from the cache store.
+    /// Payload bytes read from the cache store.
     CacheStoreReadInBytes = CacheStore "cache_store.read_in_bytes" Bytes false CacheStoreStat(api::CacheStoreStats::CsReadInBytes);
     /// Records read from the cache store.
     CacheStoreReadInRecords = CacheStore "cache_store.read_in_records" Records false CacheStoreStat(api::CacheStoreStats::CsReadInRecords);
     /// Records moved from the cache store to the store.
     CacheStoreDeliveredInRecords = CacheStore "cache_store.delivered_in_records" Records false CacheStoreStat(api::CacheStoreStats::CsDeliveredInRecords);
-    /// Moves from the cache store to the store.
+    /// Transfers from the cache store to the store.
     CacheStoreDeliveredTotal = CacheStore "cache_store.delivered_total" Calls false CacheStoreStat(api::CacheStoreStats::CsDeliveredTotal);
-    /// Moves from the cache store to the store that failed.
+    /// Failed transfers from the cache store to the store.
     CacheStoreDeliveredFailed = CacheStore "cache_store.delivered_failed" Calls false CacheStoreStat(api::CacheStoreStats::CsDeliveredFailed);
 }
 
 impl Stat {
-    /// The statistic of that [`name`](Self::name).
+    /// Returns the statistic with this [`name`](Self::name).
     pub fn from_name(name: &str) -> Option<Stat> {
         Self::ALL.iter().copied().find(|stat| stat.name() == name)
     }

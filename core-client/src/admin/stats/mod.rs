@@ -1,4 +1,4 @@
-//! Statistics: what nodes have counted, one by one and added up.
+//! Server statistics, per node and summed over the cluster.
 
 mod kinds;
 mod rates;
@@ -17,15 +17,15 @@ use futures::{StreamExt as _, stream};
 use hstreamdb_proto::api;
 use std::collections::BTreeMap;
 
-/// Nodes asked at a time.
+/// Maximum number of nodes that are queried concurrently.
 const MAX_CONCURRENT_NODES: usize = 16;
 
-/// A statistic of each thing it is counted about.
+/// The values of one statistic, per resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatValues {
     /// The statistic.
     pub stat: Stat,
-    /// Its number, by name of the stream, subscription, connector, query, view or node.
+    /// The values, keyed by the name of the stream, subscription, connector, query, view or node.
     pub values: BTreeMap<String, i64>,
 }
 
@@ -37,7 +37,7 @@ impl IntoValue for Stat {
     }
 }
 
-/// Numbers by statistic and by name, as languages have them.
+/// The form that bindings expose: a map from statistic to resource name to value.
 struct ByStat(Vec<StatValues>);
 
 impl From<Vec<StatValues>> for ByStat {
@@ -56,71 +56,73 @@ impl IntoValue for ByStat {
 }
 
 described! {
-    /// A statistic that a node did not give.
+    /// A statistic that a node did not report.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct StatRefusal {
         /// The node, as `host:port`.
         pub node: NodeAddress,
         /// The statistic.
         pub stat: Stat,
-        /// Why, in the node's words.
+        /// The node's error message.
         pub message: String,
     }
 }
 
 described! {
-    /// A node that did not answer.
+    /// A node that did not respond.
     #[derive(Debug, Clone)]
     pub struct NodeFailure {
         /// The node, as `host:port`.
         pub node: NodeAddress,
-        /// Why.
+        /// The error.
         pub error: Error,
     }
 }
 
 described! {
-    /// What one node has counted.
+    /// The statistics of one node.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct NodeStats {
         /// The node, as `host:port`.
         pub node: NodeAddress,
-        /// What it gave: by statistic, then by the name of what was counted.
+        /// The values, by statistic and then by resource name.
         pub values: Vec<StatValues> as ByStat,
-        /// What it did not give.
+        /// The requested statistics that the node did not report.
         pub refusals: Vec<StatRefusal>,
     }
 }
 
 described! {
-    /// What all nodes have counted together.
+    /// Statistics summed over all nodes.
     #[derive(Debug, Clone)]
     pub struct ClusterStats {
-        /// The numbers of the nodes that answered, added up: by statistic, then by the name of what was counted.
+        /// The sums over the nodes that responded, by statistic and then by resource name.
         pub totals: Vec<StatValues> as ByStat,
-        /// The nodes that answered.
+        /// The nodes that responded.
         pub nodes: Vec<NodeAddress>,
-        /// What nodes that answered did not give: it is missing in `totals`.
+        /// Statistics that a responding node did not report. They are missing from `totals`.
         pub refusals: Vec<StatRefusal>,
-        /// Nodes that did not answer: what they have counted is missing in `totals`.
+        /// The nodes that did not respond. Their values are missing from `totals`.
         pub failures: Vec<NodeFailure>,
     }
 }
 
 impl ClusterStats {
-    /// Whether every node gave everything.
+    /// Returns whether every node reported every statistic.
     pub fn is_complete(&self) -> bool {
         self.failures.is_empty() && self.refusals.is_empty()
     }
 }
 
 impl Client {
-    /// What one node has counted. Nodes count what passes through them: appends of one stream may be spread over all, see
-    /// [`get_stats_all_nodes`](Self::get_stats_all_nodes).
+    /// Returns statistics of one node.
+    ///
+    /// A node counts only the calls that it serves, and the appends to one stream may be spread over all nodes. For
+    /// cluster totals, use [`get_stats_all_nodes`](Self::get_stats_all_nodes).
     ///
     /// # Errors
-    /// `InvalidArgument` when no statistic is named, `Unavailable`, `Timeout`, `Closed`. What the node refuses is in the
-    /// answer.
+    /// `InvalidArgument` if `stats` is empty, `Unavailable`, `Timeout`, `Closed`. Errors for individual statistics
+    /// are part of the result.
     pub async fn get_stats(&self, node: &NodeAddress, stats: &[Stat]) -> Result<NodeStats> {
         let request = api::GetStatsRequest { stats: stats.iter().map(|stat| stat.to_wire()).collect() };
         let target = Target::Node(node.clone());
@@ -129,11 +131,13 @@ impl Client {
         Ok(sort(node, stats, answer))
     }
 
-    /// What all nodes have counted, added up. The cluster is asked for its nodes first; one that does not answer, or does
-    /// not run, is named in the answer, since its numbers are missing.
+    /// Returns statistics summed over all nodes.
+    ///
+    /// The client fetches the node list first. The result lists the nodes that are not running or did not respond;
+    /// the totals exclude them.
     ///
     /// # Errors
-    /// `InvalidArgument` when no statistic is named, `Unavailable` or `Timeout` when no node answers at all, `Closed`.
+    /// `InvalidArgument` if `stats` is empty, `Unavailable` or `Timeout` if no node responds, `Closed`.
     pub async fn get_stats_all_nodes(&self, stats: &[Stat]) -> Result<ClusterStats> {
         let (answers, failures) = self
             .on_all_nodes("get statistics", |node| async move { self.get_stats(&node, stats).await })
@@ -158,10 +162,10 @@ impl Client {
         Ok(all)
     }
 
-    /// Asks every node of the cluster the same; answers and failures are in the order of the nodes.
+    /// Sends the same request to every node. Returns the responses and the failures in node order.
     ///
     /// # Errors
-    /// When the cluster cannot be described, and the first failure when no node answers.
+    /// Fails if the node list cannot be fetched. If no node responds, returns the first failure.
     async fn on_all_nodes<T, F, Fut>(
         &self,
         operation: &'static str,
@@ -186,7 +190,7 @@ impl Client {
         while let Some((node, result)) = results.next().await {
             match result {
                 Ok(answer) => answers.push((node, answer)),
-                // The question is wrong, not the node.
+                // The request is at fault, not the node.
                 Err(error) if error.kind() == ErrorKind::InvalidArgument => return Err(error),
                 Err(error) => failures.push(NodeFailure { node, error }),
             }
@@ -208,7 +212,7 @@ fn not_running(operation: &'static str, node: &NodeAddress, state: NodeState) ->
         .with_may_have_been_applied(false)
 }
 
-/// What was asked for, each once.
+/// Removes duplicates and keeps the order.
 fn deduplicate(stats: &[Stat]) -> Vec<Stat> {
     let mut each = Vec::new();
     for stat in stats {
@@ -219,7 +223,7 @@ fn deduplicate(stats: &[Stat]) -> Vec<Stat> {
     each
 }
 
-/// Puts an answer into the order of the question; nothing that was asked for is passed over in silence.
+/// Orders a response like the request. A statistic that is missing from the response becomes a refusal.
 fn sort(node: &NodeAddress, asked: &[Stat], answer: api::GetStatsResponse) -> NodeStats {
     let mut values: BTreeMap<Stat, BTreeMap<String, i64>> = BTreeMap::new();
     for value in answer.stats_values {
@@ -261,7 +265,7 @@ mod tests {
         let answer = api::GetStatsResponse {
             stats_values: vec![
                 value(StreamReadInBytes, 2),
-                // Nobody asked for this, and the next is none.
+                // This statistic was not requested, and the next entry is invalid.
                 value(Stat::StreamAppendFailed, 9),
                 api::StatValue { stat_type: None, ..Default::default() },
                 value(StreamAppendTotal, 1),

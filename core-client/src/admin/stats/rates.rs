@@ -1,4 +1,4 @@
-//! Rates of streams over the last seconds and minutes.
+//! Per-second rates of streams, averaged over recent intervals.
 
 use super::NodeFailure;
 use crate::{
@@ -13,7 +13,7 @@ use hstreamdb_proto::api;
 use std::{collections::BTreeMap, time::Duration};
 
 named_enum! {
-    /// Something that happens to a stream, measured per second.
+    /// A per-second rate that nodes measure for each stream.
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum StreamRate {
@@ -21,9 +21,9 @@ named_enum! {
         AppendInBytes = "append_in_bytes",
         /// Records appended.
         AppendInRecords = "append_in_records",
-        /// Appends.
+        /// Append requests.
         AppendInRequests = "append_in_requests",
-        /// Appends that failed.
+        /// Failed append requests.
         AppendFailedRequests = "append_failed_requests",
     }
 }
@@ -32,32 +32,32 @@ impl StreamRate {
     /// All rates.
     pub const ALL: &'static [StreamRate] = Self::VARIANTS;
 
-    /// The rate of that [`name`](Self::name).
+    /// Returns the rate with this [`name`](Self::name).
     pub fn from_name(name: &str) -> Option<StreamRate> {
         Self::ALL.iter().copied().find(|rate| rate.name() == name)
     }
 }
 
 described! {
-    /// A rate of every stream over all nodes.
+    /// A rate of every stream, summed over all nodes.
     #[derive(Debug, Clone)]
     pub struct ClusterRates {
-        /// Per stream one number for each interval, per second: those of the nodes that answered, added up.
+        /// For each stream, one per-second rate per interval, summed over the nodes that responded.
         pub rates: BTreeMap<String, Vec<f64>>,
-        /// The nodes that answered.
+        /// The nodes that responded.
         pub nodes: Vec<NodeAddress>,
-        /// Nodes that did not answer: what happens there is missing in `rates`.
+        /// The nodes that did not respond. Their traffic is missing from `rates`.
         pub failures: Vec<NodeFailure>,
     }
 }
 
 impl Client {
-    /// A rate of a stream at one node, per second and as an average over each of `intervals` that end now. `None` when the
-    /// node has not counted anything about the stream.
+    /// Returns a per-second rate of a stream on one node, averaged over each of `intervals`. Each interval ends now.
+    /// Returns `None` if the node has no statistics for the stream.
     ///
     /// # Errors
-    /// `InvalidArgument` for an interval that is none or longer than servers remember (10 minutes), `Unavailable`,
-    /// `Timeout`, `Closed`, `Codec` when the answer does not fit the question.
+    /// `InvalidArgument` if `intervals` is empty, or an interval is shorter than 1 ms or longer than the server's
+    /// history (10 minutes); `Unavailable`, `Timeout`, `Closed`; `Codec` if the response does not match the request.
     pub async fn stream_time_series(
         &self,
         node: &NodeAddress,
@@ -83,8 +83,7 @@ impl Client {
         answer.stats.map(|stats| check_intervals(node, stream, intervals, stats)).transpose()
     }
 
-    /// A rate of every stream that the node has counted something about; otherwise as
-    /// [`stream_time_series`](Self::stream_time_series).
+    /// Like [`stream_time_series`](Self::stream_time_series), for every stream that the node has statistics for.
     ///
     /// # Errors
     /// As [`stream_time_series`](Self::stream_time_series).
@@ -115,11 +114,11 @@ impl Client {
         answer.stats.into_iter().map(fit).collect()
     }
 
-    /// A rate of every stream over all nodes, added up. Nodes that do not answer are named in the answer, as by
-    /// [`get_stats_all_nodes`](Self::get_stats_all_nodes).
+    /// Returns a rate of every stream, summed over all nodes. The result lists the nodes that did not respond, as
+    /// for [`get_stats_all_nodes`](Self::get_stats_all_nodes).
     ///
     /// # Errors
-    /// Those of [`stream_time_series`](Self::stream_time_series), when no node answers at all.
+    /// The errors of [`stream_time_series`](Self::stream_time_series), if no node responds.
     pub async fn stream_time_series_all_nodes(
         &self,
         rate: StreamRate,
@@ -166,7 +165,7 @@ fn to_wire(intervals: &[Duration]) -> Result<api::StatsIntervalVals> {
     Ok(api::StatsIntervalVals { intervals: intervals.iter().map(millis).collect::<Result<_>>()? })
 }
 
-/// One number for each interval, or the answer is none.
+/// Checks that the response has one rate per interval.
 fn check_intervals(
     node: &NodeAddress,
     stream: &str,

@@ -1,4 +1,4 @@
-//! Batches to bytes and back: records are written straight into the buffer that is sent.
+//! Batch encoding and decoding. Records are encoded directly into the buffer that is sent.
 
 use super::{BatchContent, PayloadKind, RecordId, RecordView};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,7 +22,7 @@ pub(super) const ENTRY_VALUE: u32 = 2;
 /// Flag `RAW`; `JSON` is 0, the default, which proto3 does not write.
 pub(super) const FLAG_RAW: u64 = 1;
 
-/// Lengths of one record's parts, so that each is computed once for accounting and writing.
+/// The encoded lengths of a record's parts, computed once for both accounting and encoding.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecordLayout {
     header: usize,
@@ -62,7 +62,7 @@ fn entry_len(name: &str, value: &str) -> usize {
     field_len(ENTRY_KEY, name.len()) + field_len(ENTRY_VALUE, value.len())
 }
 
-/// Content of a batch under construction: an encoded `BatchHStreamRecords` that grows.
+/// Builds an encoded `BatchHStreamRecords`, one record at a time.
 #[derive(Debug, Default)]
 pub(crate) struct BatchEncoder {
     content: Vec<u8>,
@@ -70,12 +70,12 @@ pub(crate) struct BatchEncoder {
 }
 
 impl BatchEncoder {
-    /// An empty batch with room for so much content.
+    /// Creates an empty batch with capacity for `bytes` of content.
     pub fn with_capacity(bytes: usize) -> Self {
         BatchEncoder { content: Vec::with_capacity(bytes), records: 0 }
     }
 
-    /// Records in it so far.
+    /// Number of records so far.
     pub fn records(&self) -> u32 {
         self.records
     }
@@ -120,8 +120,8 @@ impl BatchEncoder {
         self.records += 1;
     }
 
-    /// The finished batch. Content that does not shrink is sent uncompressed, so a batch never grows beyond
-    /// what [`encoded_len`](Self::encoded_len) said.
+    /// Finishes and compresses the batch. Content that does not shrink is sent uncompressed, so the result never
+    /// exceeds [`encoded_len`](Self::encoded_len).
     ///
     /// # Errors
     /// `InvalidArgument` when the compression level is out of range.
@@ -130,7 +130,7 @@ impl BatchEncoder {
         let packed = compression::compress(kind, level, content.clone()).map_err(|error| {
             Error::new(ErrorKind::InvalidArgument, "compress batch").with_message(error.to_string())
         })?;
-        // The type's own field costs two bytes.
+        // The compression type field costs two bytes.
         let (kind, payload) = if packed.len() + 2 <= content.len() {
             (kind, packed)
         } else {
@@ -165,7 +165,8 @@ fn put_field(out: &mut Vec<u8>, number: u32, value: &[u8]) {
     }
 }
 
-/// Finds the records of a batch: one for each id. Where fewer ids than records are given, the ids' indexes say which.
+/// Decodes a batch into one record per id. If there are fewer ids than records, their batch indexes select the
+/// records.
 pub(crate) fn decode_batch(
     encoded: &api::BatchedRecord,
     ids: &[RecordId],
