@@ -178,8 +178,9 @@ async fn nodes_are_replaced_one_by_one_by_the_new_release_and_back() {
     }
     for seat in &seats {
         let log = std::fs::read_to_string(seat.options.log.as_ref().unwrap()).unwrap();
-        let refused =
-            log.lines().find(|line| line.contains("not listened to") && !line.contains("earlier run"));
+        // Earlier releases use the second wording.
+        let is_refusal = |line: &str| line.contains("rejected a packet") || line.contains("not listened to");
+        let refused = log.lines().find(|line| is_refusal(line) && !line.contains("earlier run"));
         assert_eq!(refused, None, "nodes of both releases understand each other");
     }
 }

@@ -146,7 +146,7 @@ async fn tls_with_authorities_of_ones_own() {
     // Files that are none.
     let nothing = authority.path("nothing.pem");
     std::fs::write(&nothing, "nothing").unwrap();
-    for (path, says) in [(nothing, "it is no PEM file"), (authority.path("missing.pem"), "No such file")] {
+    for (path, says) in [(nothing, "it is not a PEM file"), (authority.path("missing.pem"), "No such file")] {
         let (error, text) = refusal(trusting(&path)).await;
         assert!(matches!(error, OpenError::File { .. }), "{error:?}");
         assert!(text.starts_with("--store-tls-ca-path ") && text.contains(says), "{text}");
@@ -220,7 +220,7 @@ async fn more_copies_than_a_lone_server_can_have() {
     options.replicas = Some(3);
     let (error, text) = refusal(options).await;
     assert!(matches!(error, OpenError::TooFewPeers { replicas: 3, .. }), "{error:?}");
-    assert!(text.contains("3 copies") && text.contains("--store-replicas"), "{text}");
+    assert!(text.contains("3 replicas") && text.contains("--store-replicas"), "{text}");
 }
 
 #[tokio::test]

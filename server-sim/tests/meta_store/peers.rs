@@ -189,5 +189,5 @@ async fn metadata_have_three_copies_in_a_cluster_and_as_many_as_asked_for() {
     let mut four = options(&nats, &namespace());
     (four.replicas, four.open_within) = (Some(4), Duration::from_secs(5));
     let error = JetStreamStore::open(four).await.unwrap_err().to_string();
-    assert!(error.contains("4 copies") && error.contains("--store-replicas"), "{error}");
+    assert!(error.contains("4 replicas") && error.contains("--store-replicas"), "{error}");
 }

@@ -46,7 +46,7 @@ impl FromStr for ExtraListener {
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("hstream"))
             .ok_or_else(|| wrong("has no hstream:// after its key"))?;
         let (host, port) = address.rsplit_once(':').ok_or_else(|| wrong("has no port"))?;
-        let port = port.parse().map_err(|_| wrong("has a port that is no number from 0 to 65535"))?;
+        let port = port.parse().map_err(|_| wrong("has a port that is not a number from 0 to 65535"))?;
         ExtraListener::new(key, host, port).map_err(|reason| wrong(&reason))
     }
 }
@@ -211,7 +211,7 @@ mod tests {
             ("a b:hstream://a:1", "has the key \"a b\""),
             ("k:http://a:1", "no hstream://"),
             ("k:hstream://a", "has no port"),
-            ("k:hstream://a:65536", "port that is no number"),
+            ("k:hstream://a:65536", "port that is not a number"),
             ("k:hstream://:1", "neither a name nor an address"),
             ("k:hstream://a/b:1", "neither a name nor an address"),
             ("k:hstream://::1:1", ""),

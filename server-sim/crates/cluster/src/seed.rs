@@ -27,7 +27,9 @@ impl Seed {
             _ => (whole, None),
         };
         let port = match port {
-            Some(port) => port.parse().map_err(|_| wrong("has a port that is no number from 1 to 65535"))?,
+            Some(port) => {
+                port.parse().map_err(|_| wrong("has a port that is not a number from 1 to 65535"))?
+            }
             None if default_port == 0 => {
                 return Err(wrong("has no port, and this node's own --internal-port is 0 (any)"));
             }
@@ -105,8 +107,8 @@ mod tests {
             ("a b", 1, "names no host"),
             ("[a]:1", 1, "names no host"),
             ("hstream://a:1", 1, "names no host"),
-            ("a:many", 1, "port that is no number"),
-            ("a:65536", 1, "port that is no number"),
+            ("a:many", 1, "port that is not a number"),
+            ("a:65536", 1, "port that is not a number"),
             ("a:0", 1, "has port 0"),
             ("a", 0, "has no port"),
         ] {

@@ -44,7 +44,7 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
         }
         Err(ApiFailure::Refused(error)) => Err(OpenError::Denied {
             url: options.url.to_string(),
-            what: "say what this account may use".to_owned(),
+            what: "report the limits of this account".to_owned(),
             reason: error.to_string(),
         }
         .into()),

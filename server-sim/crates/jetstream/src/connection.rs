@@ -180,7 +180,7 @@ impl Connection {
         match timeout_at(until, answer).await {
             Ok(Some(Ok(message))) => Ok(message),
             Ok(Some(Err(error))) if error.kind() == RequestErrorKind::NoResponders => {
-                lost(false, "no NATS server is in charge of it right now")
+                lost(false, "no NATS server is responding to this subject right now")
             }
             Ok(Some(Err(error))) => lost(true, &error.to_string()),
             Ok(None) => lost(true, "the connection to the NATS server was lost"),
@@ -290,7 +290,9 @@ fn log_event(what_for: ConnectionRole, event: &Event) {
         }
         Event::Connected => tracing::info!("connected to a NATS server for {name}"),
         Event::LameDuckMode => tracing::info!("the NATS server is about to stop"),
-        Event::SlowConsumer(_) => tracing::warn!("messages of NATS came faster than they were taken"),
+        Event::SlowConsumer(_) => {
+            tracing::warn!("slow consumer: NATS messages arrived faster than this node processed them")
+        }
         Event::ServerError(error) => tracing::warn!("the NATS server reports: {error}"),
         // One for each failed attempt.
         Event::ClientError(error) => tracing::debug!("NATS: {error}"),
@@ -306,7 +308,7 @@ fn check_files(options: &JetStreamOptions) -> Result<(), OpenError> {
         if text.windows(11).any(|window| window == b"-----BEGIN ") {
             return Ok(());
         }
-        Err(failed("it is no PEM file".to_owned()))
+        Err(failed("it is not a PEM file".to_owned()))
     };
     if let Some(path) = &options.credentials {
         let setting = "--store-credentials-path";

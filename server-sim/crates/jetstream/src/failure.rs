@@ -4,7 +4,7 @@ use serde::Deserialize;
 use std::fmt;
 
 /// The error of a node that has seen data which the servers have since lost. After a restart it accepts their state.
-pub(crate) const ROLLBACK_MESSAGE: &str = "the NATS servers have lost messages that they had acknowledged; start this node again to go on with what is left";
+pub(crate) const ROLLBACK_MESSAGE: &str = "the NATS servers have lost messages that they had acknowledged; start this node again to continue with the remaining data";
 
 /// A request that got no response.
 #[derive(Debug, Clone)]

@@ -93,8 +93,8 @@ pub enum OpenError {
     },
     /// There are fewer servers than requested replicas.
     #[error(
-        "the metadata cannot have {replicas} copies at {url}: {reason}; add NATS servers with JetStream to the cluster, or \
-         give --store-replicas with as many as there are"
+        "the metadata cannot have {replicas} replicas at {url}: {reason}; add NATS servers with JetStream to the cluster, or \
+         set --store-replicas to the number of servers"
     )]
     TooFewPeers {
         /// The store URL.

@@ -59,7 +59,7 @@ impl JetStreamStore {
             timeout: options.timeout,
             ..LogSettings::new(connection.name())
         };
-        step.send_replace("reading where the shards end");
+        step.send_replace("reading the tails of the shards");
         let log = JetStreamLog::open(connection.log(), meta.clone(), settings).await;
         let log = log.map_err(|error| match error {
             StoreError::Unreachable(why) => AttemptError::Again(why),
@@ -100,9 +100,9 @@ pub(crate) async fn connect(
     // DNS look-ups and unresponsive hosts have no timeout of their own. The future is boxed, because three handshakes
     // make it too large for every caller's stack.
     let connecting = timeout(CONNECT_TIMEOUT, Box::pin(Connection::open(options))).await;
-    let late = || AttemptError::Again(format!("no connection came about within {CONNECT_TIMEOUT:?}"));
+    let late = || AttemptError::Again(format!("no connection was established within {CONNECT_TIMEOUT:?}"));
     let connection = connecting.map_err(|_| late())??;
-    step.send_replace("asking the NATS servers what they can do");
+    step.send_replace("checking the NATS servers");
     checks::check(&connection, options).await?;
     Ok(connection)
 }

@@ -119,7 +119,7 @@ fn parse_host(text: &str) -> Result<(String, u16), String> {
     } else {
         match text.split_once(':') {
             Some((_, rest)) if rest.contains(':') => {
-                return Err(format!("{text:?} is an IPv6 address and has to stand in brackets"));
+                return Err(format!("{text:?} is an IPv6 address and must be in brackets"));
             }
             Some((host, port)) => (host, Some(port)),
             None => (text, None),
@@ -142,7 +142,7 @@ impl Login {
     fn parse(text: &str) -> Result<Login, String> {
         let plain = |text: &str| {
             unescape(text).ok_or_else(|| {
-                "what stands before the @ is not right: write %, @, /, : and , in a user or a password as %25, %40, %2F, \
+                "the login before the @ is malformed: write %, @, /, : and , in a user or a password as %25, %40, %2F, \
                  %3A and %2C"
                     .to_owned()
             })
@@ -155,7 +155,7 @@ impl Login {
             Login::User { name, .. } if name.is_empty() => {
                 Err("there is a password and no user before it".to_owned())
             }
-            Login::Token(token) if token.is_empty() => Err("nothing stands before the @".to_owned()),
+            Login::Token(token) if token.is_empty() => Err("the login before the @ is empty".to_owned()),
             _ => Ok(login),
         }
     }
@@ -269,7 +269,7 @@ mod tests {
             ("nats://me:hunter2@x@a", "%40"),
             (":hunter2@a", "neither nats://"),
             ("nats://:hunter2@a", "no user"),
-            ("nats://@a", "nothing stands before"),
+            ("nats://@a", "before the @ is empty"),
         ] {
             let error = text.parse::<StoreUrl>().unwrap_err();
             assert!(error.contains(says), "{text}: {error}");

@@ -160,10 +160,10 @@ impl Driver {
                 tracing::info!(%node, "waiting until all seeds are up: {seeds}");
             }
             LogState::WaitReason(WaitReason::Company) => {
-                tracing::warn!(%node, "no other node answers yet, this one cannot join: seeds {seeds}");
+                tracing::warn!(%node, "this node cannot join, because no other node answers yet: seeds {seeds}");
             }
             LogState::WaitReason(WaitReason::Peers) => {
-                tracing::info!(%node, "waiting for the nodes that hold leases, or for their leases to lapse");
+                tracing::info!(%node, "waiting for the nodes that hold leases, or for their leases to expire");
             }
             LogState::Error(error) => tracing::error!(%node, "this node cannot serve yet: {error}"),
         }

@@ -18,9 +18,9 @@ pub enum BootstrapError {
         theirs: String,
     },
     /// The stored cluster record cannot be decoded.
-    #[error("the record of the cluster in the metadata is damaged: {0}")]
+    #[error("the cluster record in the metadata is damaged: {0}")]
     Corrupt(String),
     /// The store failed.
-    #[error("the metadata cannot be used: {0}")]
+    #[error("the metadata store failed: {0}")]
     Store(StoreError),
 }

@@ -20,7 +20,7 @@ pub enum GossipError {
     Description(String),
     /// A live node of the cluster has the same id.
     #[error(
-        "--server-id {id} is taken: the node at {address} is alive and has it; give this node another number, or \
+        "--server-id {id} is taken: the node at {address} is alive and has it; give this node another id, or \
          stop that one first"
     )]
     DuplicateId {
@@ -31,8 +31,8 @@ pub enum GossipError {
     },
     /// The cluster lists a live node with the same id, but that node does not respond.
     #[error(
-        "--server-id {id} is taken: the cluster sees a node with it at {address}, which does not answer here; start \
-         again when that one is down, or give this node another number"
+        "--server-id {id} is taken: the cluster sees a node with it at {address}, which does not answer; start \
+         again when that one is down, or give this node another id"
     )]
     IdLives {
         /// The duplicate id.

@@ -227,7 +227,7 @@ impl EventLoop {
             let lost = match tokio::time::timeout_at(patience, sending).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "the socket takes nothing".to_owned(),
+                Err(_) => "the send timed out".to_owned(),
             };
             if let Some(times) = self.lost.due() {
                 let to = packet.to;
@@ -244,7 +244,7 @@ impl EventLoop {
             tokio::select! {
                 () = stop.cancelled() => {}
                 outcome = sync_client.sync(address) => if let Err(failure) = outcome {
-                    tracing::debug!("nothing was exchanged with {address}: {failure}");
+                    tracing::debug!("push/pull with {address} failed: {failure}");
                 }
             }
         });
@@ -262,8 +262,8 @@ impl EventLoop {
             Event::Duplicate { older, newer } => {
                 if let Some(times) = self.doubles.due() {
                     tracing::error!(
-                        "{older} and {newer} have the same number: give every node a --server-id of its own. If \
-                         the first one was stopped without a word it is found dead soon, and nothing is to be done{times}"
+                        "{older} and {newer} have the same id: give every node a --server-id of its own. If \
+                         the first one has crashed, it will be declared dead soon and no action is needed{times}"
                     );
                 }
             }

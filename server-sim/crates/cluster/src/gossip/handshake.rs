@@ -143,7 +143,7 @@ impl LocalIdentity {
         let stranger = |why: Refusal, difference: String| HandshakeError { why, id, difference };
         let internal = from.and_then(|from| from.address.parse::<SocketAddr>().ok());
         let (Some(from), Some(internal)) = (from, internal) else {
-            let text = "did not introduce itself; it runs another release, or is no node";
+            let text = "sent no valid identity; it runs another release or is not an HStream node";
             return Err(stranger(Refusal::Malformed, text.to_owned()));
         };
         if from.cluster != self.cluster_name {
@@ -160,7 +160,7 @@ impl LocalIdentity {
         if from.store[..] != self.store_id.to_be_bytes() {
             return Err(stranger(
                 Refusal::OtherStore,
-                "is a node over another store; every node of a cluster must use the same store, nodes with \
+                "uses another store; every node of a cluster must use the same store, and nodes with \
                  separate data directories are separate servers"
                     .to_owned(),
             ));
@@ -169,7 +169,7 @@ impl LocalIdentity {
             (false, true) => Some((Refusal::NoKey, "has no gossip key and this node has one")),
             (true, false) => Some((Refusal::UnexpectedKey, "has a gossip key and this node has none")),
             _ if !self.cluster_identity.is_proven(&statement(from), proof) => {
-                Some((Refusal::WrongKey, "has another gossip key than this node"))
+                Some((Refusal::WrongKey, "has a different gossip key"))
             }
             _ => None,
         };
@@ -244,7 +244,7 @@ mod tests {
             (node(2, "d", 7, Some(1)), Refusal::OtherCluster, Refusal::OtherCluster, "\"d\""),
             (node(2, "c", 8, Some(1)), Refusal::OtherStore, Refusal::OtherStore, "use the same store"),
             (node(2, "c", 7, None), Refusal::NoKey, Refusal::UnexpectedKey, "no gossip key"),
-            (node(2, "c", 7, Some(2)), Refusal::WrongKey, Refusal::WrongKey, "another gossip key"),
+            (node(2, "c", 7, Some(2)), Refusal::WrongKey, Refusal::WrongKey, "a different gossip key"),
         ] {
             let question = alice.ask([5; 16]);
             assert_eq!(bob.hear(&question).unwrap_err().why, there);

@@ -240,7 +240,7 @@ mod tests {
         GossipError::Stranger {
             address: SocketAddr::from(([10, 0, 0, 1], 1)),
             id: NodeId(7),
-            difference: "is a node over another store".to_owned(),
+            difference: "uses another store".to_owned(),
         }
     }
 

@@ -45,7 +45,7 @@ pub enum KeyError {
     )]
     Length(usize),
     /// There are too many keys.
-    #[error("there are {0} gossip keys; an old and a new one are enough, {MAX_KEYS} are the most")]
+    #[error("there are {0} gossip keys; the limit is {MAX_KEYS}, and an old and a new one are enough")]
     Many(usize),
     /// The file cannot be read.
     #[error("cannot read the gossip key from {}: {source}", path.display())]

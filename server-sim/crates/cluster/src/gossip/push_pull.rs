@@ -72,11 +72,11 @@ impl std::fmt::Display for SyncError {
         match self {
             SyncError::Absent(reason) => f.write_str(reason),
             SyncError::Stranger(stranger) => write!(f, "it {}", stranger.difference),
-            SyncError::SameId(address) => write!(f, "the node at {address} has the number of this one"),
+            SyncError::SameId(address) => write!(f, "the node at {address} has the same id as this node"),
             SyncError::IdLives(address) => {
                 write!(
                     f,
-                    "the cluster believes that this node lives at {address}; it waits until that one is down"
+                    "the cluster still lists this node as alive at {address}; waiting until that process is down"
                 )
             }
         }
@@ -179,7 +179,7 @@ impl SyncClient {
         let answer = client.push_pull(Sealed { packet }).await.map_err(|status| refused(&status))?;
         let packet = answer.into_inner().packet;
         let merged = self.ask(|reply| Message::Pull { packet, from: address, reply }).await?;
-        merged.map_err(|refusal| SyncError::Absent(format!("its answer is of no use: {refusal}")))
+        merged.map_err(|refusal| SyncError::Absent(format!("its response was rejected: {refusal}")))
     }
 
     async fn ask<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Result<T, SyncError> {

@@ -93,31 +93,31 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Refusal::Alien => "it is not one of a node; something else sends to this port",
-            Refusal::TooLarge => "it is larger than any packet of a node; something else sends to this port",
+            Refusal::Alien => "it is not a gossip packet; another program sends to this port",
+            Refusal::TooLarge => "it is larger than any gossip packet; another program sends to this port",
             Refusal::Version => {
-                "its format is that of another release; the nodes of a cluster must run releases that go together"
+                "it has the format of another release; the nodes of a cluster must run compatible releases"
             }
             Refusal::OtherCluster => {
                 "it is from a node of another cluster; give both nodes the same cluster name, or different seeds"
             }
             Refusal::OtherStore => {
-                "it is from a node over another store; every node of a cluster must use the same store"
+                "it is from a node that uses another store; every node of a cluster must use the same store"
             }
-            Refusal::NoKey => "it carries no proof, and this node has a gossip key; give every node the same key",
+            Refusal::NoKey => "it is not signed, and this node has a gossip key; give every node the same key",
             Refusal::UnexpectedKey => {
                 "it is from a node with a gossip key, and this node has none; give every node the same key"
             }
             Refusal::WrongKey => {
-                "it was altered, or its sender has another gossip key; give every node the same key"
+                "it was altered, or its sender has a different gossip key; give every node the same key"
             }
             Refusal::NotForUs => "it is meant for another node or for an earlier run of this one",
-            Refusal::SameId => "its sender has the number of this node; give every node a --server-id of its own",
+            Refusal::SameId => "its sender has the same id as this node; give every node a --server-id of its own",
             Refusal::TakenId => {
-                "its sender has the number of a node that lives elsewhere; give every node a --server-id of its own"
+                "its sender has the id of another live node; give every node a --server-id of its own"
             }
-            Refusal::Replayed => "it came before, or is too late",
-            Refusal::OldRun => "its sender was started again since",
+            Refusal::Replayed => "it is a replay, or is too old",
+            Refusal::OldRun => "its sender has restarted since",
             Refusal::Crowded => "packets of too many nodes have arrived; a program may be forging them, set a gossip key",
             Refusal::Malformed => {
                 "its message is malformed; the nodes of a cluster must run compatible releases"
@@ -144,12 +144,12 @@ impl Refusals {
         let Some(reason) = self.reasons.get(refusal as usize) else { return };
         reason.count.fetch_add(1, Ordering::Relaxed);
         if refusal.is_ordinary() {
-            tracing::debug!("a packet from {from} is not listened to: {refusal}");
+            tracing::debug!("rejected a packet from {from}: {refusal}");
             return;
         }
         if let Some(times) = reason.notice.due() {
-            let sender = sender.map(|id| format!(" (node {id}, it says)")).unwrap_or_default();
-            tracing::warn!("a packet from {from}{sender} is not listened to: {refusal}{times}");
+            let sender = sender.map(|id| format!(" (claims to be node {id})")).unwrap_or_default();
+            tracing::warn!("rejected a packet from {from}{sender}: {refusal}{times}");
         }
     }
 

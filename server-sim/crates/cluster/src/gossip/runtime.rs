@@ -237,7 +237,9 @@ impl Gossip {
             self.inner.ended.cancelled().await;
         };
         if tokio::time::timeout(LEAVE_TIMEOUT, told).await.is_err() {
-            tracing::warn!("other nodes could not be told in time that this one leaves; they find out");
+            tracing::warn!(
+                "announcing the leave timed out; the other nodes will detect that this node is down"
+            );
         }
         self.inner.stop.cancel();
         self.inner.ended.cancelled().await;

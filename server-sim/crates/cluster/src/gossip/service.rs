@@ -147,9 +147,7 @@ impl Node for InternalService {
         }
         match self.inbox.ask_now(|reply| Message::Exchange { packet, from, reply }).await {
             Ok(Ok(packet)) => Ok(Response::new(Sealed { packet })),
-            Ok(Err(refusal)) => {
-                Err(Status::failed_precondition(format!("this push does not count: {refusal}")))
-            }
+            Ok(Err(refusal)) => Err(Status::failed_precondition(format!("the push was rejected: {refusal}"))),
             Err(RejectReason::Full) => {
                 Err(Status::resource_exhausted("too many nodes push at once; try again"))
             }

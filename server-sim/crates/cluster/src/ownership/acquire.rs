@@ -143,7 +143,10 @@ impl OwnershipState {
         if claim.is_valid() {
             return Ok(claim);
         }
-        Err(ClaimError::NotYet(format!("{} went elsewhere at once; try again", claim.resource())))
+        Err(ClaimError::NotYet(format!(
+            "{} moved to another node right after it was claimed; try again",
+            claim.resource()
+        )))
     }
 
     /// Ends a claim if a later version of its owner record names another holder. Returns true if the claim stands.

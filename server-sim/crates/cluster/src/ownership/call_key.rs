@@ -50,7 +50,7 @@ impl<'de> Deserialize<'de> for CallKey {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
         let key = u128::from_str_radix(&text, 16).ok().filter(|_| text.len() == 32);
-        key.map(CallKey).ok_or_else(|| de::Error::custom("not a key of calls"))
+        key.map(CallKey).ok_or_else(|| de::Error::custom("not a call key"))
     }
 }
 

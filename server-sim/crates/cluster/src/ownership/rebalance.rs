@@ -124,7 +124,7 @@ impl OwnershipState {
             if chosen.is_empty() {
                 pace = 0;
             }
-            self.give(chosen, "nodes that have less").await;
+            self.give(chosen, "less loaded nodes").await;
         }
     }
 
@@ -132,11 +132,11 @@ impl OwnershipState {
         if given.is_empty() {
             return;
         }
-        tracing::info!(count = given.len(), "gives resources to {to_whom}");
+        tracing::info!(count = given.len(), "handing resources over to {to_whom}");
         let given = stream::iter(given).map(async |(resource, to): (Resource, NodeId)| {
             match self.hand_over(&resource, to).await {
-                Ok(()) => tracing::debug!(%resource, %to, "given to another node"),
-                Err(error) => tracing::warn!(%resource, %to, %error, "cannot be given to another node"),
+                Ok(()) => tracing::debug!(%resource, %to, "handed over to another node"),
+                Err(error) => tracing::warn!(%resource, %to, %error, "the handover to another node failed"),
             }
         });
         given.buffer_unordered(MAX_CONCURRENT_HANDOVERS).collect::<Vec<()>>().await;
@@ -182,20 +182,20 @@ impl OwnershipState {
         self.draining.store(true, Ordering::Release);
         let all = async {
             if let Err(error) = self.table.make_good().await {
-                tracing::warn!(%error, "cannot read what this node owns");
+                tracing::warn!(%error, "cannot read the owner records of this node");
             }
             let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
             let given = stream::iter(mine).map(async |resource: Resource| {
                 let Some(to) = self.next_of(&resource) else { return };
                 if let Err(error) = self.hand_over(&resource, to).await {
-                    tracing::warn!(%resource, %to, %error, "cannot be given to another node; it takes it when this one has left");
+                    tracing::warn!(%resource, %to, %error, "the handover failed; another node takes over after this one has left");
                 }
             });
             given.buffer_unordered(MAX_CONCURRENT_HANDOVERS).collect::<Vec<()>>().await;
         };
         if tokio::time::timeout(patience, all).await.is_err() {
             tracing::warn!(
-                "not everything was given to other nodes in time; they take it when this one has left"
+                "the handover timed out; other nodes take the remaining resources after this one has left"
             );
         }
     }
@@ -214,13 +214,13 @@ impl OwnershipState {
             // changes.
             let settled = tokio::time::timeout(RELEASE_TIMEOUT, self.settle(claim)).await;
             if !matches!(settled, Ok(Ok(()))) {
-                tracing::debug!(%resource, "moves although it is not known what was written last");
+                tracing::debug!(%resource, "handing over although the outcome of the last write is unknown");
             }
             self.end(claim);
             if let Some(handler) = &handler
                 && tokio::time::timeout(RELEASE_TIMEOUT, handler.let_go(&resource.id)).await.is_err()
             {
-                tracing::warn!(%resource, "moves before its last acknowledgements were written");
+                tracing::warn!(%resource, "handing over before the last acknowledgements were written");
             }
         }
         let key = resource.key();

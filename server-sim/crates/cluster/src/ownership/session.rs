@@ -162,7 +162,7 @@ impl Session {
         if tokio::time::timeout(renewal.patience, &mut task).await.is_err() {
             task.abort();
             self.terms.borrow().end();
-            tracing::warn!(node = %self.node, "the lease was not given back; others wait until it runs out");
+            tracing::warn!(node = %self.node, "the lease was not released; other nodes must wait until it expires");
         }
     }
 }
@@ -202,7 +202,7 @@ impl LeaseRenewer {
             match end {
                 TermEnd::Released => return self.give_back().await,
                 TermEnd::Lapsed => {
-                    tracing::warn!(node = %self.start.node, "the lease ran out; nothing is served until there is a new one");
+                    tracing::warn!(node = %self.start.node, "the lease expired; this node serves no resources until it has a new one");
                 }
                 TermEnd::Replaced => {}
             }

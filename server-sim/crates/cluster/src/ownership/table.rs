@@ -21,7 +21,7 @@ impl Mirror for Table {
                 self.0.insert(resource, known);
             }
             Some(Err(error)) => {
-                tracing::error!(%error, "nobody can take what it is about");
+                tracing::error!(%error, "no node can claim the resource of this owner record");
                 self.0.remove(&resource);
             }
             None => {

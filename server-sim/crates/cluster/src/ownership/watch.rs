@@ -107,7 +107,7 @@ impl OwnershipState {
                 .await;
             match done {
                 Err(error) if term.is_valid() => {
-                    tracing::debug!(%resource, %error, "cannot say that this was let go, trying again");
+                    tracing::debug!(%resource, %error, "cannot record the release of the resource, trying again");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Ok(()) | Err(_) => return,

@@ -44,7 +44,7 @@ pub struct NodeMetadata {
 /// The error for node metadata that does not fit into a packet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "what this node tells others about itself takes {size} bytes, more than the {MAX_NODE_METADATA_BYTES} that fit into a packet; \
+    "the metadata of this node takes {size} bytes, more than the {MAX_NODE_METADATA_BYTES} that fit into a packet; \
      use fewer or shorter advertised listeners"
 )]
 pub struct NodeMetadataTooLong {
@@ -104,7 +104,7 @@ impl NodeMetadata {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("not a description of a node")]
+#[error("invalid node metadata")]
 pub(super) struct InvalidMetadata;
 
 /// The newest metadata of every known run.

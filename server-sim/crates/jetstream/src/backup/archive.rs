@@ -150,7 +150,7 @@ impl ArchiveReader {
         let file = zstd::Decoder::new(Digesting::new(file)).map_err(BackupError::file(path))?;
         let mut reader = ArchiveReader { path: path.to_owned(), file };
         if reader.take::<17>()? != *FIRST_LINE {
-            return Err(reader.damaged("it does not begin as a file of a backup"));
+            return Err(reader.damaged("it does not start with the header of a backup file"));
         }
         Ok(reader)
     }
@@ -178,7 +178,7 @@ impl ArchiveReader {
     pub fn finish(mut self) -> Result<FileDigest, BackupError> {
         let read = io::copy(&mut self.file, &mut io::sink());
         if read.map_err(|error| self.damaged(error))? > 0 {
-            return Err(self.damaged("it goes on behind its end"));
+            return Err(self.damaged("it has data after its end marker"));
         }
         let mut summed = self.file.finish().into_inner();
         io::copy(&mut summed, &mut io::sink()).map_err(BackupError::file(&self.path))?;

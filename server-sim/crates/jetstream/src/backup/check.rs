@@ -125,10 +125,10 @@ fn read(
     }
     let FileDigest { bytes, sha256 } = file.finish()?;
     if (bytes, &sha256) != (listed.bytes, &listed.sha256) {
-        return damaged("its checksum is another one than in the manifest");
+        return damaged("its checksum does not match the manifest");
     }
     if messages != listed.messages || last > listed.last {
-        return damaged("it has other messages than the manifest says");
+        return damaged("its messages do not match the manifest");
     }
     Ok(())
 }

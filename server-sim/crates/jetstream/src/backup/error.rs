@@ -36,7 +36,9 @@ pub enum BackupError {
         url: String,
     },
     /// No snapshot point was found at which the query journals were consistent with the other data.
-    #[error("the queries did not stand still for a moment: try again, or pause them meanwhile")]
+    #[error(
+        "the queries were never idle long enough for a consistent backup: try again, or pause them during the backup"
+    )]
     Restless,
     /// The folder does not hold a complete, supported backup.
     #[error("{} cannot be restored: {reason}", folder.display())]
@@ -67,7 +69,7 @@ pub enum BackupError {
         streams: Vec<String>,
     },
     /// The servers did not accept a stream.
-    #[error("the NATS servers did not take the stream {stream}: {reason}")]
+    #[error("the NATS servers did not accept the stream {stream}: {reason}")]
     NotTaken {
         /// The stream.
         stream: String,

@@ -78,12 +78,12 @@ impl Manifest {
         let path = folder.join(NAME);
         let text = std::fs::read(&path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => unusable(format!(
-                "it has no {NAME}: it is no backup, or one that was not finished or not copied as a whole"
+                "it has no {NAME}: it is not a backup, or the backup is unfinished or was copied incompletely"
             )),
             _ => BackupError::file(&path)(error),
         })?;
         let Ok(Written { hstream_backup: format, manifest: Any {} }) = serde_json::from_slice(&text) else {
-            return Err(unusable(format!("its {NAME} is not that of a backup of HStreamDB")));
+            return Err(unusable(format!("its {NAME} does not describe an HStreamDB backup")));
         };
         if format > FORMAT {
             return Err(unusable(format!(

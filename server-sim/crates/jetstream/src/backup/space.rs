@@ -116,10 +116,12 @@ impl<'a> PeerSpace<'a> {
         let reason = match (count, self.peers.count()) {
             (_, 1) => format!("it needs {bytes}, and the server has less free storage (max_file_store)"),
             (1, _) => {
-                format!("it needs {bytes} on one peer, and no peer has so much free storage (max_file_store)")
+                format!(
+                    "it needs {bytes} on one peer, and no peer has that much free storage (max_file_store)"
+                )
             }
             _ => format!(
-                "it needs {bytes} on each of {count} peers, and fewer have so much free storage (max_file_store)"
+                "it needs {bytes} on each of {count} peers, and fewer have that much free storage (max_file_store)"
             ),
         };
         BackupError::NoSpace { url: self.target.url(), reason }

@@ -108,7 +108,8 @@ impl StreamCopy {
             let found = self.jetstream.reads.whole(&self.stream.name, at, FETCH_BATCH_SIZE).await?;
             if found.is_empty() {
                 // A lagging replica responded, or the mark has expired. A new mark gives a safe end in both cases.
-                let late = |()| unreachable(&format!("the stream {}", self.stream.name), "it brings nothing");
+                let late =
+                    |()| unreachable(&format!("the stream {}", self.stream.name), "it returns no messages");
                 back_off(&mut backoff, deadline).await.map_err(late)?;
                 end = self.mark_end().await?;
                 continue;

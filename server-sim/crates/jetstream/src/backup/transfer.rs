@@ -79,7 +79,7 @@ impl Transfer<'_> {
         if number(state, "messages") >= content.lasting && number(state, "last_seq") == content.last_seq {
             return Ok(());
         }
-        Err(self.not_taken(format!("they have read something else than was sent: {state}")))
+        Err(self.not_taken(format!("the restored stream differs from the upload: {state}")))
     }
 
     /// Sends all chunks except the empty last one, and returns the number of messages that do not expire.

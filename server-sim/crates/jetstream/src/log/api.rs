@@ -65,7 +65,7 @@ impl PublishError {
             PublishError::Unclear(reason) | PublishError::NotSent(reason) | PublishError::Busy(reason) => {
                 Ok(reason)
             }
-            PublishError::Wrong(_) => Ok("an answer that was not asked for".to_owned()),
+            PublishError::Wrong(_) => Ok("an unexpected sequence conflict".to_owned()),
             PublishError::Full(reason) | PublishError::Unsaved(reason) => Err(StoreError::DiskFull(reason)),
             PublishError::Refused(reason) => Err(StoreError::Io(reason)),
         }
@@ -263,7 +263,7 @@ impl JetStreamApi {
         if found < Some(wanted)
             && let Err(failure) = self.raise_replicas(name, u32::try_from(wanted).unwrap_or(1)).await
         {
-            tracing::warn!("the stream {name} has fewer than {wanted} copies: {failure}");
+            tracing::warn!("the stream {name} has fewer than {wanted} replicas: {failure}");
         }
         Ok(())
     }
@@ -295,7 +295,7 @@ impl JetStreamApi {
         let mut config = config.clone();
         config.insert("num_replicas".to_owned(), json!(wanted));
         self.api_once(&format!("STREAM.UPDATE.{stream}"), &Value::Object(config)).await?;
-        tracing::info!("the stream {stream} gets {wanted} copies");
+        tracing::info!("the stream {stream} gets {wanted} replicas");
         Ok(())
     }
 

@@ -188,7 +188,7 @@ impl Writer {
                 DedupOutcome::Known(appended) => return Ok(Admission::Known(appended)),
                 DedupOutcome::Queued(at) => {
                     let Some(waiting) = self.line.get_mut(at) else {
-                        return Err(StoreError::Io("a batch in line is missing".into()));
+                        return Err(StoreError::Io("a queued batch is missing".into()));
                     };
                     waiting.waiters.retain(|waiter| !waiter.reply.is_closed());
                     let (reply, answer) = oneshot::channel();
@@ -210,7 +210,7 @@ impl Writer {
         time_ms: u64,
     ) -> Result<DedupOutcome> {
         let Some(table) = &mut self.table else {
-            return Err(StoreError::Io("the stamps of this shard were not read back yet".into()));
+            return Err(StoreError::Io("the producer stamps of this shard are not loaded yet".into()));
         };
         let accepted = self.accepted.get_or_insert_with(|| {
             let mut accepted = table.clone();
@@ -416,7 +416,7 @@ impl Writer {
                 self.line.push_front(waiting);
                 continue;
             }
-            let text = "appending: the answer was lost, and others have removed what was stored then; it may have been stored";
+            let text = "appending: the response was lost, and other nodes have since trimmed the shard; it may have been stored";
             waiting.answer(&Err(StoreError::Unreachable(text.into())));
         }
     }

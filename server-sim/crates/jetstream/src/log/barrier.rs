@@ -56,7 +56,7 @@ impl Barrier {
             *passed = number;
             Ok(())
         };
-        let late = || unreachable("asking for what is new", "the log does not answer in time");
+        let late = || unreachable("catching up with the log", "the log does not answer in time");
         timeout(within, passing).await.unwrap_or_else(|_| Err(late()))
     }
 
@@ -73,7 +73,7 @@ impl Barrier {
                 // If only barrier messages were lost, a retry soon passes the observed position.
                 Ok(seq) if seq <= before => {
                     if !self.told.swap(true, Ordering::Relaxed) {
-                        tracing::error!(seq, before, "the log went back: {ROLLBACK_MESSAGE}");
+                        tracing::error!(seq, before, "the log was rolled back: {ROLLBACK_MESSAGE}");
                     }
                     ROLLBACK_MESSAGE.to_owned()
                 }
@@ -83,7 +83,7 @@ impl Barrier {
                         Ok(Err(_)) => return Err(StoreError::Closed),
                         Err(_) => {
                             self.stalled.notify_waiters();
-                            "what was stored does not come by".to_owned()
+                            "the consumer does not deliver stored messages".to_owned()
                         }
                     }
                 }
@@ -95,11 +95,11 @@ impl Barrier {
                     | PublishError::Unsaved(reason)
                     | PublishError::Refused(reason),
                 ) => reason,
-                Err(PublishError::Wrong(_)) => "an answer that was not asked for".to_owned(),
+                Err(PublishError::Wrong(_)) => "an unexpected sequence conflict".to_owned(),
             };
             back_off(&mut backoff, deadline)
                 .await
-                .map_err(|()| unreachable("asking for what is new", &reason))?;
+                .map_err(|()| unreachable("catching up with the log", &reason))?;
         }
     }
 }

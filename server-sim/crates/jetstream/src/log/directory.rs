@@ -54,13 +54,13 @@ fn runs(specs: impl IntoIterator<Item = ShardSpec>) -> Vec<ShardRange> {
 }
 
 fn encode(runs: &[ShardRange]) -> Result<Bytes> {
-    let failed = |error: serde_json::Error| StoreError::Io(format!("shards cannot be written down: {error}"));
+    let failed = |error: serde_json::Error| StoreError::Io(format!("cannot encode the shard list: {error}"));
     serde_json::to_vec(runs).map(Bytes::from).map_err(failed)
 }
 
 fn decode(key: &str, value: &[u8]) -> Result<Vec<ShardRange>> {
     serde_json::from_slice(value)
-        .map_err(|error| StoreError::Corrupt(format!("{key:?} does not say which shards there are: {error}")))
+        .map_err(|error| StoreError::Corrupt(format!("{key:?} is not a valid shard list: {error}")))
 }
 
 /// Returns the shards of a metadata entry, or none if it is not a directory entry.
@@ -120,7 +120,7 @@ impl Lanes {
                 let text = std::str::from_utf8(&found.value).unwrap_or_default();
                 let count = text.parse().ok().filter(|count| *count > 0);
                 return count.ok_or_else(|| {
-                    StoreError::Corrupt(format!("{LANES:?} is no number of lanes: {text:?}"))
+                    StoreError::Corrupt(format!("{LANES:?} is not a valid number of lanes: {text:?}"))
                 });
             }
             match meta.put(LANES, Bytes::from(wanted.max(1).to_string()), Expect::Absent).await {

@@ -73,12 +73,12 @@ impl Engine {
             if warned.len() < 16 && warned.insert(wanted) {
                 if wanted > max_replicas {
                     tracing::warn!(
-                        "streams ask for {wanted} copies; this store keeps {max_replicas}, which is what its servers are set up for"
+                        "streams ask for {wanted} replicas; this store keeps {max_replicas}, the number that its servers are configured for"
                     );
                 } else if wanted <= 1 {
                     tracing::warn!(
-                        "streams ask for one copy of their records: each is lost with the disk of one NATS server, and cannot be \
-                         used while that is away; this store keeps up to {max_replicas} (replication factor)"
+                        "streams ask for one replica: their records are lost if one NATS server loses its disk, and are \
+                         unavailable while that server is down; this store keeps up to {max_replicas} (replication factor)"
                     );
                 }
             }
@@ -114,7 +114,7 @@ impl Engine {
                 async move {
                     if let Err(error) = engine.purge(&shard.lane, shard.spec.shard).await {
                         let shard = shard.spec.shard;
-                        tracing::warn!(shard, %error, "a deleted shard takes room until the next start");
+                        tracing::warn!(shard, %error, "cannot purge a deleted shard; it uses storage until the next start");
                     }
                 }
             });

@@ -43,11 +43,11 @@ impl Engine {
                     lane.catch_up().await?;
                     // If nothing changed, the last fence is unreadable or the servers lost the known one.
                     unreadable = (lane.fences.find(id, producer) == known).then_some(last);
-                    "another node takes an epoch at the same time".to_owned()
+                    "another node is claiming an epoch at the same time".to_owned()
                 }
                 Err(error) => error.passing()?,
             };
-            let late = || unreachable("taking an epoch for a producer", &reason);
+            let late = || unreachable("claiming an epoch for a producer", &reason);
             back_off(&mut backoff, deadline).await.map_err(|()| late())?;
         }
     }

@@ -83,9 +83,9 @@ pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
         // A brief interruption is normal after a leader change, so warn only at the maximum delay.
         if delay >= MAX_RETRY_DELAY && !warned {
             warned = true;
-            tracing::warn!(stream = demux.lane.stream, reason, "the log cannot be followed; trying on");
+            tracing::warn!(stream = demux.lane.stream, reason, "cannot follow the log; trying again");
         } else {
-            tracing::debug!(stream = demux.lane.stream, reason, "the log is followed anew");
+            tracing::debug!(stream = demux.lane.stream, reason, "recreating the consumer of the log");
         }
         tokio::select! {
             () = end.cancelled() => return,
@@ -113,11 +113,11 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
         let message = tokio::select! {
             message = messages.next() => message,
             () = lane.barrier.stalled.notified(), if !progress.listing => {
-                break "what is stored does not come by".to_owned();
+                break "the consumer does not deliver stored messages".to_owned();
             }
             () = tokio::time::sleep(RECONNECT_CHECK_INTERVAL) => {
                 if statistics.connects.load(Ordering::Relaxed) != connects {
-                    break "the connection is a new one".to_owned();
+                    break "the client has reconnected".to_owned();
                 }
                 if last_sign.elapsed() > HEARTBEAT_TIMEOUT {
                     break "the server is silent".to_owned();
@@ -199,7 +199,7 @@ fn config(lane: &Lane, inbox: &str, start: Value) -> Value {
 /// Handles a heartbeat or flow-control request. Returns true if the consumer is idle.
 async fn sign(lane: &Lane, message: &Message, status: StatusCode, expected: u64) -> Result<bool, String> {
     if status != StatusCode::IDLE_HEARTBEAT {
-        return Err(format!("the server ends it: {status}"));
+        return Err(format!("the server ended the consumer: {status}"));
     }
     let header = |name| message.headers.as_ref().and_then(|headers| headers.get(name));
     let stalled = header("Nats-Consumer-Stalled").map(|subject| subject.as_str().to_owned());
@@ -211,7 +211,7 @@ async fn sign(lane: &Lane, message: &Message, status: StatusCode, expected: u64)
     }
     let delivered: Option<u64> = header("Nats-Last-Consumer").and_then(|last| last.as_str().parse().ok());
     match delivered {
-        Some(delivered) if delivered >= expected => Err("messages got lost on the way".into()),
+        Some(delivered) if delivered >= expected => Err("messages were lost in transit".into()),
         _ => Ok(idle),
     }
 }
@@ -224,7 +224,7 @@ fn take(demux: &Demux, message: Message, expected: u64) -> Result<(u64, u64), St
         Err(error) => return Err(format!("a message cannot be read: {error}")),
     };
     if delivered != expected {
-        return Err("messages got lost on the way".into());
+        return Err("messages were lost in transit".into());
     }
     let frame_header = message.headers.as_ref().and_then(|headers| headers.get(HEADER));
     let taken_ms = u64::try_from(published.unix_timestamp_nanos() / 1_000_000).unwrap_or_default();

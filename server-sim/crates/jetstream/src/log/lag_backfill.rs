@@ -43,7 +43,7 @@ impl Engine {
         match past {
             Ok(past) => past.into_iter().for_each(|past| state.lag_index.reach_back(past)),
             Err(error) => {
-                tracing::debug!(shard = shard.spec.shard, %error, "it is not known how much there was before");
+                tracing::debug!(shard = shard.spec.shard, %error, "the lag backfill failed");
             }
         }
     }

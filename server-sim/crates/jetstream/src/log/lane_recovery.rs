@@ -72,7 +72,7 @@ impl Engine {
                     tracing::warn!(
                         stream = lane.stream,
                         why,
-                        "the NATS servers that have it are away: its shards cannot be used until they are back"
+                        "the NATS servers of this stream are unreachable: its shards cannot be used until they are back"
                     );
                     *lane.pending.lock() = Some(PendingLane { above: 0, why });
                     background::spawn(wait_for(Arc::downgrade(self), lane, self.end.clone()));
@@ -128,7 +128,7 @@ async fn wait_for(engine: Weak<Engine>, lane: Arc<Lane>, end: CancellationToken)
         };
         match welcomed {
             Ok(()) => {
-                tracing::info!(stream = lane.stream, "its NATS servers are back");
+                tracing::info!(stream = lane.stream, "the NATS servers of this stream are back");
                 return;
             }
             Err(StoreError::Unreachable(why)) => {
@@ -138,7 +138,7 @@ async fn wait_for(engine: Weak<Engine>, lane: Arc<Lane>, end: CancellationToken)
             Err(error) => {
                 delay = RETRY_DELAY;
                 if lane.still_pending(error.to_string()) {
-                    tracing::error!(stream = lane.stream, %error, "it is back and cannot be used");
+                    tracing::error!(stream = lane.stream, %error, "the stream is reachable again, but its recovery failed");
                 }
             }
         }

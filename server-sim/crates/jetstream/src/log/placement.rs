@@ -36,7 +36,7 @@ impl Lane {
             if let Err(failure) = lane.settle(copies).await {
                 tracing::warn!(
                     stream = lane.stream,
-                    "it may be on any server, or have more copies than asked for: {failure}"
+                    "placing the stream failed; it may be on any server or have extra replicas: {failure}"
                 );
             }
         });
@@ -60,7 +60,7 @@ impl Lane {
             // Another node may be creating the stream: its name is taken, but it does not exist yet.
             let failure = match self.place().await {
                 Ok(place) if place.leader.is_some() => break place,
-                Ok(_) => ApiFailure::Transient("no server leads it".to_owned()),
+                Ok(_) => ApiFailure::Transient("the stream has no leader".to_owned()),
                 Err(failure) => failure,
             };
             if back_off(&mut backoff, deadline).await.is_err() {

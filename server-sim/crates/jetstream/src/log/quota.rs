@@ -131,7 +131,7 @@ impl Quota {
 }
 
 fn full() -> String {
-    "the NATS account has almost reached its limit, and what is left is kept for leases, trims and deletions: trim or \
+    "the NATS account has almost reached its limit, and the rest is reserved for leases, trims and deletions: trim or \
      delete streams, or raise the limit of the account"
         .to_owned()
 }

@@ -163,7 +163,7 @@ impl Reads {
                 Ok(Ok(room)) => return Ok(PendingRead { reads: self.clone(), room: Some(room) }),
                 Err(_) if received() != before => {}
                 Ok(Err(_)) | Err(_) => {
-                    return Err(unreachable("reading", "what was asked for before does not come"));
+                    return Err(unreachable("reading", "earlier reads receive no data"));
                 }
             }
         }

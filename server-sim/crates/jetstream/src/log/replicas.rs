@@ -94,7 +94,7 @@ impl Lane {
         if configured.is_some_and(|configured| configured < u64::from(self.id.replicas)) {
             let raised = self.jetstream.raise_replicas(&self.stream, self.id.replicas).await;
             if let Err(failure) = raised {
-                tracing::debug!(stream = self.stream, "it gets no further copies yet: {failure}");
+                tracing::debug!(stream = self.stream, "cannot add replicas yet: {failure}");
             }
         }
     }

@@ -59,7 +59,7 @@ impl Engine {
         let shard = shard.spec.shard;
         self.reclaim_space(async move {
             if let Err(error) = jetstream.purge(&stream, &subject, Some(lsn::seq(up_to))).await {
-                tracing::warn!(shard, %error, "trimmed data takes room until the next trim");
+                tracing::warn!(shard, %error, "cannot purge trimmed data; it uses storage until the next trim");
             }
         })
         .await;
@@ -91,7 +91,7 @@ impl Engine {
                         // If nothing changed, the last record is unreadable or the servers lost the known one.
                         // Replacing it only trims more.
                         unreadable = (shard.known()?.trim_seq == known.trim_seq).then_some(last);
-                        "others trim at the same time".to_owned()
+                        "other nodes are trimming at the same time".to_owned()
                     }
                     Err(error) => error.passing()?,
                 };
@@ -149,7 +149,7 @@ impl Engine {
                     let ahead = Duration::from_millis(ours.saturating_sub(servers));
                     tracing::warn!(
                         ?ahead,
-                        "the clock of this node is ahead of that of the NATS servers; old batches stay"
+                        "the clock of this node is ahead of that of the NATS servers; keeping the batches that only this node considers expired"
                     );
                     return Ok(());
                 }
@@ -163,7 +163,7 @@ impl Engine {
             };
             let trimmed: Result<()> = trimmed.await;
             if let Err(error) = trimmed {
-                tracing::debug!(shard = shard.spec.shard, %error, "old batches stay for now");
+                tracing::debug!(shard = shard.spec.shard, %error, "cannot remove expired batches yet");
             }
         });
         trims.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
@@ -183,7 +183,7 @@ impl Engine {
         let due: Vec<Arc<Shard>> = self.directory.all().into_iter().filter(due).collect();
         let snapshots = futures::stream::iter(due).map(|shard| async move {
             if let Err(error) = self.snapshot_stamps(&shard).await {
-                tracing::debug!(shard = shard.spec.shard, %error, "stamps of producers were not written down");
+                tracing::debug!(shard = shard.spec.shard, %error, "cannot snapshot the producer stamps");
             }
         });
         snapshots.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
@@ -214,7 +214,7 @@ pub async fn refresh_quota(jetstream: &JetStreamApi) -> Duration {
         }
         Ok(_) => ACCOUNT_POLL_INTERVALS.1,
         Err(error) => {
-            tracing::debug!(%error, "the NATS servers do not say what the account may still store");
+            tracing::debug!(%error, "cannot read the storage usage of the NATS account");
             ACCOUNT_POLL_INTERVALS.0
         }
     }
@@ -246,7 +246,7 @@ pub async fn run_maintenance(engine: Weak<Engine>, interval: Duration, end: Canc
                 next = Instant::now() + interval;
                 engine.enforce_retention().await;
                 if let Err(error) = engine.purge_unknown_shards().await {
-                    tracing::debug!(%error, "messages of unknown shards stay for now");
+                    tracing::debug!(%error, "cannot purge the messages of unknown shards yet");
                 }
             }
         };

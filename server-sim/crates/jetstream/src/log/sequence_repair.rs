@@ -58,8 +58,8 @@ impl Engine {
         tracing::error!(
             stream = lane.stream,
             missing,
-            "the NATS servers have lost messages that they had acknowledged: subscriptions, readers or producers are further \
-             than the log, which goes on behind them"
+            "the NATS servers have lost messages that they had acknowledged: subscriptions, readers or producers are ahead \
+             of the log, which now skips past their positions"
         );
         let shards: Vec<Arc<Shard>> =
             self.directory.all().into_iter().filter(|shard| shard.lane.id == lane.id).collect();
@@ -74,8 +74,8 @@ impl Engine {
         }
         if missing > MAX_FILL_MESSAGES {
             return Err(StoreError::Corrupt(format!(
-                "the stream {} ends {missing} messages before what subscriptions have read; put back data and metadata \
-                 of the same time",
+                "the stream {} ends {missing} messages before the positions of subscriptions; restore data and metadata \
+                 from the same point in time",
                 lane.stream
             )));
         }
@@ -89,7 +89,7 @@ impl Engine {
                 }
                 Err(error) => back_off(&mut backoff, deadline)
                     .await
-                    .map_err(|()| unreachable("moving the log up", &format!("{error:?}")))?,
+                    .map_err(|()| unreachable("advancing the sequence of the log", &format!("{error:?}")))?,
             }
         }
         lane.catch_up().await

@@ -112,7 +112,7 @@ impl Engine {
             }
             if !whole {
                 let shard = shard.spec.shard;
-                tracing::warn!(shard, "stamps of producers are gone: their batches went by age, or are lost");
+                tracing::warn!(shard, "producer stamps are missing: their batches have expired or are lost");
             }
             let now_ms = (self.settings.clock)();
             table.shrink(&self.settings.producers, now_ms);
@@ -132,7 +132,10 @@ impl Engine {
             }
             tries += 1;
         }
-        Err(unreachable("reading the stamps of producers", "others write faster than they can be read"))
+        Err(unreachable(
+            "loading the producer stamps",
+            "other nodes append faster than the stamps can be read",
+        ))
     }
 
     /// Starts a background snapshot if enough was appended since the last one.
@@ -149,7 +152,7 @@ impl Engine {
         let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
         background::spawn(async move {
             if let Err(error) = engine.snapshot(&shard).await {
-                tracing::debug!(shard = shard.spec.shard, %error, "stamps of producers were not written down");
+                tracing::debug!(shard = shard.spec.shard, %error, "cannot snapshot the producer stamps");
             }
         });
     }
@@ -189,8 +192,8 @@ impl Engine {
             let writer = state.writer();
             let Some(table) = writer.table() else {
                 return Err(unreachable(
-                    "writing the stamps of producers down",
-                    "others have written meanwhile",
+                    "writing a snapshot of the producer stamps",
+                    "other nodes have appended meanwhile",
                 ));
             };
             (table, covers, writer.uncovered)
@@ -226,7 +229,7 @@ impl Engine {
                 self.jetstream.publish_until(subject, HeaderMap::new(), payload.clone(), deadline).await;
             let Err(error) = written else { return Ok(()) };
             let reason = error.passing()?;
-            let failed = || unreachable("writing the stamps of producers down", &reason);
+            let failed = || unreachable("writing a snapshot of the producer stamps", &reason);
             back_off(&mut backoff, deadline).await.map_err(|()| failed())?;
         }
     }

@@ -104,7 +104,7 @@ impl Engine {
             };
             if batch.producer.is_some() {
                 let loaded = timeout_at(deadline, self.load_stamps(shard)).await;
-                loaded.map_err(|_| unreachable("appending", "the stamps of producers do not come"))??;
+                loaded.map_err(|_| unreachable("appending", "loading the producer stamps timed out"))??;
             }
             let room = timeout_at(deadline, self.room(batch.bytes.len())).await;
             let room = room.map_err(|_| crowded())??;
@@ -164,7 +164,7 @@ impl Engine {
         }
         Err(unreachable(
             "asking for the last message of a shard",
-            "what the servers say does not fit together",
+            "the responses of the servers are inconsistent",
         ))
     }
 
@@ -299,7 +299,7 @@ impl Engine {
                     unclear = true;
                     looked.err().map_or(
                         format!(
-                            "they do not have the shard's last message; if that lasts, {ROLLBACK_MESSAGE}"
+                            "the servers do not have the shard's last message; if this persists, {ROLLBACK_MESSAGE}"
                         ),
                         |error| error.to_string(),
                     )
@@ -359,7 +359,7 @@ impl Engine {
 }
 
 fn crowded() -> StoreError {
-    unreachable("appending", "too much waits to be stored")
+    unreachable("appending", "the append queue is full")
 }
 
 /// Adds to an `Unreachable` error whether the batch may have been stored.
@@ -476,8 +476,6 @@ impl Drop for WriterGuard<'_> {
         let mut state = self.0.state();
         let writer = state.writer();
         writer.running = false;
-        writer.fail(&StoreError::Io(
-            "the task that appends died; whether this batch is stored is not known".into(),
-        ));
+        writer.fail(&StoreError::Io("the append task died; this batch may have been stored".into()));
     }
 }

@@ -35,7 +35,7 @@ impl MetaState {
         let number = self.barrier.asked.fetch_add(1, Ordering::SeqCst) + 1;
         let late = |why: &str| NoResponse { sent: false, why: why.to_owned() };
         let turn = timeout_at(deadline, self.barrier.turn.lock()).await;
-        let _turn = turn.map_err(|_| late("the metadata do not come forward"))?;
+        let _turn = turn.map_err(|_| late("an earlier read of the metadata is still waiting"))?;
         if self.barrier.served.load(Ordering::SeqCst) >= number {
             return Ok(());
         }
@@ -45,7 +45,7 @@ impl MetaState {
             let missed = self.mirror.missed();
             match self.pass(deadline).await {
                 Err(_) if passed > 0 && !self.mirror.is_ahead() => {
-                    return Err(late("the metadata change faster than they come through"));
+                    return Err(late("the metadata changes faster than this node receives it"));
                 }
                 outcome => outcome?,
             }
@@ -76,7 +76,7 @@ impl MetaState {
             // Notify only the current consumer. A stored permit would also end its successor.
             self.again.notify_waiters();
             if !self.mirror.reached(mark, deadline).await {
-                let why = "changes of the metadata do not come through".to_owned();
+                let why = "this node receives no metadata changes".to_owned();
                 return Err(NoResponse { sent: false, why });
             }
         }
@@ -89,7 +89,7 @@ impl MetaState {
 
     fn rolled_back(&self) -> NoResponse {
         if !self.barrier.warned.swap(true, Ordering::Relaxed) {
-            tracing::error!("the metadata went back: {ROLLBACK_MESSAGE}");
+            tracing::error!("the metadata was rolled back: {ROLLBACK_MESSAGE}");
         }
         NoResponse { sent: false, why: ROLLBACK_MESSAGE.to_owned() }
     }

@@ -64,7 +64,7 @@ impl Bucket {
                 };
                 if wanted == 1 {
                     tracing::warn!(
-                        "the metadata have ONE COPY, on one NATS server: what that loses is lost; run three servers as a cluster"
+                        "the metadata has ONE COPY, on one NATS server, and is lost if that server loses its data; run three servers as a cluster"
                     );
                 }
                 return Ok(wanted);
@@ -84,13 +84,13 @@ impl Bucket {
         let verb = format!("STREAM.UPDATE.{}", self.stream);
         match connection.api::<Value>(&verb, &more, deadline).await {
             Ok(_) => {
-                tracing::info!("the metadata get {wanted} copies");
+                tracing::info!("the metadata gets {wanted} replicas");
                 Ok(wanted)
             }
             Err(failure) if replicas.is_some() => Err(self.refusal(connection, wanted, failure)),
             Err(failure) if is_lone(&failure) => Ok(has),
             Err(failure) => {
-                tracing::warn!("the metadata have fewer than {wanted} copies: {failure}");
+                tracing::warn!("the metadata has fewer than {wanted} replicas: {failure}");
                 Ok(has)
             }
         }
@@ -135,7 +135,7 @@ impl Bucket {
             config.get("metadata").and_then(|metadata| metadata.get(FORMAT_KEY)).and_then(Value::as_str);
         let reason = match form {
             Some(FORMAT) => return Ok(()),
-            Some(other) => format!("its form is {other:?}, this server knows the form {FORMAT:?}"),
+            Some(other) => format!("its format is {other:?}, and this server supports the format {FORMAT:?}"),
             None => "another program has created it".to_owned(),
         };
         Err(OpenError::Foreign { url: connection.url().to_string(), stream: self.stream.clone(), reason })

@@ -163,7 +163,7 @@ impl BucketConsumer<'_> {
                     Err(_) => return broken("the consumer is silent"),
                 },
                 Ok(()) = losses.changed() => return broken("the connection was lost"),
-                () = meta.again.notified(), if self.listed => return broken("it does not come forward"),
+                () = meta.again.notified(), if self.listed => return broken("the consumer has stalled"),
             }
             if let EndMark::Written(mark) = end
                 && !self.listed
@@ -180,7 +180,7 @@ impl BucketConsumer<'_> {
             if self.listed {
                 meta.mirror.reach(self.position);
             } else if Instant::now() > deadline {
-                return broken("the list does not end");
+                return broken("the initial list timed out");
             }
         }
     }

@@ -85,7 +85,7 @@ impl JetStreamMeta {
         background::spawn(follow::follow(meta.clone(), closed.clone()));
         let deadline = Instant::now() + FIRST_LIST_TIMEOUT;
         if !meta.mirror.reached(1, deadline).await {
-            return Err(AttemptError::Again("the metadata do not come through".to_owned()));
+            return Err(AttemptError::Again("loading the metadata timed out".to_owned()));
         }
         Ok(Arc::new(JetStreamMeta { meta, replicas, closed, _end: end }))
     }

@@ -64,6 +64,8 @@ impl MetaState {
             WriteEffect::Open => "whether it took effect is not known",
         };
         let (timeout, why) = (self.connection.timeout(), self.deletion().unwrap_or_else(|| lost.why.clone()));
-        StoreError::Unreachable(format!("{what}: NATS did not do it within {timeout:?}: {why}; {outcome}"))
+        StoreError::Unreachable(format!(
+            "{what}: NATS did not complete the request within {timeout:?}: {why}; {outcome}"
+        ))
     }
 }

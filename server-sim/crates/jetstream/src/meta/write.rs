@@ -160,7 +160,8 @@ impl MetaState {
                         WriteOutcome::Refused => attempts.open = false,
                         WriteOutcome::Unknown if !attempts.open || last.version == expected => {}
                         WriteOutcome::Unknown => {
-                            let why = "others have written it since, too often to tell".to_owned();
+                            let why = "other nodes have overwritten the key too often to tell the outcome"
+                                .to_owned();
                             let lost = NoResponse { sent: true, why };
                             return Err(self.unreachable(&write.key, &lost, WriteEffect::Open));
                         }
@@ -179,7 +180,8 @@ impl MetaState {
                     }
                     // Another write was in flight and may have failed.
                     if !attempts.back_off().await {
-                        let lost = NoResponse { sent: false, why: "others write it all the time".to_owned() };
+                        let lost =
+                            NoResponse { sent: false, why: "other nodes keep writing the key".to_owned() };
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }

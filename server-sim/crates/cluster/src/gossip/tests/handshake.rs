@@ -60,7 +60,7 @@ async fn a_node_over_another_store() {
 #[tokio::test]
 async fn a_node_with_another_key() {
     let spec = Spec { key: Some(key(2)), ..Spec::new(9, &[]) };
-    refused(spec, Refusal::WrongKey, "has another gossip key").await;
+    refused(spec, Refusal::WrongKey, "has a different gossip key").await;
 }
 
 #[tokio::test]

@@ -177,7 +177,7 @@ async fn a_recorded_push_counts_once_and_at_one_run_of_one_node() {
     client.push_pull(Sealed { packet: right.clone() }).await.unwrap();
     assert_eq!(node.members().nodes.len(), 2);
     let status = client.push_pull(Sealed { packet: right }).await.unwrap_err();
-    assert!(status.message().contains("it came before"), "{status}");
+    assert!(status.message().contains("it is a replay"), "{status}");
 }
 
 #[tokio::test]

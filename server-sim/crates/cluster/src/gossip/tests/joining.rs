@@ -33,7 +33,7 @@ async fn a_number_that_a_living_node_has_is_refused() {
         let expected = GossipError::DuplicateId { id: NodeId(2), address: nodes[1].address };
         assert_eq!(error, expected, "asked {seed}");
         let text = error.to_string();
-        assert!(text.contains("--server-id 2 is taken") && text.contains("another number"), "{text}");
+        assert!(text.contains("--server-id 2 is taken") && text.contains("another id"), "{text}");
     }
     for node in &nodes {
         let member = node.members().get(NodeId(2)).cloned().unwrap();

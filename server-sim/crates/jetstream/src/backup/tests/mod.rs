@@ -190,7 +190,7 @@ fn a_backup_that_is_cut_damaged_or_foreign_is_refused_with_the_reason() {
             Box::new(text(r#""hstream_backup": 1"#, r#""hstream_backup": 2"#)),
             "a later release has written it",
         ),
-        (Box::new(text("hstream_backup", "other")), "is not that of a backup"),
+        (Box::new(text("hstream_backup", "other")), "does not describe an HStreamDB backup"),
         (Box::new(text("log-r1-0.zst", "../secret.zst")), "unknown file"),
     ];
     for (harm, reason) in cases {
