@@ -1,3 +1,5 @@
+//! Tests of cluster initialisation and joining.
+
 use super::decision::Role;
 use super::*;
 use crate::ownership::{Session, SessionStart};

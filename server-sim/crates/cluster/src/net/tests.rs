@@ -1,3 +1,5 @@
+//! Tests of the sockets and their fault injection.
+
 use super::*;
 use std::future::Future;
 use std::io::ErrorKind;

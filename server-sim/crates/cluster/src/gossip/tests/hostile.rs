@@ -25,7 +25,7 @@ struct Recorded {
 
 /// Relays and records all packets sent to a node.
 async fn tap(nodes: &[TestNode], spec: &Spec) -> (TestNode, Recorded) {
-    // Whoever gossips at the tap's address is reached through it.
+    // A node that advertises the tap's address is reached through the tap.
     let tap = loop {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         if let Ok(calls) = TcpListener::bind(socket.local_addr().unwrap()).await {
@@ -150,7 +150,7 @@ async fn a_recorded_push_counts_once_and_at_one_run_of_one_node() {
     use hstreamdb_proto::internal::Sealed;
     use hstreamdb_proto::internal::node_client::NodeClient;
     let node = TestNode::start(&Spec::new(1, &[]));
-    // A node that knows another one, which nobody else has heard of.
+    // A node that knows a member which no other node knows.
     let other = Member { id: NodeId(8), ..node.members().get(NodeId(1)).cloned().unwrap() };
     let now = std::time::Instant::now();
     let (membership, _) = Membership::new(&other, GossipSettings::default(), 1, now).unwrap();

@@ -325,7 +325,7 @@ fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that
     };
     world.cut(3, true);
     world.says(3, Phase::NoLease);
-    // Much longer than a lease that nobody renews would last.
+    // Much longer than an unrenewed lease lasts.
     world.run(8 * wait_ms());
     assert_eq!(told(&mut world), [Some(2)], "it does not see that leases are renewed");
     // The owner loses the store, too, and another one takes over.

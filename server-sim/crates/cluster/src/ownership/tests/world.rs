@@ -284,7 +284,7 @@ impl World {
         self.on(id, async move { meta.put_many(vec![value], guard).await.map(|_| ()) })
     }
 
-    /// Lets the store elect a leader: nobody reaches it for so long.
+    /// Simulates a leader election, during which no node reaches the store.
     pub(super) fn elect(&mut self, ms: Ms) {
         (1..=self.nodes.len() as u32).for_each(|node| self.cut(node, true));
         self.run(ms);
