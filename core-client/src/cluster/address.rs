@@ -1,4 +1,4 @@
-//! Where a node listens, and the rewriting of such addresses.
+//! Node addresses, and the host mapping that rewrites them.
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -8,7 +8,7 @@ use crate::{
 use hstreamdb_proto::{DEFAULT_PORT, api::ServerNode};
 use std::{collections::HashMap, fmt, str::FromStr, sync::Arc};
 
-/// Host and port of a node, as this client connects to it.
+/// The host and port at which this client connects to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct NodeAddress {
     host: Arc<str>,
@@ -16,34 +16,34 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// From a host name or an IP address (IPv6 without brackets) and a port.
+    /// Creates an address from a host name or IP address (IPv6 without brackets) and a port.
     pub fn new(host: &str, port: u16) -> Self {
         NodeAddress { host: host.into(), port }
     }
 
-    /// Host name or IP address, IPv6 without brackets.
+    /// Returns the host name or IP address. An IPv6 address has no brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Reads `host`, `host:port`, `[v6]` or `[v6]:port`; the reason is for an error's text.
+    /// Parses `host`, `host:port`, `[v6]` or `[v6]:port`. The error is the reason, for use in a message.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (host, port) = split_port(text)?;
         Ok(NodeAddress::new(host, port.unwrap_or(DEFAULT_PORT)))
     }
 }
 
-/// From `host:port`; IPv6 in brackets. The port may be left out.
+/// Parses `host:port`, with IPv6 addresses in brackets. The port is optional.
 impl FromStr for NodeAddress {
     type Err = Error;
 
     /// # Errors
-    /// `InvalidArgument` for text that is none.
+    /// `InvalidArgument` if the address is malformed.
     fn from_str(text: &str) -> Result<Self> {
         NodeAddress::parse(text).map_err(|reason| {
             Error::new(ErrorKind::InvalidArgument, "parse node address").with_message(reason)
@@ -69,7 +69,7 @@ impl IntoValue for NodeAddress {
     }
 }
 
-/// Host without brackets, and the port if one is there.
+/// Splits an address into the host, without brackets, and the optional port.
 fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
     let (host, port) = if let Some(rest) = text.strip_prefix('[') {
         let Some((host, after)) = rest.split_once(']') else {
@@ -111,12 +111,12 @@ fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
     Ok((host, port))
 }
 
-/// From addresses as the cluster names them to addresses this client can reach.
+/// Maps the addresses that the cluster advertises to addresses that this client can reach.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HostMapping(HashMap<(String, Option<u16>), (String, Option<u16>)>);
 
 impl HostMapping {
-    /// From pairs of `host:port` or `host`; a pair with a port wins over one without.
+    /// Builds the mapping from pairs of `host:port` or `host`. An entry with a port takes precedence.
     pub(crate) fn new(pairs: &[(String, String)]) -> Result<Self> {
         let parse = |text: &str| {
             split_port(text).map(|(host, port)| (host.to_owned(), port)).map_err(|reason| {
@@ -132,7 +132,7 @@ impl HostMapping {
         Ok(HostMapping(map))
     }
 
-    /// The address to connect to.
+    /// Returns the address to connect to.
     pub(crate) fn apply(&self, host: &str, port: u16) -> NodeAddress {
         if self.0.is_empty() {
             return NodeAddress::new(host, port);
@@ -144,10 +144,10 @@ impl HostMapping {
         }
     }
 
-    /// The address of a node as a server described it; `None` when that is no address.
+    /// Returns the mapped address of an advertised node, or `None` if its address is invalid.
     pub(crate) fn node(&self, node: &ServerNode) -> Option<NodeAddress> {
         let port = u16::try_from(node.port).ok().filter(|port| *port > 0)?;
-        // A server may bracket what it advertises.
+        // A server may advertise an IPv6 address in brackets.
         let host = node.host.trim_start_matches('[').trim_end_matches(']');
         if host.is_empty() {
             return None;

@@ -1,7 +1,7 @@
-//! How much one client asks of a node at once.
+//! Limits the number of concurrent calls from one client to one node.
 //!
-//! A thousand calls made in the same moment would wait at the server, each with its deadline running, and one that changes
-//! something would end with an unclear outcome. Here they wait their turn, and their time has not begun.
+//! A burst of calls would otherwise queue at the server with their deadlines running, and a write that times
+//! out has an unknown outcome. Calls queue here instead, before their request timeout starts.
 
 use super::address::NodeAddress;
 use crate::lock::Mutex;
@@ -11,21 +11,21 @@ use std::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// What waits for a turn.
+/// The kind of work. Each kind has its own limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum AdmissionKind {
-    /// A call that manages something.
+    /// A management call.
     Call,
-    /// A batch of records. A node takes 8192 short calls from all its clients together, and one client may have batches for more
-    /// shards than that. There are enough turns for five batches of 800 shards: a batch that arrives before its predecessor keeps its
-    /// turn for up to two seconds.
+    /// An append. A node accepts 8192 short calls from all clients together, and one client may write to more
+    /// shards than that. The limit allows five batches for each of 800 shards, because a batch that overtakes
+    /// its predecessor holds its permit for up to two seconds.
     Append,
-    /// Opening the connection of a consumer or reader, with the calls that attach it.
+    /// Opening the connection of a consumer or reader, including the calls that attach it.
     Session,
 }
 
 impl AdmissionKind {
-    /// How many are under way at a node at the same time.
+    /// Returns the concurrency limit per node.
     fn permits(self) -> usize {
         match self {
             AdmissionKind::Call => 32,
@@ -35,18 +35,18 @@ impl AdmissionKind {
     }
 }
 
-/// The turns at each node, in the order in which they were asked for.
+/// A FIFO semaphore for each node and kind of work.
 #[derive(Debug, Default)]
 pub(super) struct Admission(Mutex<HashMap<(NodeAddress, AdmissionKind), Weak<Semaphore>>>);
 
 impl Admission {
-    /// Waits for a turn at the node, which lasts until what is returned is dropped.
+    /// Waits for a permit to call the node.
     pub(super) async fn turn(
         &self,
         address: &NodeAddress,
         what: AdmissionKind,
     ) -> Option<OwnedSemaphorePermit> {
-        // Never closed, so there is always a permit.
+        // The semaphore is never closed, so this cannot fail.
         self.permits(address, what).acquire_owned().await.ok()
     }
 
@@ -56,7 +56,7 @@ impl Admission {
         if let Some(known) = nodes.get(&key).and_then(Weak::upgrade) {
             return known;
         }
-        // Where nothing is under way nothing need be remembered.
+        // Drop the entries of idle nodes.
         nodes.retain(|_, permits| permits.strong_count() > 0);
         let permits = Arc::new(Semaphore::new(what.permits()));
         nodes.insert(key, Arc::downgrade(&permits));

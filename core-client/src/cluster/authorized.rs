@@ -1,4 +1,4 @@
-//! A channel whose calls carry the client's headers and, where tokens are asked for, the present token.
+//! A gRPC channel that adds the client's headers and current token to every call.
 
 use super::{
     headers::CallHeaders,
@@ -25,11 +25,13 @@ type Sent = <Channel as Service<Request>>::Future;
 type Answered = BoxFuture<'static, Result<Response, BoxError>>;
 type Failed = fn(tonic::transport::Error) -> Answered;
 
-/// By how much the timer of the caller, which says how long it waited and for what, goes before the channel's of the same length.
+/// Delay of the channel's timeout error, so that the caller's own, more descriptive timeout fires first.
 const CALLER_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
-/// Adds headers to every call. A call whose token was refused fails as unavailable when another token may do better, so
-/// that whoever retries does so with that one; only a second refusal is final.
+/// Adds headers to every call.
+///
+/// If the server rejects the token and a new one may succeed, the call fails as unavailable, so that the
+/// caller retries with the new token. A second rejection is final.
 #[derive(Clone)]
 pub(crate) struct Authorized {
     channel: Channel,
@@ -41,7 +43,7 @@ impl Authorized {
         Authorized { channel, headers }
     }
 
-    /// The same for a question that a node of any cluster may answer.
+    /// Removes the cluster id header, for a call that a node of any cluster may answer.
     pub(crate) fn for_any_cluster(self) -> Self {
         Authorized { headers: self.headers.for_cluster(None), ..self }
     }
@@ -65,7 +67,7 @@ impl Service<Request> for Authorized {
             let failed: Failed = |error| Box::pin(fail(error));
             return Either::Left(self.channel.call(request).or_else(failed));
         };
-        // The one that is ready goes along, the clone stays.
+        // Move the ready channel into the future and keep the clone.
         let clone = self.channel.clone();
         let mut channel = std::mem::replace(&mut self.channel, clone);
         Either::Right(Box::pin(async move {
@@ -84,7 +86,7 @@ async fn fail(error: tonic::transport::Error) -> Result<Response, BoxError> {
     Err(error.into())
 }
 
-/// Looks at the status that comes in place of an answer, as refusals do.
+/// Checks a trailers-only response, the form that rejections take, for a rejected token.
 fn check_token_status(tokens: &TokenSource, token: &Token, response: Response) -> Response {
     let status = response.headers().get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
     if status != Some(Code::Unauthenticated) {
@@ -94,7 +96,7 @@ fn check_token_status(tokens: &TokenSource, token: &Token, response: Response) -
     if !tokens.refused(token) {
         return response;
     }
-    // A body says that the server has spoken: nothing was applied.
+    // An error body marks the status as a server response, which means that nothing was applied.
     let body = ErrorBody::new(
         ErrorCode::InternalError,
         "the token was refused; another one is asked for",
@@ -103,7 +105,8 @@ fn check_token_status(tokens: &TokenSource, token: &Token, response: Response) -
     Status::unavailable(body.to_json()).into_http()
 }
 
-/// The failure of a provider as a status, which is all that fits through here; its source is the error itself.
+/// Converts a token provider's error to a status, the only error type that passes through the channel. The
+/// original error is its source.
 fn no_token(error: Error) -> Status {
     let words = format!("no token to call with: {error}");
     let body = ErrorBody::new(ErrorCode::InternalError, words, None::<()>).to_json();

@@ -1,9 +1,9 @@
-//! The runtime that runs the background work of a client.
+//! Selects the runtime for a client's background tasks.
 //!
-//! Connections, probes and the refresh of the node list are tasks, and a task ends with its runtime. A client uses the runtime that it
-//! was made in as long as all calls come from there: nothing has to pass from one runtime to another then. A call from elsewhere shows
-//! that the client may outlive that runtime, as one does that tests with a runtime each share. From then on the client has threads of its
-//! own. Calls from outside of any runtime use them, too.
+//! Connections, probes and discovery run as tasks, and a task ends with its runtime. A client uses the
+//! runtime that created it while all calls come from there, which avoids cross-runtime wake-ups. A call from
+//! elsewhere shows that the client may outlive that runtime, for example when several tests share it. The
+//! client then starts its own runtime. Calls from outside any runtime use that one too.
 
 use super::Cluster;
 use crate::{
@@ -21,23 +21,23 @@ use std::{
 };
 use tokio::{runtime::Handle, task::JoinHandle};
 
-/// Where the background work of one client runs.
+/// The runtime of one client's background tasks.
 #[derive(Debug)]
 pub(crate) struct BackgroundRuntime {
-    /// Where the client was made.
+    /// The runtime that created the client.
     first: Handle,
     own: OnceLock<Arc<Runtime>>,
     /// Held by the call that starts `own`.
     moving: Mutex<()>,
-    /// Nothing of the first runtime is in use any more.
+    /// Whether the client no longer depends on the first runtime.
     has_moved: AtomicBool,
 }
 
 impl BackgroundRuntime {
-    /// The caller's runtime, or one of the client's own if it has none.
+    /// Uses the caller's runtime, or starts one if the caller has none.
     ///
     /// # Errors
-    /// `Internal` if the system gives no threads.
+    /// `Internal` if threads cannot be spawned.
     pub(super) fn new() -> Result<Self> {
         let (first, own) = match Handle::try_current() {
             Ok(first) => (first, OnceLock::new()),
@@ -50,12 +50,12 @@ impl BackgroundRuntime {
         Ok(BackgroundRuntime { first, own, moving: Mutex::default(), has_moved })
     }
 
-    /// The runtime for background work that begins now.
+    /// Returns the runtime for new background tasks.
     pub(crate) fn runtime(&self) -> &Handle {
         self.own.get().map_or(&self.first, |own| own.handle())
     }
 
-    /// Starts work that other calls depend on.
+    /// Spawns a task that other calls depend on.
     pub(crate) fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -63,17 +63,18 @@ impl BackgroundRuntime {
         spawn_on(self.runtime(), work)
     }
 
-    /// Whether the client has left the runtime that it was made in.
+    /// Whether the client has moved to its own runtime.
     pub(crate) fn has_moved(&self) -> bool {
         self.has_moved.load(Ordering::Acquire)
     }
 
-    /// Starts threads of the client's own. Calls of other threads wait until `clear` has removed what belongs to the first runtime.
+    /// Starts the client's own runtime. Other threads wait until `clear` has removed the state tied to the
+    /// first runtime.
     fn leave(&self, clear: impl FnOnce()) -> Result<()> {
         let _moving = self.moving.lock();
         if !self.has_moved() {
             let own = Runtime::start(RuntimeOptions::default())?;
-            // Set by this place alone.
+            // Cannot fail: this is the only writer.
             let _ = self.own.set(own);
             clear();
             self.has_moved.store(true, Ordering::Release);
@@ -83,8 +84,8 @@ impl BackgroundRuntime {
 }
 
 impl Cluster {
-    /// Runs a call of the application with the timers of the client's runtime, and moves the client to threads of its own if the
-    /// call comes from another runtime than the first one.
+    /// Runs an application call with the timers of the client's runtime. If the call comes from a different
+    /// runtime than the first, the client moves to its own.
     pub(crate) fn on_client_runtime<'a, T>(
         &self,
         call: impl Future<Output = T> + Send + 'a,
@@ -92,12 +93,12 @@ impl Cluster {
         WithRuntime { runtime: self.foreign_runtime(), future: Box::pin(call) }
     }
 
-    /// The runtime for background work that begins now.
+    /// Returns the runtime for background tasks.
     pub(crate) fn background(&self) -> &BackgroundRuntime {
         &self.0.background
     }
 
-    /// The client's runtime, unless the caller is in it.
+    /// Returns the client's runtime, or `None` if the caller is already running on it.
     fn foreign_runtime(&self) -> Option<Handle> {
         let background = &self.0.background;
         let current = Handle::try_current().map(|current| current.id()).ok();
@@ -114,7 +115,7 @@ impl Cluster {
         (current != Some(runtime.id())).then(|| runtime.clone())
     }
 
-    /// Puts new work in the place of what the first runtime takes along when it ends.
+    /// Replaces the connections and tasks that would end with the first runtime.
     fn restart_background_tasks(&self) {
         self.0.pool.retain(|_| false);
         self.0.coalescing.clear();
@@ -125,13 +126,15 @@ impl Cluster {
     }
 }
 
-/// A call of the application, whose type does not name its code.
+/// A type-erased application call.
 ///
-/// Every crate that awaits an `async fn` compiles its body again, and all that it awaits and spawns. A plain function that returns this type
-/// ends that chain: what it runs is compiled once, in this crate, and not in each binding and program.
+/// Every crate that awaits an `async fn` recompiles its body, and everything that it awaits and spawns. A
+/// plain function that returns this type is compiled once, in this crate, instead of in each binding and
+/// program.
 pub(crate) type BoundCall<'a, T> = WithRuntime<dyn Future<Output = T> + Send + 'a>;
 
-/// A future that has the timers of a runtime, or those of its caller. On the heap: futures of calls are large, and contain each other.
+/// A future that is polled in the context of `runtime`, if set. It is boxed because call futures are large
+/// and nested.
 pub(crate) struct WithRuntime<F: ?Sized> {
     runtime: Option<Handle>,
     future: Pin<Box<F>>,
@@ -147,7 +150,7 @@ impl<F: Future + ?Sized> Future for WithRuntime<F> {
     }
 }
 
-/// Runs a future that needs timers: with those of `runtime` if the caller is in no runtime.
+/// Runs a future that needs timers, using those of `runtime` if the caller has no runtime.
 pub(crate) fn with_timers<F: Future>(runtime: &Handle, future: F) -> WithRuntime<F> {
     let runtime = Handle::try_current().is_err().then(|| runtime.clone());
     WithRuntime { runtime, future: Box::pin(future) }

@@ -1,4 +1,4 @@
-//! One unary call: finds its node, keeps its deadline, and is tried again where that is safe.
+//! Unary calls: routing, deadlines and retries.
 
 use super::{
     AdmissionKind, ApiClient, BoundCall, Cluster, NodeAddress, NodeClient, SilencePolicy,
@@ -14,18 +14,19 @@ use std::{pin::Pin, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument as _, Span, field};
 
-/// One try. Only the caller knows the type of its answer, so that the code for tries is compiled once and not for each type.
+/// One attempt. The response type is erased, so that the retry loop is compiled only once.
 type Attempt<'a> = Pin<Box<dyn Future<Output = Result<(), tonic::Status>> + Send + 'a>>;
 
-/// Longest pause before the owner of something is looked up again because the one that was named is silent.
+/// Maximum delay before an unresponsive owner is looked up again.
 const MAX_OWNER_LOOKUP_DELAY: Duration = Duration::from_millis(300);
 
-/// Nothing that a call is about has so many bytes. Servers refuse a message with a longer name as too large, which looks as if they
-/// would take it later.
+/// Maximum length of a resource name. Servers reject longer messages as too large, which would look
+/// retryable.
 const MAX_RESOURCE_BYTES: usize = 1 << 20;
 
-/// Makes a unary call whose request is sent as it is in every try, see [`Cluster::call`]:
-/// `unary!(cluster, get_query(request), operation, resource, target)`. Without a target any node is asked.
+/// Makes a unary call that sends the same request in every attempt; see [`Cluster::call`].
+///
+/// Usage: `unary!(cluster, get_query(request), operation, resource, target)`. The default target is any node.
 macro_rules! unary {
     ($cluster:expr, $method:ident($request:expr), $operation:expr, $resource:expr $(,)?) => {
         unary!($cluster, $method($request), $operation, $resource, $crate::cluster::Target::Any)
@@ -40,14 +41,16 @@ macro_rules! unary {
 pub(crate) use unary;
 
 impl Cluster {
-    /// Runs a unary call: finds the node, applies the request timeout to every try and the total timeout to all, repeats
-    /// after failures that allow it with the client's back-off, at another node where one is left.
+    /// Runs a unary call with routing, timeouts and retries.
     ///
-    /// `resource` is what errors name. `f` is called once per try.
+    /// The request timeout applies to each attempt, and the total timeout to the whole call. Retryable
+    /// failures are retried with the client's back-off, on another node if one is left.
+    ///
+    /// `resource` is the name used in errors. `f` is called once per attempt.
     ///
     /// # Errors
-    /// The last try's, with the number of tries. `OutcomeUnknown` when the operation must not be repeated and it is open
-    /// whether it was applied. `Closed` when the client is closed before an answer came.
+    /// The error of the last attempt, with the number of attempts. `OutcomeUnknown` if a non-repeatable
+    /// operation may have been applied. `Closed` if the client is closed before the response arrives.
     pub(crate) async fn call<T, F, Fut>(
         &self,
         operation: Operation,
@@ -63,7 +66,7 @@ impl Cluster {
         self.call_response(operation, resource, target, f).await.map(|(_, response)| response.into_inner())
     }
 
-    /// What [`unary!`] is made of.
+    /// The implementation of [`unary!`].
     pub(crate) async fn unary<Q, T, F, Fut>(
         &self,
         operation: Operation,
@@ -81,7 +84,7 @@ impl Cluster {
         self.call(operation, resource, target, |client| call(client, request.clone())).await
     }
 
-    /// [`call`](Self::call) with the answering node and the answer's metadata.
+    /// Like [`call`](Self::call), but also returns the responding node and the response metadata.
     pub(crate) async fn call_response<T, F, Fut>(
         &self,
         operation: Operation,
@@ -97,7 +100,7 @@ impl Cluster {
         self.call_contact(operation, resource, target, |contact| f(contact.client.clone())).await
     }
 
-    /// [`call_response`](Self::call_response) for calls that the generated client does not have.
+    /// Like [`call_response`](Self::call_response), for calls that the generated client does not have.
     pub(crate) async fn call_contact<T, F, Fut>(
         &self,
         operation: Operation,
@@ -122,7 +125,7 @@ impl Cluster {
         Ok((node, answer.into_inner().expect("a try that went well has left its answer")))
     }
 
-    /// The node that has answered a call.
+    /// Runs the call with tracing and metrics, and returns the node that responded.
     async fn answering_node<'a>(
         &self,
         operation: Operation,
@@ -167,7 +170,7 @@ impl Cluster {
         self.on_client_runtime(self.try_until_done(operation, target, f, span).instrument(span.clone()))
     }
 
-    /// The longest time of a call with all its tries, if it begins now.
+    /// Returns the time limit for a call that starts now, including retries.
     fn total_timeout(&self, operation: Operation) -> Duration {
         match self.end() {
             Some(end) => end.saturating_duration_since(Instant::now()),
@@ -175,10 +178,10 @@ impl Cluster {
         }
     }
 
-    /// The longest time of one try.
+    /// Returns the time limit for one attempt.
     fn try_timeout(&self, operation: Operation, total: Duration) -> Duration {
         match self.end() {
-            // There is no second try that could use what the first leaves.
+            // The call is not retried, so its only attempt gets all the time.
             Some(_) if operation.effect == Effect::Once => total,
             _ => self.request_timeout().max(operation.min_timeout),
         }
@@ -194,7 +197,7 @@ impl Cluster {
         let started = Instant::now();
         let total = self.total_timeout(operation);
         if self.end().is_some() && total.is_zero() {
-            // An earlier step took it.
+            // An earlier step used up the time.
             return Err(Error::new(ErrorKind::Timeout, operation.name)
                 .with_message("the time that the caller set was over before anything was sent")
                 .with_retryable(true));
@@ -206,7 +209,7 @@ impl Cluster {
         let (mut tries, mut looks) = (0, 0);
         loop {
             tries += 1;
-            // What nobody else may or can answer is waited for.
+            // Keep waiting for a silent node if the call cannot be retried elsewhere.
             let repeatable = operation.effect != Effect::Once
                 && (target.has_owner() || !matches!(target, Target::Node(_)) && tries - looks < most);
             let policy = match (operation.min_timeout.is_zero(), repeatable) {
@@ -245,7 +248,7 @@ impl Cluster {
             let left = || total.saturating_sub(started.elapsed());
             let again = retry::decide(operation.effect, &error) != Decision::Fail
                 && match node {
-                    // Not one of the tries: it is for the cluster to notice, which takes as long as it takes.
+                    // This does not count as an attempt: the call waits for the cluster to fail over.
                     Some(owner) if stage == Stage::Silent && target.has_owner() => {
                         looks += 1;
                         self.may_look_again(target, &owner, left()).await
@@ -264,8 +267,7 @@ impl Cluster {
         }
     }
 
-    /// Prepares the next try and waits for its turn. `false` when there is none: all are used up, or `left` has no time
-    /// for it.
+    /// Prepares the next attempt and waits for the back-off. Returns `false` if no attempt or time is left.
     async fn may_try_again(
         &self,
         target: &Target<'_>,
@@ -284,7 +286,7 @@ impl Cluster {
             }
         }
         let Some(pause) = pauses.next() else { return false };
-        // Somewhere else nothing has failed yet, so there is nothing to wait for.
+        // An untried node is available, so skip the back-off.
         let elsewhere = matches!(target, Target::Any | Target::Shard(_))
             && self.candidates().iter().any(|node| !tried.contains(node) && !self.is_suspect(node));
         if elsewhere {
@@ -298,13 +300,12 @@ impl Cluster {
             () = self.closed() => {}
             () = tokio::time::sleep(pause) => {}
         }
-        // Everyone has had a turn and a rest.
+        // After the back-off, all nodes may be tried again.
         tried.clear();
         true
     }
 
-    /// Waits until the owner of something may be another one, or the same one answer again. `false` when there is no time
-    /// for it.
+    /// Waits until the owner may have changed or recovered. Returns `false` if no time is left.
     async fn may_look_again(&self, target: &Target<'_>, owner: &NodeAddress, left: Duration) -> bool {
         if let Some(owned) = target.resource() {
             self.forget_owner(&owned);
@@ -332,23 +333,23 @@ impl Cluster {
         (limit, policy): (Duration, SilencePolicy),
     ) -> Result<NodeAddress> {
         let mut node = self.route(target, tried, progress).await?;
-        // The owner, when it is only this client that cannot reach it.
+        // The real owner, if the call goes through a forwarding node.
         let mut behind = None;
         if target.has_owner() {
             if let Some(forwarding_node) = self.forwarding_node(&node) {
-                // It may be the owner itself under the address that the user gave.
+                // This may be the owner itself, under its bootstrap address.
                 behind = Some(std::mem::replace(&mut node, forwarding_node));
             } else if self.is_newly_suspect(&node) && self.has_other(&node) {
                 progress.at(&node, Stage::Silent);
                 return Err(unresponsive_error(&node));
             }
         }
-        // What the server takes long over must not keep others waiting.
+        // Long-running calls bypass admission, so that they do not block others.
         let mut turn = None;
         if operation.min_timeout.is_zero() {
             progress.at(&node, Stage::Queued);
             turn = match target {
-                // There is nowhere else to go.
+                // The call cannot move to another node.
                 Target::Node(_) => self.0.admission.turn(&node, AdmissionKind::Call).await,
                 _ => Some(self.turn(&node, AdmissionKind::Call).await.inspect_err(|_| {
                     progress.at(&node, Stage::Silent);
@@ -383,7 +384,7 @@ impl Cluster {
                     && error.kind() == ErrorKind::Routing
                     && self.is_newly_suspect(&owner)
                 {
-                    // The cluster may be about to notice that the owner is gone.
+                    // The cluster may be about to detect that the owner has failed.
                     progress.at(&owner, Stage::Silent);
                     return Err(unresponsive_error(&owner));
                 }
@@ -417,7 +418,7 @@ impl Cluster {
                 "too many calls are in progress; this one waited until its deadline and was not sent",
             ),
         };
-        // The node is innocent of one that was never sent, and of a caller in a hurry.
+        // Do not blame the node for an unsent call or for a caller's short deadline.
         let had_time = self.end().is_none() || limit >= self.request_timeout();
         let error = error.with_transport(stage != Stage::Queued && had_time);
         match node {
@@ -433,7 +434,7 @@ impl Cluster {
     }
 }
 
-/// The error of what was not even sent, as its node is known to be silent.
+/// Returns the error for a call that was not sent because its owner is unresponsive.
 pub(crate) fn unresponsive_error(owner: &NodeAddress) -> Error {
     Error::new(ErrorKind::Unavailable, "call")
         .with_node(owner)

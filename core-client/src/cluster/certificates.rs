@@ -1,5 +1,4 @@
-//! The TLS configuration of a client's connections, which follows the files that it was made of: certificates are renewed while a
-//! client lives.
+//! Reloads the TLS configuration when certificate files change, so that renewals apply to a running client.
 
 use super::tls::{PemContents, TlsSettings};
 use crate::error::{Error, Result};
@@ -7,7 +6,7 @@ use crate::lock::Mutex;
 use std::sync::Arc;
 use tonic::transport::ClientTlsConfig;
 
-/// What the options say, and what came of it last.
+/// The TLS options, and the last valid configuration built from them.
 pub(crate) struct Certificates {
     settings: TlsSettings,
     state: Mutex<State>,
@@ -15,9 +14,9 @@ pub(crate) struct Certificates {
 
 struct State {
     config: ClientTlsConfig,
-    /// What the files held when they were read last.
+    /// The file contents at the last read.
     texts: Option<PemContents>,
-    /// Why `config` is of an earlier time than that.
+    /// The reason why `config` does not reflect the current files.
     refused: Option<Error>,
 }
 
@@ -32,7 +31,8 @@ impl Certificates {
         Ok(Certificates { settings, state: Mutex::new(state) })
     }
 
-    /// The configuration of a new connection: that of the files as they are now, if they can be used.
+    /// Returns the configuration for a new connection: from the current files if they are valid, otherwise
+    /// the last valid one.
     pub(super) async fn present(self: &Arc<Self>) -> ClientTlsConfig {
         if self.settings.has_files() {
             let certificates = self.clone();
@@ -42,7 +42,7 @@ impl Certificates {
         self.state.lock().config.clone()
     }
 
-    /// Why the files as they are now are not used, if they are not.
+    /// Returns the reason why the current files are not in use, if any.
     pub(super) fn refusal(&self) -> Option<Error> {
         self.state.lock().refused.clone()
     }

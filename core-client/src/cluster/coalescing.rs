@@ -1,6 +1,7 @@
-//! Small batches for one node travel together, because a call costs more than a small batch.
+//! Coalesces small batches for one node into a single call, because a call costs more than a small batch.
 //!
-//! A few calls are under way at a node at a time. Batches that come meanwhile gather until one of those calls has ended, and go in one.
+//! Only a few calls per node are in flight at a time. Batches that arrive meanwhile wait for one of them to
+//! end, and are then sent together.
 
 use super::{AdmissionKind, Cluster, NodeAddress, SilencePolicy};
 use crate::error::{Error, ErrorKind, Result};
@@ -21,27 +22,27 @@ use tokio::{
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
-/// Calls under way at a node while batches gather for the next one.
+/// Number of in-flight calls per node at which new batches start to queue.
 const MAX_CALLS_IN_FLIGHT: usize = 4;
-/// Batches gather no longer than this, however long the way to the node is.
+/// Maximum time that a batch queues, regardless of the latency to the node.
 const MAX_LINGER: Duration = Duration::from_millis(2);
-/// Nor do they gather beyond this many bytes.
+/// Number of queued bytes that triggers a call.
 const MAX_BYTES: usize = 1 << 20;
-/// A node that did not take the call is asked again after this time: another version may serve there.
+/// Delay before coalescing is tried again on a node that rejected it. The node may have been upgraded.
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// Larger batches have a call of their own, which sends them from where they lie.
+/// Larger batches use their own zero-copy call.
 pub(crate) const MAX_COALESCED_BATCH_BYTES: usize = 32 << 10;
 
-/// How a small batch went.
+/// The result of offering a batch for coalescing.
 #[derive(Debug)]
 pub(crate) enum CoalesceOutcome {
-    /// Not at all: the caller sends it in a call of its own, and drops this when that has ended.
+    /// Not sent: the caller makes its own call, and drops the permit when that ends.
     Alone(Option<CallPermit>),
-    /// Together with others.
+    /// Sent together with other batches.
     Together(Result<AppendOutcome>),
 }
 
-/// Of a call that is under way; what gathers meanwhile may go when this is dropped.
+/// Counts an in-flight call. Dropping it lets the queued batches go.
 #[derive(Debug)]
 pub(crate) struct CallPermit(Arc<NodeQueue>);
 
@@ -56,7 +57,7 @@ impl Drop for CallPermit {
 #[derive(Debug)]
 struct PendingBatch {
     batch: ShardBatch,
-    /// Told nothing when the node did not take the call.
+    /// Receives `None` if the node rejected the coalesced call.
     told: oneshot::Sender<Option<Result<AppendOutcome>>>,
 }
 
@@ -64,26 +65,26 @@ struct PendingBatch {
 #[derive(Debug, Default)]
 struct NodeQueue {
     gathered: Mutex<PendingBatches>,
-    /// A call has ended.
+    /// Notified when a call ends.
     ended: Notify,
 }
 
-/// What goes in the next call.
+/// The batches for the next call.
 #[derive(Debug, Default)]
 struct PendingBatches {
     waiting: Vec<PendingBatch>,
     bytes: usize,
-    /// Calls under way.
+    /// Number of in-flight calls.
     calls: usize,
-    /// Whether somebody sees to it that what waits leaves in time.
+    /// Whether a task is waiting to send the queued batches.
     is_attended: bool,
 }
 
-/// Batches and the place of the call that they go in.
+/// The batches of a call, and its permit.
 type ReadyCall = (Vec<PendingBatch>, CallPermit);
 
 impl NodeQueue {
-    /// A place for a batch that need not wait for others.
+    /// Returns a permit if a batch can be sent without queueing.
     fn enter(self: &Arc<Self>) -> Option<CallPermit> {
         let mut gathered = self.gathered.lock();
         let is_free = gathered.calls < MAX_CALLS_IN_FLIGHT && gathered.waiting.is_empty();
@@ -95,7 +96,8 @@ impl NodeQueue {
         CallPermit(self.clone())
     }
 
-    /// Adds a batch. Returns what leaves with it if that is enough for a call, and whether somebody has to attend to the rest.
+    /// Queues a batch. Returns a call if the queue is full, and whether the caller must start a task for the
+    /// queued batches.
     fn add(self: &Arc<Self>, waiting: PendingBatch) -> (Option<ReadyCall>, bool) {
         let mut gathered = self.gathered.lock();
         gathered.bytes += waiting.batch.records.len();
@@ -111,7 +113,7 @@ impl NodeQueue {
         (std::mem::take(&mut gathered.waiting), self.begin(gathered))
     }
 
-    /// What has gathered, once few calls are under way or a moment has passed.
+    /// Takes the queued batches once a call slot is free or the linger time has passed.
     async fn next_call(self: &Arc<Self>) -> Option<ReadyCall> {
         let until = Instant::now() + MAX_LINGER;
         loop {
@@ -119,18 +121,18 @@ impl NodeQueue {
             let mut gathered = self.gathered.lock();
             if gathered.calls < MAX_CALLS_IN_FLIGHT || ended.is_err() {
                 gathered.is_attended = false;
-                // Enough may have come for a call before.
+                // A full call may have emptied the queue already.
                 return (!gathered.waiting.is_empty()).then(|| self.take_call(&mut gathered));
             }
         }
     }
 }
 
-/// What gathers for each node, apart for each time that a call may take.
+/// The batch queues, one per node and call timeout.
 #[derive(Default)]
 pub(super) struct Coalescing {
     nodes: Mutex<HashMap<(NodeAddress, Duration), Weak<NodeQueue>>>,
-    /// Nodes that did not take the call, and when.
+    /// Nodes that rejected the coalesced call, and when.
     refused: Mutex<HashMap<NodeAddress, Instant>>,
 }
 
@@ -147,7 +149,7 @@ impl Coalescing {
         gathering
     }
 
-    /// Lets what gathers now go its way; what comes later gathers anew.
+    /// Detaches the current queues. Their batches are still sent; new batches use new queues.
     pub(super) fn clear(&self) {
         self.nodes.lock().clear();
     }
@@ -158,8 +160,8 @@ impl Coalescing {
 }
 
 impl Cluster {
-    /// Appends a small batch to a node that has `AppendBatches`, in a call that may take `limit`. It may be repeated, as the others it
-    /// goes with.
+    /// Appends a small batch to a node that supports `AppendBatches`, with the call timeout `limit`. The
+    /// batch must be safe to retry.
     pub(crate) async fn coalesce(
         &self,
         node: &NodeAddress,
@@ -194,7 +196,7 @@ impl Cluster {
         }
     }
 
-    /// Appends all in one call and tells each its outcome.
+    /// Appends the batches in one call, and reports each outcome.
     async fn append_coalesced(
         &self,
         node: &NodeAddress,
@@ -211,13 +213,13 @@ impl Cluster {
             }
             Err(error) => error,
         };
-        // An older version may serve there now, or a proxy on the way lets only known calls pass.
+        // The node may have been downgraded, or a proxy may allow only known calls.
         let is_refused = matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied);
         if is_refused {
             self.0.coalescing.refused.lock().insert(node.clone(), Instant::now());
         }
         for told in told.into_iter().flatten() {
-            // Who no longer waits need not know.
+            // The caller may have stopped waiting.
             let _ = told.send((!is_refused).then(|| Err(error.clone())));
         }
     }

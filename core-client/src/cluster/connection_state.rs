@@ -1,5 +1,5 @@
-//! What is known of the connections to a node from the outside of their bytes: whether one is open, whether the node
-//! has answered on it, and when it went.
+//! Tracks connections at the socket level: whether they are open, whether the node has responded, and when
+//! data last arrived.
 
 use super::{
     address::NodeAddress,
@@ -20,11 +20,11 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Counts answered connections by node and tells when one comes or goes.
+/// Counts the established connections per node, and emits an event when one opens or closes.
 #[derive(Debug)]
 pub(crate) struct ConnectionTracker {
     answered: Mutex<HashMap<NodeAddress, usize>>,
-    /// What is heard of each node over all its lines.
+    /// When each node was last heard on any of its connections.
     nodes: Mutex<HashMap<NodeAddress, Weak<LastHeard>>>,
     events: EventSender,
 }
@@ -45,7 +45,8 @@ impl ConnectionTracker {
         last_heard
     }
 
-    /// Something failed on the way to the node. Unless it was heard on some line within `lately`, all lines to it may be dead.
+    /// Records a transport failure. Unless the node was heard within `lately`, all its connections need a
+    /// probe.
     pub(crate) fn mark_unconfirmed(&self, address: &NodeAddress, lately: Duration) {
         let nodes = self.nodes.lock();
         if let Some(last_heard) = nodes.get(address).and_then(Weak::upgrade)
@@ -59,7 +60,7 @@ impl ConnectionTracker {
         let mut answered = self.answered.lock();
         let connections = answered.entry(address.clone()).or_default();
         *connections += 1;
-        // Under the lock, so that the counts come in order; sending never waits.
+        // Send under the lock to keep the counts in order. Sending never blocks.
         self.events.send(ClientEvent::Connected { address: address.clone(), connections: *connections });
     }
 
@@ -75,7 +76,7 @@ impl ConnectionTracker {
     }
 }
 
-/// The sockets under one gRPC channel: one at a time, as the channel connects again when its socket is gone.
+/// The state of one gRPC channel. It has one socket at a time, and reconnects when that closes.
 #[derive(Debug)]
 pub(crate) struct ConnectionState {
     address: NodeAddress,
@@ -85,15 +86,15 @@ pub(crate) struct ConnectionState {
     trusted: AtomicBool,
     last_heard: LastHeard,
     node: Arc<LastHeard>,
-    /// Least time an answer took, in microseconds: never less than a round trip.
+    /// Fastest response time in microseconds: an upper bound for the round-trip time.
     fastest: AtomicU64,
 }
 
-/// Until something was answered on a line.
+/// The value of `fastest` before the first measurement.
 const UNKNOWN_ROUND_TRIP: u64 = u64::MAX;
 
 impl ConnectionState {
-    /// `tls`: what the node says counts as an answer only after [`ConnectionState::trust`].
+    /// With `tls`, received data counts as a response only after [`ConnectionState::trust`].
     pub(crate) fn new(address: NodeAddress, lines: Arc<ConnectionTracker>, tls: bool) -> Arc<Self> {
         Arc::new(ConnectionState {
             last_heard: LastHeard::new(),
@@ -107,28 +108,28 @@ impl ConnectionState {
         })
     }
 
-    /// The TLS handshake is over: it is the node that speaks.
+    /// Records that the TLS handshake has authenticated the node.
     pub(crate) fn trust(&self) {
         self.trusted.store(true, Ordering::Relaxed);
     }
 
-    /// What is heard on this line.
+    /// Returns when data last arrived on this connection.
     pub(crate) fn last_heard(&self) -> &LastHeard {
         &self.last_heard
     }
 
-    /// What is heard of its node, on whatever line.
+    /// Returns when data last arrived from the node on any connection.
     pub(crate) fn node_last_heard(&self) -> &Arc<LastHeard> {
         &self.node
     }
 
-    /// Connecting, or an answer, took this long.
+    /// Records the duration of a connection attempt or a call.
     pub(crate) fn took(&self, time: Duration) {
         self.fastest
             .fetch_min(u64::try_from(time.as_micros()).unwrap_or(UNKNOWN_ROUND_TRIP), Ordering::Relaxed);
     }
 
-    /// What the network takes at most; zero while nothing is known.
+    /// Returns an upper bound for the round-trip time, or zero if it is unknown.
     pub(crate) fn round_trip(&self) -> Duration {
         match self.fastest.load(Ordering::Relaxed) {
             UNKNOWN_ROUND_TRIP => Duration::ZERO,
@@ -136,12 +137,12 @@ impl ConnectionState {
         }
     }
 
-    /// Whether there was a socket and is none.
+    /// Whether the socket has closed and no new one is open.
     pub(crate) fn is_broken(&self) -> bool {
         self.opened.load(Ordering::Acquire) > 0 && self.open.load(Ordering::Acquire) == 0
     }
 
-    /// Watches a socket. Also tells whether it is the first one.
+    /// Wraps a socket for monitoring, and returns whether it is the channel's first.
     pub(crate) fn watch<S>(self: &Arc<Self>, socket: S) -> (MonitoredSocket<S>, bool) {
         self.open.fetch_add(1, Ordering::AcqRel);
         let first = self.opened.fetch_add(1, Ordering::AcqRel) == 0;
@@ -149,7 +150,7 @@ impl ConnectionState {
     }
 }
 
-/// A socket whose first answer and whose end are told.
+/// A socket that reports received data and its own closing.
 #[derive(Debug)]
 pub(crate) struct MonitoredSocket<S> {
     socket: S,

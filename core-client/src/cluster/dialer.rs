@@ -1,4 +1,4 @@
-//! Making one connection to a node.
+//! Opens connections to nodes.
 
 use super::{
     address::NodeAddress,
@@ -26,20 +26,20 @@ use tokio::{net::TcpStream, time::Instant};
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tower::Service;
 
-/// TCP keepalive finds peers that vanished without a word under idle streams.
+/// TCP keepalive detects dead peers on idle streams.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(20);
 const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const TCP_KEEPALIVE_PROBES: u32 = 4;
-/// The same for a stream that has something to say: without it, acknowledgements sent into a black hole are
-/// repeated by the kernel for a quarter of an hour. As long as keepalive takes.
+/// Detects dead peers while data is unacknowledged, as quickly as keepalive does. Without it, the kernel
+/// retransmits for about 15 minutes.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(40);
-/// How much later than this client the channel gives up connecting.
+/// Margin by which the channel's connect timeout exceeds the client's.
 const CHANNEL_MARGIN: Duration = Duration::from_millis(250);
-/// How long the answer to an HTTP/2 ping may take, where pings are on.
+/// Timeout of an HTTP/2 ping, if pings are enabled.
 const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What all connections share.
+/// The settings shared by all connections.
 #[derive(Clone)]
 pub(crate) struct ConnectionSettings {
     pub tls: Option<Arc<Certificates>>,
@@ -48,13 +48,13 @@ pub(crate) struct ConnectionSettings {
     pub user_agent: String,
     pub connect_timeout: Duration,
     pub max_receive_bytes: usize,
-    /// Connections per node that unary calls and appends are spread over.
+    /// Number of connections per node for unary calls and appends.
     pub channels_per_node: usize,
-    /// Pause between two HTTP/2 pings; `None` sends none.
+    /// Interval between HTTP/2 pings; `None` disables them.
     pub http2_keepalive: Option<Duration>,
 }
 
-/// A connection that was made.
+/// An established connection.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub channel: Channel,
@@ -62,7 +62,7 @@ pub(crate) struct Connection {
     pub made: Instant,
 }
 
-/// Makes connections.
+/// Opens connections.
 pub(crate) struct Dialer {
     pub settings: ConnectionSettings,
     pub lines: Arc<ConnectionTracker>,
@@ -80,15 +80,15 @@ impl Dialer {
         Dialer { settings, lines: Arc::new(lines), metrics, identity }
     }
 
-    /// Connects: resolves the name and tries all its addresses, both families side by side.
+    /// Resolves the host and connects, trying IPv4 and IPv6 addresses in parallel.
     ///
     /// # Errors
-    /// `Unavailable` within the connect timeout; nothing was sent then.
+    /// `Unavailable`, within the connect timeout. Nothing was sent.
     pub(crate) async fn connect(&self, address: &NodeAddress) -> Result<Connection> {
         self.connect_with_window(address, None).await
     }
 
-    /// [`connect`](Self::connect) with another HTTP/2 window for streams than 2 MiB, in bytes.
+    /// Like [`connect`](Self::connect), with an HTTP/2 stream window in bytes instead of the default 2 MiB.
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
@@ -107,7 +107,7 @@ impl Dialer {
         let line = ConnectionState::new(address.clone(), self.lines.clone(), self.settings.tls.is_some());
         let connector = self.connector(line.clone());
         let started = Instant::now();
-        // Resolving the name, all addresses and the handshake of TLS included.
+        // The timeout covers DNS, all addresses and the TLS handshake.
         let connecting = async {
             let tls = match &self.settings.tls {
                 Some(certificates) => Some(certificates.present().await),
@@ -142,10 +142,10 @@ impl Dialer {
     ) -> Result<Endpoint, tonic::transport::Error> {
         let settings = &self.settings;
         let scheme = if tls.is_some() { "https" } else { "http" };
-        // An IPv6 zone does not fit into a URI; such hosts fail here with a sentence.
+        // A URI cannot hold an IPv6 zone, so such hosts fail here.
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
             .user_agent(settings.user_agent.clone())?
-            // For connections that the channel makes by itself; ours are ended before it, with better words.
+            // For the channel's own reconnects. The first connect times out earlier, with a better message.
             .connect_timeout(settings.connect_timeout.saturating_add(CHANNEL_MARGIN));
         if let Some(every) = settings.http2_keepalive {
             endpoint = endpoint
@@ -161,9 +161,9 @@ impl Dialer {
 
     fn connector(&self, line: Arc<ConnectionState>) -> Connector {
         let mut http = HttpConnector::new_with_resolver(self.settings.names.clone());
-        // TLS comes on top of it.
+        // TLS is layered on top.
         http.enforce_http(false);
-        // Shared among the addresses of a name, so that the last one has a turn.
+        // The timeout is divided among the addresses of a host, so that each is tried.
         http.set_connect_timeout(Some(self.settings.connect_timeout));
         http.set_nodelay(true);
         http.set_keepalive(Some(TCP_KEEPALIVE));
@@ -174,7 +174,8 @@ impl Dialer {
         Connector { http, line, metrics: self.metrics.clone() }
     }
 
-    /// A client of the connection's for calls to the client's own cluster; `timeout` is a deadline the server is told.
+    /// Wraps a channel with the client's headers and cluster id. `timeout` is sent to the server as the
+    /// deadline.
     pub(crate) fn over(&self, channel: Channel, timeout: Option<Duration>) -> Authorized {
         let headers = match timeout {
             Some(timeout) => self.settings.headers.with_timeout(timeout),
@@ -184,7 +185,7 @@ impl Dialer {
     }
 }
 
-/// Opens the sockets of one channel. The channel connects again by itself when it finds its socket gone.
+/// Opens the sockets of one channel, including its automatic reconnects.
 #[derive(Clone)]
 struct Connector {
     http: HttpConnector<Resolver>,
@@ -218,7 +219,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// The words of the last error in the chain, which name the cause: `Connection refused (os error 111)`.
+/// Returns the message of the root cause, such as `Connection refused (os error 111)`.
 fn innermost(error: &(dyn StdError + 'static)) -> String {
     let mut last = error;
     while let Some(next) = last.source() {

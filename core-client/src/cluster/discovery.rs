@@ -1,4 +1,4 @@
-//! Finding the nodes: once at connect, then in the background, never in the way of a call.
+//! Discovers the cluster's nodes on connect, and refreshes the list in the background without blocking calls.
 
 use super::{
     BoundCall, ClientEvent, Cluster, Inner, NodeAddress, Settings, SilencePolicy, Target,
@@ -19,19 +19,20 @@ use tokio::{
 };
 use tonic::Response;
 
-/// Least time between two refreshes, however many calls fail.
+/// Minimum interval between refreshes, however many calls fail.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while the cluster still counts on a node that fails: until it does not, calls that only the owner answers wait.
+/// Refresh interval while the cluster still lists a failing node. Calls to that node as an owner wait for the
+/// failover.
 const FAILOVER_REFRESH_INTERVAL: Duration = Duration::from_millis(300);
-/// A node that has not described the cluster for this long gets company.
+/// Delay before a refresh also asks the next node.
 const REFRESH_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Connects: all bootstrap addresses are tried at once, and the first that describes its cluster decides.
+    /// Connects to all bootstrap addresses concurrently, and uses the first one that describes its cluster.
     ///
     /// # Errors
-    /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` when a node said so, otherwise
-    /// `Unavailable` with what each address failed with.
+    /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` if a node returned that; otherwise
+    /// `Unavailable`, with the error of each address.
     pub(crate) async fn connect(settings: Settings) -> Result<Cluster> {
         let cluster = Cluster::new(settings)?;
         cluster.finding_first_node().await?;
@@ -60,7 +61,7 @@ impl Cluster {
         .await;
         match answer {
             Ok((address, response)) => {
-                // What the others have come to is not needed.
+                // Drop the connections to the other bootstrap addresses.
                 cluster.0.pool.retain(|other| *other == address);
                 cluster.prefer(&address);
                 cluster.take_description(&response);
@@ -73,7 +74,7 @@ impl Cluster {
         }
     }
 
-    /// Refreshes the node list in the background from now on, in the place of an earlier task.
+    /// Starts the background refresh task, replacing any earlier one.
     pub(super) fn start_discovery(&self) {
         let (weak, closed, refresh) =
             (std::sync::Arc::downgrade(&self.0), self.0.closed.clone(), self.0.refresh.clone());
@@ -88,7 +89,7 @@ impl Cluster {
                     tokio::select! {
                         () = tokio::time::sleep(FAILOVER_REFRESH_INTERVAL.min(interval)), if following => {}
                         () = tokio::time::sleep(interval), if !following => {}
-                        // A node failed; it does not pay to ask more often than things can change.
+                        // A node failed. Refresh soon, but no faster than the membership can change.
                         () = refresh.notified(), if !following => {
                             let following = weak.upgrade().is_some_and(|inner| inner.members.is_unsettled());
                             let pause = if following { FAILOVER_REFRESH_INTERVAL } else { MIN_INTERVAL };
@@ -96,7 +97,7 @@ impl Cluster {
                         }
                     }
                     let Some(inner) = Weak::<Inner>::upgrade(&weak) else { return };
-                    // The failure was told as an event.
+                    // A failure is reported as an event.
                     let _ = Cluster::of(inner).refresh_nodes().await;
                 }
             };
@@ -110,8 +111,8 @@ impl Cluster {
         earlier.iter().for_each(AbortHandle::abort);
     }
 
-    /// Clients that were given the same address must not all stay there: each takes a running node by chance, once that
-    /// node has answered. Until then, and where it cannot be reached, calls go where the client connected.
+    /// Picks a random running node as the preferred one, to spread clients that share a bootstrap address.
+    /// Calls use the bootstrap node until the new one has responded.
     async fn choose_preferred_node(&self) {
         let chance = (self.random_unit() * 1024.0) as usize;
         let Some(candidate) = self.0.members.random_other_node(chance) else { return };
@@ -127,10 +128,10 @@ impl Cluster {
         }
     }
 
-    /// Asks nodes until one describes the cluster, the silent ones side by side; the old list stays when none does.
+    /// Refreshes the node list with hedged requests. If no node responds, the old list is kept.
     ///
     /// # Errors
-    /// `Unavailable` or `Timeout`, the last node's; `Closed`.
+    /// The last node's `Unavailable` or `Timeout`, or `Closed`.
     pub(crate) async fn refresh_nodes(&self) -> Result<()> {
         self.metrics().discovery_refreshes.add(1);
         let last = &Mutex::new(None);
@@ -158,7 +159,7 @@ impl Cluster {
         };
         match answer {
             Ok((address, response)) => {
-                // Calls go on where they went: this one may only have been the last to answer.
+                // Keep the preferred node: this one only happened to respond.
                 self.trust(&address);
                 self.take_description(&response);
                 Ok(())
@@ -184,7 +185,7 @@ impl Cluster {
         }
     }
 
-    /// Drops the connections that calls share and what is known of owners, and finds the nodes again. Calls under way keep
+    /// Drops the shared connections and the cached owners, then rediscovers the nodes. Calls in progress keep
     /// their connections.
     ///
     /// # Errors
@@ -196,7 +197,7 @@ impl Cluster {
         self.refresh_nodes().await
     }
 
-    /// [`describe_once`](Self::describe_once) within the request timeout.
+    /// Runs [`describe_once`](Self::describe_once) with the request timeout.
     pub(super) async fn describe_in_time(
         &self,
         address: &NodeAddress,
@@ -219,7 +220,7 @@ impl Cluster {
         policy: SilencePolicy,
     ) -> Result<DescribeClusterResponse> {
         match self.describe_at(address, limit, policy).await {
-            // There is no loop around this one that would go on with another token.
+            // No outer retry loop exists here, so retry once with a new token.
             Err(error) if error.is_retryable() && !error.is_transport() && self.asks_for_tokens() => {
                 self.describe_at(address, limit, policy).await
             }
@@ -245,7 +246,7 @@ impl Cluster {
         Ok(response.into_inner())
     }
 
-    /// The description of whichever cluster answers at the address.
+    /// Fetches the description of whichever cluster responds at the address.
     pub(super) async fn ask_to_describe(
         &self,
         address: &NodeAddress,
@@ -263,7 +264,7 @@ impl Cluster {
         })
     }
 
-    /// Describes the cluster through a call with retries, and takes what it says.
+    /// Fetches the cluster description with retries, and updates the node list.
     pub(crate) async fn describe(&self, target: Target<'_>) -> Result<DescribeClusterResponse> {
         let (address, response) = self
             .call_response(Operation::read("describe cluster"), None, target, |mut client| async move {
@@ -280,7 +281,7 @@ impl Cluster {
         self.discovery_works();
         let nodes = nodes_of(response, &self.settings().host_mapping);
         if nodes.is_empty() {
-            // A node that knows nobody is no reason to forget everybody.
+            // Keep the known nodes if the description is empty.
             return;
         }
         let known: Vec<NodeAddress> = nodes.iter().map(|node| node.address.clone()).collect();
@@ -326,7 +327,7 @@ fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], t
     let reasons = reasons.join("; ");
     let shown: Vec<String> = bootstrap.iter().take(4).map(ToString::to_string).collect();
     let message = match telling {
-        // The address is right.
+        // The address is correct, so give no advice about it.
         Some(_) => reasons,
         None => format!("{reasons}; {}", connect_advice(&reasons, tls)),
     };
@@ -337,7 +338,7 @@ fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], t
     }
 }
 
-/// By the words of the failure: what TLS and HTTP/2 say has no other form here.
+/// Chooses advice by matching the error text, because TLS and HTTP/2 errors are not available in typed form.
 fn connect_advice(reasons: &str, tls: bool) -> String {
     let says = |words: &[&str]| words.iter().any(|word| reasons.contains(word));
     advice(if says(&["UnknownIssuer"]) {

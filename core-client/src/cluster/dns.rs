@@ -1,4 +1,4 @@
-//! From host names to addresses, anew for every connection: a node whose address changed is found.
+//! Resolves host names for every new connection, so that a node is found after its address changes.
 
 use hyper_util::client::legacy::connect::dns::Name;
 use std::{
@@ -13,7 +13,7 @@ use tower::Service;
 
 type ResolveFuture = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send>>;
 
-/// How names are resolved: by the system, unless the user gave something else.
+/// The DNS resolver: the application's if it set one, otherwise the system's.
 #[derive(Clone, Default)]
 pub(crate) struct Resolver(Option<Arc<dyn Fn(String) -> ResolveFuture + Send + Sync>>);
 
@@ -40,7 +40,7 @@ impl Service<Name> for Resolver {
         let host = name.as_str().to_owned();
         let given = self.0.clone();
         Box::pin(async move {
-            // The connector puts the port in.
+            // The connector fills in the port.
             let found: Vec<SocketAddr> = match given {
                 Some(resolve) => resolve(host.clone()).await?.into_iter().map(|ip| (ip, 0).into()).collect(),
                 None => tokio::net::lookup_host((host.as_str(), 0)).await?.collect(),

@@ -1,4 +1,4 @@
-//! What a client tells the outside about its cluster.
+//! Client events: changes to the cluster's nodes and the client's connections.
 
 use super::{
     address::NodeAddress,
@@ -13,58 +13,59 @@ use std::{
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
 
-/// Events kept for a reader that is behind; older ones are dropped and counted.
+/// Number of events buffered per subscriber. Older events are dropped and counted.
 const CAPACITY: usize = 256;
 
-/// Something happened in the client's view of the cluster.
+/// A change in the client's view of the cluster.
 #[non_exhaustive]
 #[derive(Debug, Clone)]
 pub enum ClientEvent {
-    /// The cluster has a new running node: one that was not there, or was not running.
+    /// A node joined the cluster or entered the running state.
     NodeAdded(Node),
-    /// A node is no longer running, as the others see it.
+    /// The cluster no longer lists a node as running.
     NodeRemoved(Node),
-    /// The cluster sees a node in another state. Comes before `NodeAdded` or `NodeRemoved` where it is one of these, too.
+    /// The cluster reports a new state for a node. Precedes any `NodeAdded` or `NodeRemoved` for the same
+    /// change.
     NodeStateChanged {
-        /// The node as it is now.
+        /// The node, with its new state.
         node: Node,
-        /// Its state before.
+        /// Its previous state.
         before: NodeState,
     },
-    /// A call to a node failed on the way; others are preferred, and the node is probed in the background until
-    /// it answers (`NodeTrusted`) or the cluster gives it up (`NodeRemoved`).
+    /// A call to a node failed with a transport error. The client prefers other nodes, and probes this one
+    /// until it responds (`NodeTrusted`) or the cluster removes it (`NodeRemoved`).
     NodeSuspect {
-        /// The node.
+        /// The node's address.
         address: NodeAddress,
-        /// What failed.
+        /// The error of the call.
         error: Error,
     },
-    /// A suspect node answered again.
+    /// A suspect node responded again.
     NodeTrusted {
-        /// The node.
+        /// The node's address.
         address: NodeAddress,
     },
-    /// A node answered on a new connection.
+    /// A node responded on a new connection.
     Connected {
-        /// The node.
+        /// The node's address.
         address: NodeAddress,
-        /// Connections to it that are open now, those of consumers and readers included.
+        /// Number of open connections to the node, including those of consumers and readers.
         connections: usize,
     },
-    /// A connection on which a node had answered is gone, whoever ended it.
+    /// An established connection was closed by either side.
     Disconnected {
-        /// The node.
+        /// The node's address.
         address: NodeAddress,
-        /// Connections to it that are still open.
+        /// Number of connections to the node that are still open.
         connections: usize,
     },
-    /// No node answered when the list of nodes was refreshed; the old list is kept.
+    /// No node responded to a refresh of the node list. The client keeps the old list.
     DiscoveryFailed(Error),
-    /// The client was closed. What is left of its connections ends after it.
+    /// The client was closed. Its remaining connections close after this event.
     Closed,
 }
 
-/// Sending side, in the client. Cheap to clone.
+/// The client's side of the event channel. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct EventSender(broadcast::Sender<ClientEvent>);
 
@@ -73,7 +74,7 @@ impl EventSender {
         EventSender(broadcast::channel(CAPACITY).0)
     }
 
-    /// Never waits; nobody listening is fine.
+    /// Sends an event without blocking. Having no subscriber is not an error.
     pub(crate) fn send(&self, event: ClientEvent) {
         let _ = self.0.send(event);
     }
@@ -83,8 +84,9 @@ impl EventSender {
     }
 }
 
-/// Events from now on, one by one or as a [`Stream`]. Holds at most 256 unread ones: a slow reader loses the oldest, see
-/// [`Events::dropped`].
+/// A subscription to client events. Use [`next`](Self::next) or the [`Stream`] implementation.
+///
+/// At most 256 unread events are buffered. A slow subscriber loses the oldest; see [`Events::dropped`].
 #[derive(Debug)]
 pub struct Events {
     received: BroadcastStream<ClientEvent>,
@@ -92,12 +94,12 @@ pub struct Events {
 }
 
 impl Events {
-    /// The next event; `None` when the client is gone. Dropping the future loses nothing.
+    /// Waits for the next event. Returns `None` once the client has been dropped. Cancel safe.
     pub async fn next(&mut self) -> Option<ClientEvent> {
         StreamExt::next(self).await
     }
 
-    /// How many events were dropped because this reader was behind.
+    /// Returns the number of events that were dropped because this subscriber fell behind.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }

@@ -1,4 +1,4 @@
-//! What travels with every call: credentials, free metadata and, for unary calls, the deadline.
+//! The headers sent with every call: credentials, custom metadata and, for unary calls, the deadline.
 
 use super::token::{TokenProvider, TokenSource, header_of};
 use crate::{
@@ -13,12 +13,12 @@ use http::{
 };
 use std::{fmt, sync::Arc, time::Duration};
 
-/// How much later than the client the server gives up, so that the client's own deadline decides the error.
+/// Margin added to the server's deadline, so that the client's own deadline expires first.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(250);
-/// More headers than any server takes.
+/// Maximum number of custom headers. No server accepts more.
 const MAX_METADATA: usize = 256;
 
-/// Who the client says it is.
+/// The client's credentials.
 #[derive(Clone, Default)]
 pub(crate) struct Credentials {
     pub auth_token: Option<String>,
@@ -28,7 +28,7 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// The header that stays the same for the life of the client.
+    /// Returns the `authorization` header for static credentials.
     fn header(&self) -> Result<Option<HeaderValue>> {
         let (option, token) = match (&self.auth_token, &self.username, &self.password, &self.token_provider) {
             (Some(_), Some(_), _, _) | (Some(_), _, Some(_), _) => {
@@ -65,11 +65,11 @@ pub(crate) struct CallHeaders {
 }
 
 impl CallHeaders {
-    /// Headers of the client's credentials and metadata.
+    /// Builds the headers from the client's credentials and metadata.
     ///
     /// # Errors
-    /// `InvalidArgument` when a header is not one, or when two ways to authenticate are used; the text names
-    /// the option and never its value.
+    /// `InvalidArgument` if a header is invalid or several authentication methods are set. The message names
+    /// the option, never its value.
     pub(crate) fn new(credentials: &Credentials, metadata: &[(String, String)]) -> Result<Self> {
         if metadata.len() > MAX_METADATA {
             return Err(refuse("metadata", format!("more than {MAX_METADATA} headers")));
@@ -98,9 +98,9 @@ impl CallHeaders {
         Ok(CallHeaders { fixed: Arc::new(fixed), tokens, timeout: None, cluster: None })
     }
 
-    /// The same headers with a deadline the server sees, so that it drops work nobody waits for.
+    /// Adds a deadline, so that the server abandons work that the client no longer waits for.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
-        // At most 8 digits are allowed, so milliseconds only where they fit.
+        // gRPC allows at most 8 digits, so use seconds for long timeouts.
         let millis = timeout.saturating_add(DEADLINE_MARGIN).as_millis();
         let text = if millis < 100_000_000 {
             format!("{millis}m")
@@ -110,12 +110,12 @@ impl CallHeaders {
         CallHeaders { timeout: HeaderValue::from_str(&text).ok(), ..self.clone() }
     }
 
-    /// The same headers for calls that are meant for this cluster only, or for any.
+    /// Restricts calls to the given cluster id. `None` allows any cluster.
     pub(crate) fn for_cluster(self, cluster: Option<HeaderValue>) -> Self {
         CallHeaders { cluster, ..self }
     }
 
-    /// Adds them to a call's.
+    /// Adds the headers to a request.
     pub(crate) fn put(&self, headers: &mut HeaderMap) {
         for (name, value) in self.fixed.iter() {
             headers.append(name.clone(), value.clone());
@@ -128,7 +128,7 @@ impl CallHeaders {
         }
     }
 
-    /// Where the present token comes from, when tokens are asked for.
+    /// Returns the token source, if a token provider is set.
     pub(crate) fn tokens(&self) -> Option<Arc<TokenSource>> {
         self.tokens.clone()
     }

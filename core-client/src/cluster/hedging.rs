@@ -1,14 +1,14 @@
-//! Asking several for the same thing without waiting for the slow ones.
+//! Hedged requests, which avoid waiting for a slow node.
 
 use crate::error::{Error, Result};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use std::time::Duration;
 
-/// Asks one after another until one answers; the next one's turn comes when one fails or nobody has answered for
-/// `hedge_delay`. Those asked before go on meanwhile.
+/// Asks each candidate in order and returns the first success. The next request starts after a failure or
+/// after `hedge_delay`; earlier requests keep running.
 ///
 /// # Errors
-/// What each failed with, in the order of failing, when all have. Empty when there was nobody to ask.
+/// If all candidates fail, their errors in the order of failure. Empty if there was no candidate.
 pub(super) async fn first_response<A, T, F, Fut>(
     all: Vec<A>,
     hedge_delay: Duration,

@@ -1,12 +1,12 @@
-//! Which cluster this client belongs to.
+//! Pins the client to one cluster.
 //!
-//! An address that a cluster announces for a node may lead elsewhere from where the client stands: to a server on its own machine
-//! while the cluster is reached through a forwarded port, or to a pod that has taken the address over. So each call names the
-//! cluster it is meant for, and a node of another one refuses it before it does anything. That holds on whatever connection, also
-//! on one that the channel made anew by itself.
+//! An advertised address may lead to a different cluster: to a local server while the real cluster is behind
+//! a forwarded port, or to a pod that has reused the address. Each call therefore carries the cluster id, and
+//! a node of another cluster rejects it without side effects. This also covers connections that a channel
+//! reopens by itself.
 //!
-//! An address that the user gave decides which cluster is meant: when the client connects, and again when another cluster answers
-//! there and no node of the former one does.
+//! The bootstrap addresses determine the cluster: on connect, and again if another cluster responds there
+//! while no node of the previous one does.
 
 use super::{Cluster, Inner, NodeAddress, SilencePolicy, hedging::first_response};
 use crate::error::{Error, ErrorKind, Result};
@@ -23,30 +23,30 @@ use std::{
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
-/// A node of the client's cluster that answers within this time keeps the client there.
+/// The client stays with its cluster if one of its nodes responds within this time.
 const CLUSTER_SWITCH_GRACE: Duration = Duration::from_secs(1);
-/// Longest identity in bytes that is taken: it goes with every call.
+/// Maximum accepted length of a cluster id in bytes. The id is sent with every call.
 const MAX_LENGTH: usize = 64;
 
-/// The identity that a node tells; `None` from published servers and older nodes.
+/// Returns the cluster id in a response. Upstream servers and earlier releases send none.
 pub(super) fn reported_id(metadata: &MetadataMap) -> Option<&HeaderValue> {
     let headers: &HeaderMap = metadata.as_ref();
     headers.get(CLUSTER_ID).filter(|reported_id| reported_id.len() <= MAX_LENGTH)
 }
 
-/// The cluster of one client.
+/// The cluster id that a client is pinned to.
 #[derive(Debug, Default)]
 pub(super) struct Identity {
-    /// `None` until a node tells one; published servers never do.
+    /// `None` until a node reports an id. Upstream servers never do.
     known: RwLock<Option<HeaderValue>>,
-    /// Held while it is found out if the client has to follow the user's address to another cluster.
+    /// Held while checking whether to switch to another cluster at a bootstrap address.
     turn: tokio::sync::Mutex<()>,
-    /// Whether a task is at that.
+    /// Whether a task is running that check.
     deciding: AtomicBool,
 }
 
 impl Identity {
-    /// What calls name.
+    /// Returns the cluster id header for calls.
     pub(super) fn header(&self) -> Option<HeaderValue> {
         self.known.read().clone()
     }
@@ -55,8 +55,8 @@ impl Identity {
         *self.known.write() = reported_id;
     }
 
-    /// Whether a node that tells this identity may be one of the client's cluster. The first one that is told at an address which
-    /// the user gave becomes the client's.
+    /// Whether a node that reports this id may belong to the client's cluster. The first id reported at a
+    /// bootstrap address is pinned.
     pub(super) fn admits(&self, reported_id: Option<&HeaderValue>, is_given: bool) -> bool {
         let Some(reported_id) = reported_id else { return true };
         let mut known = self.known.write();
@@ -72,7 +72,7 @@ impl Identity {
     }
 }
 
-/// The task that finds out which cluster the client has to follow, until it ends in whatever way.
+/// Clears `deciding` when the cluster check ends or is dropped.
 struct ClusterCheckGuard(Arc<Identity>);
 
 impl Drop for ClusterCheckGuard {
@@ -82,12 +82,12 @@ impl Drop for ClusterCheckGuard {
 }
 
 impl Cluster {
-    /// Whether the user gave the address.
+    /// Whether the address is a bootstrap address.
     pub(super) fn is_given(&self, address: &NodeAddress) -> bool {
         self.0.members.bootstrap().contains(address)
     }
 
-    /// A node of another cluster answers at the address.
+    /// Handles a response from a node of another cluster.
     pub(super) fn on_foreign_node(&self, address: &NodeAddress, is_news: bool) {
         if is_news {
             tracing::warn!(
@@ -117,10 +117,10 @@ impl Cluster {
         });
     }
 
-    /// Takes the cluster at an address that the user gave for the client's, unless a node of the present one answers.
+    /// Switches to the cluster at a bootstrap address, unless a node of the current cluster responds.
     ///
     /// # Errors
-    /// `Unavailable` if no node answers any more.
+    /// `Unavailable` if no node responds.
     pub(super) async fn follow(&self, address: &NodeAddress) -> Result<()> {
         let _turn = self.0.identity.turn.lock().await;
         let others = self.0.members.candidates(0).into_iter().filter(|other| other != address).collect();
@@ -139,7 +139,7 @@ impl Cluster {
         })?;
         let new = reported_id(response.metadata()).cloned();
         if new == self.0.identity.header() {
-            // It was a call from before that the client followed.
+            // The failed call was made before an earlier switch.
             self.trust(address);
             return Ok(());
         }

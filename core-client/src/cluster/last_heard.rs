@@ -1,4 +1,4 @@
-//! When something was last heard of somebody, and when it was last asked for a word.
+//! Records when a node or connection last sent data and when it was last probed.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -6,26 +6,27 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Questions to one node are at least this far apart, however many want to know: a thousand consumers that doubt their
-/// connections take five seconds over it, and the node and this client hardly notice.
+/// Minimum interval between probes of one node. Probing the connections of a thousand consumers then takes
+/// five seconds and causes little load.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 
-/// One line, or one node over all its lines. Written for every piece that is read, so it takes no lock.
+/// The timestamps of one connection, or of all connections to a node. Lock-free, because every socket read
+/// updates them.
 #[derive(Debug)]
 pub(crate) struct LastHeard {
     base: Instant,
-    /// Microseconds after `base`.
+    /// When data last arrived, in microseconds after `base`.
     heard: AtomicU64,
-    /// The same plus one; 0 is never.
+    /// When the last probe was sent, in the same unit plus one; 0 means never.
     asked: AtomicU64,
-    /// The same: when the next question may be asked.
+    /// The earliest time of the next probe, in microseconds after `base`.
     turn: AtomicU64,
-    /// The same plus one: when the node as a whole was last in doubt.
+    /// When the node last became unconfirmed, encoded like `asked`.
     unconfirmed_at: AtomicU64,
 }
 
 impl LastHeard {
-    /// Counts as heard now.
+    /// Creates a record that counts as heard now.
     pub(crate) fn new() -> Self {
         LastHeard {
             base: Instant::now(),
@@ -44,17 +45,18 @@ impl LastHeard {
         self.base + Duration::from_micros(micros)
     }
 
-    /// Something came.
+    /// Records that data arrived.
     pub(crate) fn mark_heard(&self) {
         self.heard.fetch_max(self.micros(), Ordering::AcqRel);
     }
 
-    /// When something came last.
+    /// Returns when data last arrived.
     pub(crate) fn heard(&self) -> Instant {
         self.at(self.heard.load(Ordering::Acquire))
     }
 
-    /// Of all who want to ask after `since` one is told to do it; everybody is told when that was.
+    /// Elects one caller to send the first probe after `since`. Returns the probe's time and whether this
+    /// caller was elected.
     pub(crate) fn claim_probe(&self, since: Instant) -> (Instant, bool) {
         let mut known = self.asked.load(Ordering::Acquire);
         loop {
@@ -71,7 +73,7 @@ impl LastHeard {
         }
     }
 
-    /// Takes the next turn to ask the node something.
+    /// Reserves the next probe slot and returns its time.
     pub(crate) fn turn(&self) -> Instant {
         let (now, apart) = (self.micros(), MIN_PROBE_INTERVAL.as_micros() as u64);
         let mut next = self.turn.load(Ordering::Acquire);
@@ -84,17 +86,17 @@ impl LastHeard {
         }
     }
 
-    /// Nothing is heard of the node, and something failed on the way to it.
+    /// Records a transport failure while the node is silent.
     pub(crate) fn mark_unconfirmed(&self) {
         self.unconfirmed_at.store(self.micros() + 1, Ordering::Release);
     }
 
-    /// When that was last.
+    /// Returns when the node last became unconfirmed.
     pub(crate) fn unconfirmed_at(&self) -> Option<Instant> {
         self.unconfirmed_at.load(Ordering::Acquire).checked_sub(1).map(|micros| self.at(micros))
     }
 
-    /// When it was last heard or asked, whichever came later.
+    /// Returns the time of the last data or the last probe, whichever is later.
     pub(crate) fn heard_or_asked(&self) -> Instant {
         let asked = self.asked.load(Ordering::Acquire).saturating_sub(1);
         self.at(asked.max(self.heard.load(Ordering::Acquire)))

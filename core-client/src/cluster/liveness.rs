@@ -1,8 +1,7 @@
-//! Nodes that fall silent: a call that waits is not left to its deadline when its node says nothing at all and another
-//! one is there.
+//! Detects silent nodes, so that a call can move to another node before its deadline.
 //!
-//! A dead machine, a frozen process and a broken path look alike: no reset, no end, no answer. What tells them from a node
-//! that is only slow is that a slow one says something, on the same connection, when it is asked something easy.
+//! A dead machine, a frozen process and a broken network path all send nothing, not even a reset. A node that
+//! is merely slow still answers a cheap probe on the same connection.
 
 use super::{Cluster, NodeAddress, connection_state::ConnectionState, pool::NodeClient};
 use crate::error::{Error, ErrorKind, Result};
@@ -12,53 +11,54 @@ use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Status;
 
-/// A session of a consumer is dearer than a call: its records come again. And nothing is gained by leaving it earlier, as
-/// the cluster takes seconds to give the subscription to another node.
+/// Multiplier of the silence timeout for consumer sessions. Abandoning a session causes redeliveries, and the
+/// cluster needs seconds to reassign the subscription anyway.
 const SESSION_FACTOR: u32 = 3;
-/// Connecting takes several round trips where TLS is spoken.
+/// Multiplier of the silence timeout for connecting, which takes several round trips with TLS.
 const CONNECT_FACTOR: u32 = 2;
-/// A line is given this many of its round trips, where that is more.
+/// Minimum silence timeout, in round trips of the connection.
 const MIN_ROUND_TRIPS: u32 = 4;
-/// A call that takes long is asked about ever more seldom, at last after this many times the first pause.
+/// Probes during a long call back off, up to this multiple of the first delay.
 const MAX_PROBE_BACKOFF_FACTOR: u32 = 8;
 
-/// A call that may take long ends when its node was silent for this long, also if there is no other node.
+/// A long-running call fails after its node has been silent for this long, even if no other node is
+/// available.
 const NODE_LOST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Of so many parts is a wait that is judged by.
+/// Number of steps in [`sleep_excluding_stalls`].
 const SLEEP_STEPS: u32 = 5;
 
-/// What one who listens to a node is to do.
+/// The next action for an idle streaming call.
 #[derive(Debug)]
 pub(crate) enum ProbeAction {
-    /// To ask over its own line.
+    /// Probe the node over the call's own connection.
     Ask,
-    /// To leave: the node was asked over another line, says nothing on any, and another node is there.
+    /// Abandon the call: the node is silent on all connections despite a probe, and another node is
+    /// available.
     Leave(Error),
 }
 
-/// What a silent node means for a call.
+/// The reaction of a call to a silent node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SilencePolicy {
-    /// It is repeated elsewhere as soon as the node is silent.
+    /// Retry on another node as soon as this one is silent.
     Brief,
-    /// The same, after some more time.
+    /// Like `Brief`, but with a longer silence timeout.
     Session,
-    /// It must not be repeated, or nobody else could answer: it waits for its deadline. Others learn of the silence.
+    /// Mark the node as suspect but wait for the deadline, because the call cannot be retried elsewhere.
     Stays,
-    /// It may take long: if the silence lasts, it ends before its deadline.
+    /// A long-running call, which fails before its deadline if the silence persists.
     Program {
-        /// Whether it is repeated elsewhere as soon as the node is silent.
+        /// Whether to retry on another node as soon as this one is silent.
         repeatable: bool,
     },
 }
 
 impl Cluster {
-    /// The outcome of a call that is under way on `contact`, unless its node falls silent before it comes and the call
-    /// may be repeated at another node.
+    /// Awaits a call on `contact`, and abandons it if the node falls silent and `policy` allows.
     ///
     /// # Errors
-    /// `Unavailable` when the call was left; it may have been applied. The node is suspect then.
+    /// `Unavailable` if the call was abandoned. It may have been applied, and the node is marked as suspect.
     pub(crate) async fn answered<F: Future>(
         &self,
         node: &NodeAddress,
@@ -71,7 +71,7 @@ impl Cluster {
         let started = Instant::now();
         let mut status_changes = self.0.members.status_changes();
         let mut since = started;
-        // Whether the node was found silent on this line before.
+        // Whether this connection was found silent before.
         let mut found = false;
         loop {
             tokio::select! {
@@ -82,7 +82,7 @@ impl Cluster {
                 }
                 () = self.silence(contact, since, limit) => {}
             }
-            // It has answered meanwhile, and not here.
+            // The node has responded since, but on another connection.
             let line_is_dead = found && !self.is_suspect(node);
             let error = silent(node, contact.line.adjusted_limit(limit));
             self.mark_suspect(node, &error);
@@ -111,10 +111,12 @@ impl Cluster {
         }
     }
 
-    /// [`answered`](Self::answered) for an append, which may take `limit` and no longer than the client is open.
+    /// Like [`answered`](Self::answered) for an append, which also ends after `limit` or when the client
+    /// closes.
     ///
     /// # Errors
-    /// What the node answered, `Unavailable`, `Timeout`, `Closed`; each says whether it may have been applied.
+    /// The node's error, `Unavailable`, `Timeout` or `Closed`. Each says whether the append may have been
+    /// applied.
     pub(crate) async fn appended<T>(
         &self,
         node: &NodeAddress,
@@ -149,8 +151,8 @@ impl Cluster {
         }
     }
 
-    /// Resolves when nothing was heard on the line for the limit, although it was asked in the middle of it. All who wait on
-    /// the line ask once.
+    /// Waits until the connection has been silent for `limit`, despite a probe halfway through. All calls on
+    /// the connection share that probe.
     async fn silence(&self, contact: &NodeClient, since: Instant, limit: Duration) {
         if limit.is_zero() {
             return std::future::pending().await;
@@ -177,7 +179,7 @@ impl Cluster {
         }
     }
 
-    /// Any answer will do, and whoever waits on the line hears it.
+    /// Sends a probe. Its response counts as activity for all calls on the connection.
     fn ask(&self, contact: &NodeClient) {
         self.metrics().line_checks.add(1);
         let (mut client, limit) = (contact.client.clone(), self.request_timeout());
@@ -186,7 +188,8 @@ impl Cluster {
         });
     }
 
-    /// The connection, unless it takes so long that another node is the better choice. It is made all the same.
+    /// Awaits a connection, but fails early if it is slow and another node is available. A pooled connection
+    /// keeps opening in the background.
     pub(super) async fn reached<T>(
         &self,
         node: &NodeAddress,
@@ -216,11 +219,11 @@ impl Cluster {
             .with_transport(true))
     }
 
-    /// For one who listens on the line for what the node may say at any time: resolves when there is something to be done.
+    /// Waits until an idle streaming call on `line` has to probe or abandon its node.
     ///
-    /// Of all who listen to a node of which nothing is heard one asks, so the cost is one small call per node and interval.
-    /// The same one asks for all when something failed on the way to the node. Once it answers again, each line that has said
-    /// nothing since is asked whether it still leads there, one after the other.
+    /// One of the calls on a silent node is elected to probe it, which costs one small call per node and
+    /// interval. The same applies after a transport failure. Once the node responds again, each connection
+    /// that has been silent since is probed in turn.
     pub(crate) async fn listen(&self, node: &NodeAddress, line: &ConnectionState) -> ProbeAction {
         let interval = self.settings().node_check_interval;
         if interval.is_zero() {
@@ -268,7 +271,7 @@ impl Cluster {
         }
     }
 
-    /// [`listen`](Self::listen) for one who asks over its line in either case.
+    /// Like [`listen`](Self::listen), for a caller that always probes instead of abandoning the node.
     pub(crate) async fn next_probe_action(&self, node: &NodeAddress, line: &ConnectionState) {
         if let ProbeAction::Leave(_) = self.listen(node, line).await {
             sleep_until(line.node_last_heard().turn()).await;
@@ -276,8 +279,8 @@ impl Cluster {
     }
 }
 
-/// Sleeps for so long as this client has it: of a part at whose end it wakes late, the delay does not count. One that is
-/// late itself, as it has too much to do or was stopped, was late to hear the others, too.
+/// Sleeps for `time`, not counting the time for which this process was stalled. An overloaded or suspended
+/// client also reads responses late, and must not blame the node.
 async fn sleep_excluding_stalls(time: Duration) {
     for _ in 0..SLEEP_STEPS {
         sleep(time / SLEEP_STEPS).await;
@@ -293,7 +296,7 @@ fn silent(node: &NodeAddress, limit: Duration) -> Error {
 }
 
 impl ConnectionState {
-    /// How long it may be silent, if it may be for `limit` where answers come quickly.
+    /// Returns `limit`, raised for a connection with a long round-trip time.
     fn adjusted_limit(&self, limit: Duration) -> Duration {
         limit.max(self.round_trip().saturating_mul(MIN_ROUND_TRIPS))
     }

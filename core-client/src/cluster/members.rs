@@ -1,4 +1,4 @@
-//! Which nodes there are: what the user gave, what the cluster says, and what failed lately.
+//! The client's list of nodes: bootstrap addresses, cluster members and suspects.
 
 use super::address::{HostMapping, NodeAddress};
 use crate::lock::Mutex;
@@ -11,23 +11,23 @@ use std::{
 };
 use tokio::{sync::watch, time::Instant};
 
-/// More nodes than any cluster has; bounds what an answer can make this client hold.
+/// Maximum number of nodes taken from a description, which bounds the client's memory use.
 const MAX_NODES: usize = 1024;
-/// How long a suspicion is a new one. A cluster notices a dead node in about five seconds.
+/// Time for which a suspicion counts as recent. A cluster detects a dead node in about five seconds.
 const RECENT_SUSPICION_PERIOD: Duration = Duration::from_secs(10);
 
 named_enum! {
-    /// State of a node, as the cluster sees it.
+    /// The state of a node, as reported by the cluster.
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum NodeState {
-        /// It starts.
+        /// The node is starting.
         Starting = "starting",
-        /// It serves.
+        /// The node is serving requests.
         Running = "running",
-        /// It does not answer the others.
+        /// The node does not respond to the other nodes.
         Unavailable = "unavailable",
-        /// It is gone.
+        /// The node has failed or left the cluster.
         Dead = "dead",
     }
 }
@@ -38,7 +38,7 @@ impl NodeState {
             Ok(WireState::Starting) => NodeState::Starting,
             Ok(WireState::Running) => NodeState::Running,
             Ok(WireState::Dead) => NodeState::Dead,
-            // A state this version does not know is none to send calls to.
+            // Do not send calls to a node in an unknown state.
             Ok(WireState::Unavailable) | Err(_) => NodeState::Unavailable,
         }
     }
@@ -52,20 +52,20 @@ described! {
     /// A node of the cluster.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Node {
-        /// Number of the node in its cluster.
+        /// Node id, unique in the cluster.
         pub id: u32,
-        /// Where this client connects to it, after `host_mapping`: `host:port`.
+        /// The `host:port` that this client connects to, after `host_mapping` is applied.
         pub address: NodeAddress,
-        /// Its state as the cluster sees it.
+        /// State of the node, as reported by the cluster.
         pub state: NodeState,
-        /// Version of its software, empty when it does not say.
+        /// Server version, or empty if the node does not report it.
         pub version: String,
-        /// Commit its software was built from, empty when it does not say.
+        /// Commit that the server was built from, or empty if the node does not report it.
         pub commit: String,
     }
 }
 
-/// All nodes of a description; those without a usable address are left out.
+/// Extracts the nodes from a cluster description, skipping those without a valid address.
 pub(crate) fn nodes_of(response: &DescribeClusterResponse, mapping: &HostMapping) -> Vec<Node> {
     let node = |node: &ServerNode, state| {
         Some(Node {
@@ -92,12 +92,12 @@ pub(crate) fn nodes_of(response: &DescribeClusterResponse, mapping: &HostMapping
     nodes
 }
 
-/// What changed with a new list.
+/// The differences between two node lists.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub added: Vec<Node>,
     pub removed: Vec<Node>,
-    /// Nodes on both lists, with their state before.
+    /// Nodes whose state changed, with their previous state.
     pub changed: Vec<(Node, NodeState)>,
 }
 
@@ -106,11 +106,11 @@ pub(crate) struct Changes {
 pub(crate) struct Members {
     bootstrap: Vec<NodeAddress>,
     state: Mutex<State>,
-    /// Changes with every node's standing.
+    /// Notified whenever a node's state or suspicion changes.
     status_changes: watch::Sender<()>,
 }
 
-/// A node failed, and has not answered since.
+/// Marks a node that failed and has not responded since.
 #[derive(Debug, Clone, Copy)]
 struct Suspicion {
     since: Instant,
@@ -127,15 +127,15 @@ impl Suspicion {
 struct State {
     nodes: Vec<Node>,
     suspects: HashMap<NodeAddress, Suspicion>,
-    /// Suspicions there have been.
+    /// Number of suspicions so far.
     suspicions: u64,
     preferred: Option<NodeAddress>,
-    /// Those that have answered this client.
+    /// Addresses that have responded to this client.
     met: HashSet<NodeAddress>,
 }
 
 impl State {
-    /// Notes an answer; whether the node was suspect until now.
+    /// Records a response, and returns whether the node was suspect.
     fn heard(&mut self, address: &NodeAddress) -> bool {
         if !self.met.contains(address) {
             self.met.insert(address.clone());
@@ -149,18 +149,19 @@ impl Members {
         Members { bootstrap, state: Mutex::default(), status_changes: watch::Sender::new(()) }
     }
 
-    /// The nodes as the cluster named them last.
+    /// Returns the most recent node list.
     pub(crate) fn nodes(&self) -> Vec<Node> {
         self.state.lock().nodes.clone()
     }
 
-    /// Whether the cluster has said that this is its only node.
+    /// Whether this is the cluster's only node.
     pub(crate) fn is_alone(&self, address: &NodeAddress) -> bool {
         matches!(self.state.lock().nodes.as_slice(), [node] if node.address == *address)
     }
 
-    /// Takes a new list. Nodes that it says serve stay suspect: the cluster may be slower to notice than this client. So do
-    /// those it suspects itself. Of those that it gives up nothing more has to be found out.
+    /// Replaces the node list. A suspect stays suspect while it is listed as running or unavailable, because
+    /// the cluster may detect failures later than this client. Other suspicions are dropped, except those of
+    /// bootstrap addresses.
     pub(crate) fn replace(&self, nodes: Vec<Node>) -> Changes {
         let running = |list: &[Node], node: &Node| serves(list, &node.address);
         let mut state = self.state.lock();
@@ -187,7 +188,7 @@ impl Members {
         let is_known = |address: &NodeAddress| nodes.iter().any(|node| node.address == *address);
         state.met.retain(|address| self.bootstrap.contains(address) || is_known(address));
         let is_news = nodes != state.nodes || suspects != state.suspects.len();
-        // It was the best choice once.
+        // Stop preferring a node that is no longer running.
         let is_down = |address: &NodeAddress| {
             nodes.iter().any(|node| node.address == *address) && !serves(&nodes, address)
         };
@@ -202,29 +203,29 @@ impl Members {
         changes
     }
 
-    /// Wakes whenever a node's standing changes.
+    /// Subscribes to changes of any node's state or suspicion.
     pub(crate) fn status_changes(&self) -> watch::Receiver<()> {
         self.status_changes.subscribe()
     }
 
-    /// Whether the node is suspect, and its state as the cluster named it last.
+    /// Returns whether the node is suspect, and its last reported state.
     pub(crate) fn node_status(&self, address: &NodeAddress) -> (bool, Option<NodeState>) {
         let state = self.state.lock();
         let named = state.nodes.iter().find(|node| node.address == *address).map(|node| node.state);
         (state.suspects.contains_key(address), named)
     }
 
-    /// Whether the cluster names it and does not count on it.
+    /// Whether the node is listed but not running.
     pub(crate) fn is_down(&self, address: &NodeAddress) -> bool {
         self.node_status(address).1.is_some_and(|state| state != NodeState::Running)
     }
 
-    /// Whether there is another node that serves, and has not failed since it last answered.
+    /// Whether another node is running and not suspect.
     pub(crate) fn has_other(&self, address: &NodeAddress) -> bool {
         let state = self.state.lock();
         let is_good = |other: &NodeAddress| other != address && !state.suspects.contains_key(other);
         let mut running = state.nodes.iter().filter(|node| node.state == NodeState::Running).peekable();
-        // What the user gave may be other names of nodes that are listed.
+        // Bootstrap addresses may be aliases of listed nodes, so use them only without a list.
         if running.peek().is_some() {
             running.any(|node| is_good(&node.address))
         } else {
@@ -236,14 +237,15 @@ impl Members {
         self.state.lock().suspects.get(address).is_some_and(Suspicion::is_new)
     }
 
-    /// Whether the cluster has not given up a node that became suspect lately: what it owns is not given to others yet.
+    /// Whether a recently suspected node is still listed as running or unavailable, so that its failover is
+    /// pending.
     pub(crate) fn is_unsettled(&self) -> bool {
         let state = self.state.lock();
         let suspects = state.suspects.iter().filter(|(_, suspicion)| suspicion.is_new());
         suspects.into_iter().any(|(address, _)| is_open(&state.nodes, address))
     }
 
-    /// Tells, outside the lock, of a suspicion that ended.
+    /// Announces the end of a suspicion. Call it outside the lock.
     fn ended(&self, was_suspect: bool) -> bool {
         if was_suspect {
             self.status_changes.send_replace(());
@@ -251,15 +253,14 @@ impl Members {
         was_suspect
     }
 
-    /// Prefers a node for calls that any node can answer, so that one connection serves them all. Tells whether it was
-    /// suspect until now.
+    /// Prefers this node for calls that any node can serve, so that they share a connection. Returns whether
+    /// it was suspect.
     pub(crate) fn prefer(&self, address: &NodeAddress) -> bool {
         self.state.lock().preferred = Some(address.clone());
         self.trust(address)
     }
 
-    /// Prefers it unless another one is preferred: an answer to a call must not undo a choice. Otherwise as
-    /// [`prefer`](Self::prefer).
+    /// Like [`prefer`](Self::prefer), but keeps an existing preference.
     pub(crate) fn prefer_if_free(&self, address: &NodeAddress) -> bool {
         let mut state = self.state.lock();
         if state.preferred.is_none() {
@@ -270,7 +271,7 @@ impl Members {
         self.ended(was_suspect)
     }
 
-    /// Prefers it no longer: it is there, but refuses what others may do.
+    /// Stops preferring a node that is alive but rejects calls that others may accept.
     pub(crate) fn leave(&self, address: &NodeAddress) {
         let mut state = self.state.lock();
         if state.preferred.as_ref() == Some(address) {
@@ -278,7 +279,7 @@ impl Members {
         }
     }
 
-    /// An answer came from the node. Tells whether it was suspect until now.
+    /// Records a response from the node. Returns whether it was suspect.
     pub(crate) fn trust(&self, address: &NodeAddress) -> bool {
         let mut state = self.state.lock();
         let was_suspect = state.heard(address);
@@ -286,8 +287,8 @@ impl Members {
         self.ended(was_suspect)
     }
 
-    /// Asks this node last until it is trusted again. Gives the suspicion's number if it is a new one: one failure reaches
-    /// every call under way.
+    /// Marks the node as suspect, so that it is tried last. Returns the suspicion's number only if it is new,
+    /// because one failure affects every call in progress.
     pub(crate) fn suspect(&self, address: &NodeAddress) -> Option<u64> {
         let mut state = self.state.lock();
         if state.preferred.as_ref() == Some(address) {
@@ -304,13 +305,13 @@ impl Members {
         Some(number)
     }
 
-    /// The suspicions that stand, with their numbers.
+    /// Returns the current suspicions with their numbers.
     pub(crate) fn suspicions(&self) -> Vec<(NodeAddress, u64)> {
         let state = self.state.lock();
         state.suspects.iter().map(|(address, suspicion)| (address.clone(), suspicion.number)).collect()
     }
 
-    /// Whether this very suspicion still stands.
+    /// Whether the suspicion with this number is still active.
     pub(crate) fn stands(&self, address: &NodeAddress, number: u64) -> bool {
         self.state.lock().suspects.get(address).is_some_and(|suspicion| suspicion.number == number)
     }
@@ -319,7 +320,8 @@ impl Members {
         self.state.lock().suspects.contains_key(address)
     }
 
-    /// A running node of at least two, by chance, if it is not the one that is preferred already.
+    /// Picks a random running node. Returns `None` if there are fewer than two, or if the pick is already
+    /// preferred.
     pub(crate) fn random_other_node(&self, chance: usize) -> Option<NodeAddress> {
         let state = self.state.lock();
         let running: Vec<_> = state.nodes.iter().filter(|node| node.state == NodeState::Running).collect();
@@ -330,8 +332,8 @@ impl Members {
         (state.preferred.as_ref() != Some(candidate)).then(|| candidate.clone())
     }
 
-    /// Every address there is, best first: the preferred one, running nodes in the order `shift` begins at, what the
-    /// user gave, nodes that are not running, and at last those that failed lately.
+    /// Returns all addresses in order of preference: the preferred node, running nodes rotated by `shift`,
+    /// bootstrap addresses, nodes that are not running, and finally suspects.
     pub(crate) fn candidates(&self, shift: usize) -> Vec<NodeAddress> {
         let state = self.state.lock();
         let suspect = |address: &NodeAddress| state.suspects.contains_key(address);
@@ -357,14 +359,15 @@ impl Members {
                 list.push(address.clone());
             }
         }
-        // The one that failed longest ago first.
+        // Oldest suspicion first.
         bad.sort_by_key(|address| state.suspects.get(address).map(|suspicion| suspicion.since));
         good.append(&mut bad);
         good
     }
 
-    /// A node that can pass calls on to another one which this client cannot reach, although the cluster counts on it: it has never
-    /// answered this client, or not for longer than the cluster takes to notice a dead node.
+    /// Returns a node that can forward calls to `address`, if that node is running but unreachable for this
+    /// client. It is unreachable if it has never responded, or has been suspect for longer than the cluster
+    /// needs to detect a failure.
     pub(crate) fn forwarding_node(&self, address: &NodeAddress) -> Option<NodeAddress> {
         if !self.is_suspect(address) {
             return None;
@@ -379,13 +382,13 @@ impl Members {
         candidates.into_iter().find(|other| state.met.contains(other) && !state.suspects.contains_key(other))
     }
 
-    /// What the user gave; kept for ever.
+    /// Returns the bootstrap addresses, which are never dropped.
     pub(crate) fn bootstrap(&self) -> &[NodeAddress] {
         &self.bootstrap
     }
 }
 
-/// Whether the cluster counts on it, or has not decided yet.
+/// Whether the node is listed as running or unavailable.
 fn is_open(nodes: &[Node], address: &NodeAddress) -> bool {
     let open = |state| matches!(state, NodeState::Running | NodeState::Unavailable);
     nodes.iter().any(|node| node.address == *address && open(node.state))

@@ -1,4 +1,4 @@
-//! The cluster as one client sees it: nodes, connections, owners, and calls that find their way.
+//! The client's view of the cluster: nodes, connections, owners and call routing.
 
 mod address;
 mod admission;
@@ -89,30 +89,30 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 
-/// How much longer than its limit `close` waits for what keeps the limit itself.
+/// Extra time that `close` allows beyond its timeout, which each component enforces itself.
 const CLOSE_GRACE: Duration = Duration::from_millis(250);
 
-/// What a server can do beyond the published protocol.
+/// The extensions to the upstream protocol that a server supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Capabilities {
-    /// It orders and deduplicates appends by producer, epoch and sequence.
+    /// Orders and deduplicates appends by producer, epoch and sequence number.
     pub producer_sequence: bool,
-    /// It tells consumers that ask which acknowledgements are durable.
+    /// Tells consumers, on request, which acknowledgements are durable.
     pub ack_confirmation: bool,
-    /// It takes a redelivery policy with a subscription.
+    /// Accepts a redelivery policy for a subscription.
     pub subscription_policy: bool,
-    /// It sends a consumer no more batches than it was allowed.
+    /// Honours a consumer's batch credit.
     pub batch_credit: bool,
-    /// It takes batches for several shards in one call.
+    /// Accepts batches for several shards in one call.
     pub append_batches: bool,
-    /// It reads several shards in one call.
+    /// Reads several shards in one call.
     pub read_shards: bool,
-    /// It runs a push query for one call.
+    /// Supports the `PushQuery` call.
     pub push_query: bool,
 }
 
 impl Capabilities {
-    /// From response metadata; `None` when the server announces nothing there.
+    /// Parses response metadata. Returns `None` if the server announces no capabilities.
     pub(crate) fn from_metadata(metadata: &MetadataMap) -> Option<Self> {
         let text = metadata.get(CAPABILITIES)?.to_str().ok()?;
         let has = |name| text.split(',').any(|part| part.trim() == name);
@@ -128,9 +128,10 @@ impl Capabilities {
     }
 }
 
-/// Something made from a client that must end before the client does.
+/// A component, such as a producer or consumer, that must be closed before its client.
 pub(crate) trait Closable: Send + Sync {
-    /// Ends in order within the time: flushes, hands back, resolves everything. Idempotent.
+    /// Closes gracefully within `timeout`: flushes, releases resources and resolves pending results.
+    /// Idempotent.
     fn close(&self, timeout: Duration) -> BoxFuture<'static, Result<()>>;
 
     /// Stops giving records to the application, without waiting. `close` follows.
@@ -145,11 +146,12 @@ pub(crate) trait Closable: Send + Sync {
 /// Spawns a call in the background on behalf of the current handler.
 pub(crate) type HandlerSpawner = fn(BoxFuture<'static, ()>);
 
-/// Shared by a client and everything made from it; the background work ends with the last clone or with `close`.
+/// The cluster handle shared by a client and its components. Background tasks end on `close` or when the last
+/// clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Cluster(
     Arc<Inner>,
-    /// When calls have to be over, for a caller that sets a timeout.
+    /// The deadline for calls through this handle, if the caller set a timeout.
     Option<Instant>,
 );
 
@@ -216,12 +218,12 @@ impl Cluster {
         Cluster(inner, None)
     }
 
-    /// The same for a caller whose calls take no longer than this from now on, all of them together.
+    /// Returns a handle whose calls must all finish within `timeout` from now.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         Cluster(self.0.clone(), Some(Instant::now() + timeout.min(MAX_DURATION)))
     }
 
-    /// When the present call has to be over, if its caller has set a time.
+    /// Returns the caller's deadline for the current call, if any.
     pub(crate) fn end(&self) -> Option<Instant> {
         match (self.1, CallLimit::end()) {
             (Some(one), Some(other)) => Some(one.min(other)),
@@ -229,7 +231,7 @@ impl Cluster {
         }
     }
 
-    /// Resolves when the time that the caller set is over.
+    /// Waits until the caller's deadline, or forever if there is none.
     async fn time_is_over(&self) {
         match self.end() {
             Some(end) => sleep_until(end).await,
@@ -237,56 +239,56 @@ impl Cluster {
         }
     }
 
-    /// The checked options of the client.
+    /// Returns the client's validated settings.
     pub(crate) fn settings(&self) -> &Settings {
         &self.0.settings
     }
 
-    /// Deadline of one try of a unary call.
+    /// Returns the timeout of one attempt of a unary call.
     pub(crate) fn request_timeout(&self) -> Duration {
         self.0.settings.request_timeout
     }
 
-    /// Shape of the pauses between tries.
+    /// Returns the client's retry policy.
     pub(crate) fn retry_policy(&self) -> RetryPolicy {
         self.0.settings.retry
     }
 
-    /// Most bytes a received batch may decompress to: batches grow when decompressed, but not without end.
+    /// Returns the maximum decompressed size of a received batch.
     pub(crate) fn decoded_limit(&self) -> usize {
         self.0.settings.connection.max_receive_bytes.saturating_mul(4)
     }
 
-    /// Counters of the client.
+    /// Returns the client's metrics.
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.0.metrics
     }
 
-    /// The counters themselves, for what may outlive the client.
+    /// Returns the metrics, for a component that may outlive the client.
     pub(crate) fn shared_metrics(&self) -> Arc<Metrics> {
         self.0.metrics.clone()
     }
 
-    /// What keeps the client from a node, for what may outlive the client.
+    /// Returns the cause of the current outage, for a component that may outlive the client.
     pub(crate) fn outage_cause(&self) -> Arc<OutageCause> {
         self.0.outage_cause.clone()
     }
 
-    /// Where events go.
+    /// Returns the sender for client events.
     pub(crate) fn events(&self) -> &EventSender {
         &self.0.events
     }
 
-    /// The nodes as the cluster named them last.
+    /// Returns the most recent node list.
     pub(crate) fn nodes(&self) -> Vec<Node> {
         self.0.members.nodes()
     }
 
-    /// A client over the node's shared connection, with a deadline that the server is told; for callers that keep
-    /// their own retry loop. The caller applies the same deadline to the call.
+    /// Returns a client on the node's shared connection, for callers with their own retry loop. The server is
+    /// sent `timeout` as the deadline; the caller must enforce it too.
     ///
     /// # Errors
-    /// `Unavailable` within the connect timeout, `Closed`. Nothing was sent then.
+    /// `Unavailable`, within the connect timeout, or `Closed`. Nothing was sent.
     pub(crate) async fn channel_with_deadline(
         &self,
         address: &NodeAddress,
@@ -295,8 +297,8 @@ impl Cluster {
         self.client(address, timeout).await
     }
 
-    /// A client over a new connection of its own, for a stream whose slow reader must not hold up the window that
-    /// other calls share. The connection ends with the last clone of what is returned.
+    /// Returns a client on a new dedicated connection, so that a slowly read stream cannot fill a shared
+    /// flow-control window. The connection closes with the last clone of the client.
     ///
     /// # Errors
     /// As [`channel_with_deadline`](Self::channel_with_deadline).
@@ -305,10 +307,10 @@ impl Cluster {
         self.dedicated_with_window(address, None).await
     }
 
-    /// Waits for a turn at the node, which lasts until what is returned is dropped.
+    /// Waits for an admission permit for the node.
     ///
     /// # Errors
-    /// `Unavailable` when the node is suspect and another one is there, `Closed`. Nothing was sent then.
+    /// `Unavailable` if the node is suspect and another is available, or `Closed`. Nothing was sent.
     pub(crate) async fn turn(
         &self,
         address: &NodeAddress,
@@ -324,8 +326,8 @@ impl Cluster {
         }
     }
 
-    /// [`dedicated`](Self::dedicated) for a caller that has its turn, with at most this many bytes on their way in each of the
-    /// connection's streams.
+    /// Like [`dedicated`](Self::dedicated), for a caller that already holds a permit. `window` is the HTTP/2
+    /// stream window in bytes.
     ///
     /// # Errors
     /// As [`channel_with_deadline`](Self::channel_with_deadline).
@@ -359,13 +361,13 @@ impl Cluster {
         }
     }
 
-    /// After a failure on the way to a node: its connection is dropped, others are preferred until it answers a probe or
-    /// a call, and the node list is refreshed soon.
+    /// Handles a transport failure: drops the node's connections, prefers other nodes until it responds
+    /// again, and schedules a refresh of the node list.
     pub(crate) fn mark_suspect(&self, address: &NodeAddress, error: &Error) {
         self.0.outage_cause.begins(address, error);
         let number = self.0.members.suspect(address);
-        // Once it is suspect, a young connection is not the one that failed: one that broke is replaced anyway, and one
-        // that is silent is noticed only after a while.
+        // If the node is already suspect, keep recent connections. A broken one is replaced anyway, and a
+        // silent one cannot have been detected yet.
         let age = if number.is_some() { Duration::ZERO } else { self.min_detection_time() };
         self.0.pool.discard(address, age);
         if let Some(number) = number {
@@ -383,36 +385,35 @@ impl Cluster {
         self.0.refresh.notify_one();
     }
 
-    /// After a refusal by a node that is there, of something that others may do: where it goes is looked up anew, and the node list is
-    /// refreshed soon.
+    /// Handles a rejection by a live node when another node may succeed: forgets the cached owner and
+    /// schedules a refresh of the node list.
     pub(crate) fn reroute(&self, address: &NodeAddress, resource: &Resource) {
         self.0.owners.forget(resource);
         self.0.members.leave(address);
         self.0.refresh.notify_one();
     }
 
-    /// How long a silent connection is at least not noticed.
+    /// Returns the minimum time needed to detect a silent connection.
     fn min_detection_time(&self) -> Duration {
         let (silence, request) = (self.0.settings.silence_timeout, self.request_timeout());
         if silence.is_zero() { request } else { silence.min(request) }
     }
 
-    /// An answer came from the node.
+    /// Records a response from the node, which ends any suspicion.
     pub(crate) fn trust(&self, address: &NodeAddress) {
         if self.0.members.trust(address) {
             self.trusted_again(address);
         }
     }
 
-    /// An answer came from the node; calls that any node can answer go there from now on, unless they have a node they
-    /// go to.
+    /// Records a response from the node, and makes it the preferred node if there is none.
     fn prefer_if_free(&self, address: &NodeAddress) {
         if self.0.members.prefer_if_free(address) {
             self.trusted_again(address);
         }
     }
 
-    /// An answer came from the node, and calls that any node can answer go there from now on.
+    /// Records a response from the node, and makes it the preferred node.
     fn prefer(&self, address: &NodeAddress) {
         if self.0.members.prefer(address) {
             self.trusted_again(address);
@@ -426,27 +427,27 @@ impl Cluster {
         self.0.events.send(ClientEvent::NodeTrusted { address: address.clone() });
     }
 
-    /// Whether a call to the node failed on the way, and it has not answered since.
+    /// Whether the node had a transport failure and has not responded since.
     pub(crate) fn is_suspect(&self, address: &NodeAddress) -> bool {
         self.0.members.is_suspect(address)
     }
 
-    /// Whether it became suspect lately: it is being probed often, and the cluster may still be about to notice.
+    /// Whether the node became suspect recently, so that the cluster may not have detected the failure yet.
     pub(crate) fn is_newly_suspect(&self, address: &NodeAddress) -> bool {
         self.0.members.is_newly_suspect(address)
     }
 
-    /// Whether there is another node that serves, and has not failed since it last answered.
+    /// Whether another node is running and not suspect.
     pub(crate) fn has_other(&self, address: &NodeAddress) -> bool {
         self.0.members.has_other(address)
     }
 
-    /// The node to call in place of one that this client cannot reach and others can; see [`Members::forwarding_node`].
+    /// Returns a node that forwards calls to an unreachable one; see [`Members::forwarding_node`].
     pub(crate) fn forwarding_node(&self, address: &NodeAddress) -> Option<NodeAddress> {
         self.0.members.forwarding_node(address)
     }
 
-    /// Resolves when a node's standing changes: suspected, trusted, of another state.
+    /// Waits until the node's state or suspicion changes.
     pub(crate) async fn status_changed(&self, address: &NodeAddress) {
         let mut status_changes = self.0.members.status_changes();
         let before = self.0.members.node_status(address);
@@ -457,7 +458,7 @@ impl Cluster {
         }
     }
 
-    /// Resolves when the node is suspect and another one is there.
+    /// Waits until the node is suspect and another node is available.
     async fn until_abandoned(&self, address: &NodeAddress) {
         let mut status_changes = self.0.members.status_changes();
         while !self.is_suspect(address) || !self.has_other(address) {
@@ -467,7 +468,7 @@ impl Cluster {
         }
     }
 
-    /// What the node can do; asks it once when it is not known.
+    /// Returns the node's capabilities, fetching them if they are not cached.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -479,13 +480,13 @@ impl Cluster {
         Ok(self.0.capabilities.lock().get(address).copied().unwrap_or_default())
     }
 
-    /// What the node can do as far as is known without asking, or else what another node of the cluster can.
+    /// Returns the node's cached capabilities, or else those of any other node.
     pub(crate) fn likely_capabilities(&self, address: &NodeAddress) -> Option<Capabilities> {
         let known = self.0.capabilities.lock();
         known.get(address).or_else(|| known.values().next()).copied()
     }
 
-    /// Whether a node of the cluster has a capability. Asks a node unless one is known to have it: it may have been upgraded.
+    /// Whether any node has a capability. If none is known to, asks a node again, in case it was upgraded.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -497,7 +498,7 @@ impl Cluster {
         Ok(is_known())
     }
 
-    /// Learns from the metadata of an answer, which also shows that the node is well.
+    /// Caches the capabilities in a response's metadata, and marks the node as alive.
     pub(crate) fn note_capabilities(&self, address: &NodeAddress, metadata: &MetadataMap) {
         self.trust(address);
         if let Some(seen) = Capabilities::from_metadata(metadata) {
@@ -515,13 +516,13 @@ impl Cluster {
         self.0.random.lock().random()
     }
 
-    /// The pauses of the client's retry policy, for code with its own loop.
+    /// Returns the back-off of the client's retry policy, for callers with their own retry loop.
     pub(crate) fn backoff(&self) -> Backoff<impl FnMut() -> f64 + use<>> {
         let cluster = self.clone();
         self.0.settings.retry.backoff(move || cluster.random_unit())
     }
 
-    /// Whether the client was closed; nothing works from then on.
+    /// Whether the client is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.0.closed.is_cancelled()
     }
@@ -531,12 +532,12 @@ impl Cluster {
         self.0.closed.cancelled().await;
     }
 
-    /// The error of everything that is tried after `close`.
+    /// Returns the error for an operation on a closed client.
     pub(crate) fn closed_error(&self, operation: &'static str) -> Error {
         Error::new(ErrorKind::Closed, operation).with_message("the client is closed")
     }
 
-    /// Takes part in `close`.
+    /// Registers a component to be closed with the client.
     ///
     /// # Errors
     /// `Closed` when the client is closed already.
@@ -550,14 +551,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// The part of [`close`](Self::close) that takes effect at once: consumers call no further handler.
+    /// The synchronous part of [`close`](Self::close): consumers start no further handler.
     pub(crate) fn begin_close(&self, timeout: Duration) {
         let closables: Vec<_> = self.0.closables.lock().iter().filter_map(Weak::upgrade).collect();
         closables.iter().for_each(|closable| closable.begin_close(timeout));
     }
 
-    /// Ends everything made from the client in order, within the time, and then the client. The first error is
-    /// returned; the client is closed all the same. For a handler, which it waits for, it does so in the background.
+    /// Closes all components within `timeout`, then the client. Returns the first error; the client is closed
+    /// regardless. When called from a handler, the close runs in the background.
     pub(crate) async fn close(&self, timeout: Duration) -> Result<()> {
         let closables: Vec<_> = self.0.closables.lock().iter().filter_map(Weak::upgrade).collect();
         let Some(spawn) = closables.iter().find_map(|closable| closable.handler_spawner()) else {
@@ -583,7 +584,7 @@ impl Cluster {
             let results = join_all(closables.iter().map(|closable| closable.close(timeout))).await;
             results.into_iter().find(Result::is_err).unwrap_or(Ok(()))
         };
-        // They give up at the limit themselves and resolve what they hold; this is for one that does not.
+        // Components enforce the timeout themselves. This is a safeguard in case one does not.
         let limit = timeout.saturating_add(CLOSE_GRACE);
         let result = tokio::time::timeout(limit, in_order).await.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Timeout, "close client").with_message(format!(

@@ -1,4 +1,4 @@
-//! What a log needs to know of a failure that lasts: when it begins, now and then how it stands, and when it is over.
+//! Logs an outage without flooding the log: its start, periodic summaries and its end.
 
 use super::{Cluster, NodeAddress};
 use crate::error::Error;
@@ -7,27 +7,27 @@ use crate::retry::ExactBackoff;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Before the first summary; each further one comes after twice the time.
+/// Delay before the first summary. The interval doubles after each one.
 const MIN_SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 /// Longest time between two summaries.
 const MAX_SUMMARY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-/// What keeps a client from a node, until that node answers.
+/// The last transport failure, kept until that node responds again.
 #[derive(Debug, Default)]
 pub(crate) struct OutageCause(Mutex<Option<(NodeAddress, Error)>>);
 
 impl OutageCause {
-    /// Something failed on the way to the node.
+    /// Records a transport failure.
     pub(super) fn begins(&self, address: &NodeAddress, error: &Error) {
         *self.0.lock() = Some((address.clone(), error.clone()));
     }
 
-    /// The node has answered.
+    /// Records a response from the node.
     pub(super) fn ends(&self, address: &NodeAddress) {
         self.0.lock().take_if(|(failed, _)| failed == address);
     }
 
-    /// The error of a caller whose time was over before anything came, with the reason if it is known.
+    /// Adds the last failure, if any, to the error of a caller that timed out.
     pub(crate) fn explain(&self, error: Error) -> Error {
         let told = "nothing came in the time that the caller set";
         error.with_retryable(true).with_message(match &*self.0.lock() {
@@ -37,7 +37,7 @@ impl OutageCause {
     }
 }
 
-/// One kind of failure of one client, over all its calls and consumers. Pure: the clock is passed in.
+/// Tracks one kind of outage across all calls and consumers of a client. The caller passes in the time.
 #[derive(Debug, Default)]
 pub(crate) struct Outage(Option<Ongoing>);
 
@@ -49,17 +49,17 @@ struct Ongoing {
     intervals: ExactBackoff,
 }
 
-/// What is worth a line.
+/// An event that should be logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OutageEvent {
     /// The first failure.
     Began,
-    /// It has lasted so long, and failed so often.
+    /// A summary: the duration so far and the number of failures.
     Lasts(Duration, u64),
 }
 
 impl Outage {
-    /// Takes in a failure.
+    /// Records a failure.
     pub(crate) fn failed(&mut self, now: Instant) -> Option<OutageEvent> {
         let Some(ongoing) = &mut self.0 else {
             let mut intervals = ExactBackoff::doubling(MIN_SUMMARY_INTERVAL, MAX_SUMMARY_INTERVAL);
@@ -75,13 +75,13 @@ impl Outage {
         Some(OutageEvent::Lasts(now - ongoing.since, ongoing.failures))
     }
 
-    /// It works again; how long it did not, if it did not.
+    /// Ends the outage and returns its duration, if there was one.
     pub(crate) fn over(&mut self, now: Instant) -> Option<Duration> {
         self.0.take().map(|ongoing| now - ongoing.since)
     }
 }
 
-/// The outages of one client. Many consumers that lose the same node are one.
+/// The outages of one client. All consumers without a session count as one outage.
 #[derive(Debug, Default)]
 pub(super) struct OutageLog(Mutex<State>);
 
@@ -96,7 +96,7 @@ struct State {
 impl OutageLog {}
 
 impl Cluster {
-    /// No node described the cluster.
+    /// Logs that no node described the cluster.
     pub(super) fn discovery_fails(&self, error: &Error) {
         let news = self.0.outages.0.lock().discovery.failed(Instant::now());
         match news {
@@ -108,7 +108,7 @@ impl Cluster {
         }
     }
 
-    /// A node described the cluster.
+    /// Logs the end of a discovery outage, if there was one.
     pub(super) fn discovery_works(&self) {
         let over = self.0.outages.0.lock().discovery.over(Instant::now());
         if let Some(after) = over {
@@ -116,19 +116,19 @@ impl Cluster {
         }
     }
 
-    /// A consumer has no session. It counts as one without until what is returned is dropped.
+    /// Counts a consumer as disconnected until the guard is dropped.
     pub(crate) fn without_session(&self) -> SessionOutageGuard {
         self.0.outages.0.lock().lost += 1;
         SessionOutageGuard(self.clone())
     }
 }
 
-/// A consumer that has lost its session and has no other one yet.
+/// Counts a consumer as disconnected while it has no session.
 #[derive(Debug)]
 pub(crate) struct SessionOutageGuard(Cluster);
 
 impl SessionOutageGuard {
-    /// Its session was lost, or a try to get another one failed.
+    /// Logs a lost session or a failed attempt to attach.
     pub(crate) fn failed(&self, subscription: &str, error: &Error, pause: Duration) {
         let (news, consumers) = {
             let mut state = self.0.0.outages.0.lock();

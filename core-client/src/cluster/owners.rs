@@ -1,14 +1,14 @@
-//! Who owns what, as last looked up.
+//! A cache of the nodes that own shards, subscriptions and other resources.
 
 use super::address::NodeAddress;
 use crate::lock::Mutex;
 use hstreamdb_proto::api::ResourceType;
 use std::collections::HashMap;
 
-/// Entries kept; when full the cache starts over, which costs one lookup per resource.
+/// Maximum number of entries. A full cache is cleared, which costs one lookup per resource.
 const CAPACITY: usize = 100_000;
 
-/// Something that has an owner.
+/// A resource that is owned by a node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Resource {
     Shard(u64),
@@ -40,12 +40,12 @@ impl Owners {
         self.owners.lock().remove(resource);
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub(crate) fn clear(&self) {
         self.owners.lock().clear();
     }
 
-    /// Forgets everything at a node, after it failed.
+    /// Removes the entries of a failed node.
     pub(crate) fn forget_node(&self, address: &NodeAddress) {
         self.owners.lock().retain(|_, owner| owner != address);
     }

@@ -1,4 +1,4 @@
-//! The connections that calls share: some per node, made when they are first needed.
+//! The pool of shared connections, opened lazily for each node.
 
 use super::{
     address::NodeAddress,
@@ -19,17 +19,17 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 /// The generated client, with this client's headers on every call. Cheap to clone.
 pub(crate) type ApiClient = HStreamApiClient<Authorized>;
 
-/// A client of a node, and the connection under it.
+/// A gRPC client for one node, with the state of its connection.
 #[derive(Clone)]
 pub(crate) struct NodeClient {
     pub client: ApiClient,
-    /// For calls that the published protocol does not have.
+    /// For calls outside the upstream protocol.
     pub channel: Authorized,
     pub line: Arc<ConnectionState>,
 }
 
-/// A connection being made, awaited by all who want it. It is made in a task of its own: a caller that gives up takes
-/// nothing from the others, and all of them learn of a failure at once.
+/// A connection attempt shared by all callers. It runs in its own task, so cancelling one caller does not
+/// affect the others, and all see a failure at the same time.
 type Opening = Shared<BoxFuture<'static, Result<Connection>>>;
 
 /// Connections by address.
@@ -39,7 +39,7 @@ pub(crate) struct Pool {
     nodes: Mutex<HashMap<NodeAddress, Channels>>,
 }
 
-/// The connections to one node, used in turn.
+/// The connections to one node, used round-robin.
 #[derive(Default)]
 struct Channels {
     slots: Vec<Slot>,
@@ -57,10 +57,10 @@ impl Pool {
         Pool { dialer: Arc::new(dialer), background, nodes: Mutex::default() }
     }
 
-    /// A client over one of the node's connections, which is made first if there is none.
+    /// Returns a client on one of the node's connections, connecting first if necessary.
     ///
     /// # Errors
-    /// `Unavailable` within the connect timeout; nothing was sent then.
+    /// `Unavailable`, within the connect timeout. Nothing was sent.
     pub(crate) async fn client(&self, address: &NodeAddress, timeout: Duration) -> Result<NodeClient> {
         let opening = match self.pick(address) {
             Ok(connection) => return Ok(self.over(connection, Some(timeout))),
@@ -71,7 +71,7 @@ impl Pool {
         Ok(self.over(result?, Some(timeout)))
     }
 
-    /// The connection whose turn it is, or the making of it.
+    /// Returns the next connection, or the attempt that is opening it.
     fn pick(&self, address: &NodeAddress) -> Result<Connection, Opening> {
         let mut nodes = self.nodes.lock();
         let channels = match nodes.get_mut(address) {
@@ -86,9 +86,9 @@ impl Pool {
         channels.next = channels.next.wrapping_add(1);
         let Some(slot) = channels.slots.get_mut(turn) else { return Err(self.open(address)) };
         match slot {
-            // One that broke while nobody used it is replaced before a call could fail on it.
+            // Replace a connection that broke while idle, before a call fails on it.
             Slot::Open(connection) if !connection.line.is_broken() => return Ok(connection.clone()),
-            // Those who wanted it have all gone before it failed.
+            // A failed attempt stays in its slot if all its callers were cancelled.
             Slot::Opening(opening) if !matches!(opening.peek(), Some(Err(_))) => return Err(opening.clone()),
             _ => {}
         }
@@ -97,7 +97,8 @@ impl Pool {
         Err(opening)
     }
 
-    /// Called with `nodes` locked: what is made before the client moves to another runtime is forgotten when it does.
+    /// Starts a connection attempt. Call it with `nodes` locked, so that a move to another runtime discards
+    /// the attempt.
     fn open(&self, address: &NodeAddress) -> Opening {
         let (dialer, address) = (self.dialer.clone(), address.clone());
         let task = self.background.spawn(async move { dialer.connect(&address).await });
@@ -124,8 +125,8 @@ impl Pool {
         }
     }
 
-    /// A client over a new connection that nobody else uses; `window` is what HTTP/2 lets a peer send ahead in one of
-    /// its streams, in bytes, instead of 2 MiB.
+    /// Returns a client on a new dedicated connection. `window` is the HTTP/2 stream window in bytes; default
+    /// 2 MiB.
     ///
     /// # Errors
     /// As [`client`](Self::client).
@@ -141,13 +142,12 @@ impl Pool {
         NodeClient { client, channel, line: connection.line }
     }
 
-    /// Something failed on the way to the node; see [`ConnectionTracker::mark_unconfirmed`].
+    /// Records a transport failure; see [`ConnectionTracker::mark_unconfirmed`].
     pub(crate) fn mark_unconfirmed(&self, address: &NodeAddress, lately: Duration) {
         self.dialer.lines.mark_unconfirmed(address, lately);
     }
 
-    /// Forgets connections to the node that are at least this old, so that the next call makes a new one; calls under
-    /// way keep theirs.
+    /// Drops the node's connections that are at least `age` old. Calls in progress keep theirs.
     pub(crate) fn discard(&self, address: &NodeAddress, age: Duration) {
         let mut nodes = self.nodes.lock();
         let Some(channels) = nodes.get_mut(address) else { return };
@@ -158,7 +158,7 @@ impl Pool {
         }
     }
 
-    /// Forgets connections to addresses that are none of the cluster's any more.
+    /// Drops the connections to all addresses that `keep` rejects.
     pub(crate) fn retain(&self, keep: impl Fn(&NodeAddress) -> bool) {
         self.nodes.lock().retain(|address, _| keep(address));
     }

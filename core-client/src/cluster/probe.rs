@@ -1,4 +1,4 @@
-//! Suspect nodes are asked in the background until they answer or the cluster gives them up.
+//! Probes suspect nodes in the background until they respond or leave the cluster.
 
 use super::{Cluster, Inner, NodeAddress, SilencePolicy};
 use crate::retry::RetryPolicy;
@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-/// Pauses between two probes of a node: a restart takes about a second, and a node that is gone for good is worth one
-/// connection in ten seconds. Without end: a bootstrap address is kept for ever.
+/// Back-off between probes. A restart takes about a second, and a dead node costs about one connection
+/// attempt in ten seconds. There is no limit, because bootstrap addresses are never dropped.
 const PROBE_BACKOFF: RetryPolicy =
     RetryPolicy { max_attempts: u32::MAX, base: Duration::from_millis(250), max: Duration::from_secs(10) };
 
 impl Cluster {
-    /// Probes the node as long as this suspicion stands; its connection is made anew for it, so names are resolved again.
+    /// Probes the node while this suspicion is active. Probes reconnect, so the host name is resolved again.
     pub(super) fn start_probing(&self, address: NodeAddress, suspicion: u64) {
         let (weak, closed) = (Arc::downgrade(&self.0), self.0.closed.clone());
         let pauses = PROBE_BACKOFF.backoff(rand::random::<f64>);
@@ -35,7 +35,7 @@ impl Cluster {
         });
     }
 
-    /// Whether nothing is left to find out.
+    /// Probes once, and returns whether probing can stop.
     async fn probe(&self, address: &NodeAddress, suspicion: u64) -> bool {
         if !self.0.members.stands(address, suspicion) {
             return true;
@@ -48,12 +48,12 @@ impl Cluster {
                 true
             }
             Err(error) if error.is_transport() => {
-                // Nobody else can have made it: the next probe gets one that was resolved again.
+                // Only probes use this connection. Drop it so that the next probe resolves the name again.
                 self.0.pool.discard(address, Duration::ZERO);
                 tracing::debug!(node = %address, %error, "suspect node does not answer");
                 !self.0.members.stands(address, suspicion)
             }
-            // A node that refuses is there.
+            // An error response shows that the node is alive.
             Err(_) => {
                 self.trust(address);
                 true

@@ -1,4 +1,4 @@
-//! Finding the node of a call: the owner as cached or looked up, or whichever is well.
+//! Routes a call to its resource's owner, or to any healthy node.
 
 use super::{Cluster, NodeAddress, Resource, SilencePolicy, hedging::first_response};
 use crate::{
@@ -12,28 +12,28 @@ use hstreamdb_proto::api::{
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// Nodes asked for an owner in one try.
+/// Maximum number of nodes asked in one owner lookup.
 const MAX_LOOKUP_NODES: usize = 3;
-/// A node that has not answered a lookup for this long gets company.
+/// Delay before a lookup also asks the next node.
 const LOOKUP_HEDGE_DELAY: Duration = Duration::from_millis(500);
 
-/// Where a call goes.
+/// The destination of a call.
 #[derive(Debug, Clone)]
 pub(crate) enum Target<'a> {
-    /// Any node can answer.
+    /// Any node.
     Any,
     /// This node only.
     Node(NodeAddress),
-    /// The node the shard's load is put on; any other will do.
+    /// Preferably the node that the shard is assigned to; any other node also works.
     Shard(u64),
-    /// The owner of the subscription; another refuses.
+    /// The owner of the subscription. Other nodes reject the call.
     Subscription(&'a str),
-    /// The owner of a query, view or connector; another refuses, or does not know it.
+    /// The owner of a query, view or connector. Other nodes reject the call or do not know the resource.
     Named(ResourceType, &'a str),
 }
 
 impl Target<'_> {
-    /// Whether only one node can answer, and the cluster says which.
+    /// Whether only the resource's owner can serve the call.
     pub(super) fn has_owner(&self) -> bool {
         matches!(self, Target::Subscription(_) | Target::Named(..))
     }
@@ -48,23 +48,23 @@ impl Target<'_> {
     }
 }
 
-/// What a try does, or did when it was ended.
+/// The current or last stage of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Stage {
-    /// Makes a connection.
+    /// Connecting to the node.
     #[default]
     Connecting,
-    /// Asks who the owner is.
+    /// Looking up the owner.
     LookingUp,
-    /// Waits for its turn at the node.
+    /// Waiting for an admission permit.
     Queued,
-    /// Waits for the answer: the server may have done it.
+    /// Waiting for the response. The server may have applied the call.
     Sent,
-    /// Was left because the node says nothing at all.
+    /// Abandoned because the node is silent.
     Silent,
 }
 
-/// How far one try has come, readable after its deadline dropped it.
+/// The progress of one attempt, readable after a timeout has dropped the attempt.
 #[derive(Debug, Default)]
 pub(super) struct Progress(Mutex<RouteState>);
 
@@ -72,9 +72,9 @@ pub(super) struct Progress(Mutex<RouteState>);
 struct RouteState {
     node: Option<NodeAddress>,
     stage: Stage,
-    /// Since when it waits for its turn, if it does.
+    /// When the current wait for a permit began, if any.
     queued: Option<Instant>,
-    /// How long it waited for turns before.
+    /// Total time of earlier waits for permits.
     waited: Duration,
 }
 
@@ -98,8 +98,7 @@ impl Progress {
         (place.node.clone(), place.stage)
     }
 
-    /// The attempt's outcome, unless it takes longer than `limit`. Time in which it waits for its turn does not count, up to
-    /// `last`.
+    /// Awaits `attempt` for at most `limit`, not counting waits for permits, and never beyond `last`.
     pub(super) async fn within<T>(
         &self,
         limit: Duration,
@@ -124,7 +123,7 @@ impl Progress {
 }
 
 impl Cluster {
-    /// The node a call goes to; owners come from the cache or are looked up.
+    /// Chooses the node for a call, using the owner cache or a lookup.
     pub(super) async fn route(
         &self,
         target: &Target<'_>,
@@ -149,13 +148,13 @@ impl Cluster {
         }
     }
 
-    /// Whether another node is the better choice where any will do.
+    /// Whether to avoid this node for a call that any node can serve.
     fn should_avoid(&self, node: &NodeAddress) -> bool {
         self.is_suspect(node) || self.0.members.is_down(node)
     }
 
     pub(super) fn candidates(&self) -> Vec<NodeAddress> {
-        // The shift spreads clients over nodes; `prefer` then keeps each at its first.
+        // The shift spreads clients across nodes; `prefer` then keeps each client on one node.
         let shift = (self.random_unit() * 1024.0) as usize;
         self.0.members.candidates(shift)
     }
@@ -191,7 +190,7 @@ impl Cluster {
                         self.mark_suspect(&node, &error);
                         Err(error)
                     }
-                    // A refusal is an answer: another node would say the same.
+                    // A rejection is final: other nodes would respond the same way.
                     answer => Ok(answer),
                 }
             }
@@ -209,7 +208,7 @@ impl Cluster {
 
     async fn lookup_at(&self, node: &NodeAddress, resource: &Resource) -> Result<NodeAddress> {
         self.metrics().lookups.add(1);
-        // A patient call is not patient with this.
+        // Lookups use the normal request timeout, even for long-running calls.
         let limit = self.request_timeout();
         let found = timeout(limit, self.ask_for_owner(node, resource, limit)).await;
         found.unwrap_or_else(|_| {
@@ -245,14 +244,14 @@ impl Cluster {
             }
         };
         let owner = self.answered(node, &contact, SilencePolicy::Brief, call).await.map_err(not_applied)?;
-        // A lookup changes nothing, so nothing is open after it failed.
+        // A lookup has no side effects.
         let owner = owner.map_err(|status| {
             Error::from_status("look up owner", &status).with_node(node).with_may_have_been_applied(false)
         })?;
         self.address_of(owner.as_ref()).map_err(|error| error.with_node(node))
     }
 
-    /// The address of a node that a server named.
+    /// Returns the mapped address of a node in a response.
     pub(crate) fn address_of(&self, node: Option<&ServerNode>) -> Result<NodeAddress> {
         node.and_then(|node| self.settings().host_mapping.node(node)).ok_or_else(|| {
             Error::new(ErrorKind::Internal, "look up owner")
@@ -260,7 +259,7 @@ impl Cluster {
         })
     }
 
-    /// The owner of a subscription, freshly looked up.
+    /// Looks up the owner of a subscription, bypassing the cache.
     ///
     /// # Errors
     /// As [`call`](Self::call); `NotFound` when the subscription does not exist, where servers check that.
@@ -277,8 +276,8 @@ impl Cluster {
         Ok(owner)
     }
 
-    /// The node a shard's load is put on: cached, looked up, or any healthy one when that one failed lately. For
-    /// producers and readers, which keep their own retry loops; call again after a failure for another node.
+    /// Returns the node that the shard is assigned to, or any healthy node if that one has failed recently.
+    /// Producers and readers call it before each attempt.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -308,7 +307,7 @@ impl Cluster {
     }
 }
 
-/// A lookup changes nothing.
+/// Marks a lookup error as having no side effects.
 fn not_applied(error: Error) -> Error {
     error.with_operation("look up owner").with_may_have_been_applied(false)
 }

@@ -1,4 +1,4 @@
-//! What a client was built with.
+//! Client settings and their validation.
 
 use super::{
     address::{HostMapping, NodeAddress},
@@ -19,7 +19,7 @@ use crate::{
 };
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
-/// Options of a client as given; `finish` checks what only makes sense together.
+/// Unvalidated client options. `finish` checks their combination.
 #[derive(Clone)]
 pub(crate) struct RawSettings {
     pub(crate) urls: Vec<String>,
@@ -111,7 +111,7 @@ impl RawSettings {
         Ok(())
     }
 
-    /// Checks everything and brings it into the form the cluster uses.
+    /// Validates the options and converts them to [`Settings`].
     pub(crate) fn finish(&self) -> Result<Settings> {
         let (bootstrap, tls) = self.addresses()?;
         if !tls && self.tls.is_set() {
@@ -151,7 +151,7 @@ impl RawSettings {
         })
     }
 
-    /// The addresses to start at, and whether TLS is spoken there.
+    /// Returns the bootstrap addresses, and whether they use TLS.
     fn addresses(&self) -> Result<(Vec<NodeAddress>, bool)> {
         let mut addresses: Vec<NodeAddress> = Vec::new();
         let mut tls = self.use_tls;
@@ -181,7 +181,7 @@ impl RawSettings {
     }
 }
 
-/// Neither credentials nor metadata.
+/// Omits credentials and metadata.
 impl fmt::Debug for RawSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RawSettings")
@@ -200,33 +200,34 @@ impl fmt::Debug for RawSettings {
     }
 }
 
-/// How long a unary call may take altogether, as the user has set it.
+/// The configured time limit of a unary call, including retries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TotalTimeout(Option<Duration>);
 
 impl TotalTimeout {
     const DEFAULT: Duration = Duration::from_secs(30);
 
-    /// For a call whose single try may take as long as `min_timeout`. A timeout that the user has set always holds.
+    /// Returns the limit for a call whose attempts may take `min_timeout`. An explicit setting always
+    /// applies.
     pub(crate) fn of(self, min_timeout: Duration) -> Duration {
         self.0.unwrap_or(Self::DEFAULT.max(min_timeout))
     }
 }
 
-/// Checked options of a client.
+/// Validated client settings.
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub bootstrap: Vec<NodeAddress>,
     pub host_mapping: HostMapping,
-    /// Deadline of one try of a unary call.
+    /// Timeout of one attempt of a unary call.
     pub request_timeout: Duration,
-    /// Deadline of a unary call, tries and pauses included.
+    /// Timeout of a unary call, including retries and back-off.
     pub total_timeout: TotalTimeout,
     pub connect_timeout: Duration,
     pub retry: RetryPolicy,
-    /// How long a node may owe an answer without a sign of life; zero is without limit.
+    /// If a node sends no data for this long, retryable calls move to another node. Zero disables this.
     pub silence_timeout: Duration,
-    /// How long nothing may be heard of a node that somebody listens to; zero is without limit.
+    /// Idle time after which a node with open streams is probed. Zero disables these probes.
     pub node_check_interval: Duration,
     pub discovery_interval: Duration,
     pub recorder: Option<Arc<dyn MetricsRecorder>>,

@@ -1,4 +1,4 @@
-//! TLS of all connections of a client.
+//! Builds a client's TLS configuration from its options.
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -9,7 +9,8 @@ use hstreamdb_proto::parse::encoding;
 use std::{error::Error as _, fs, path::PathBuf};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-/// Bundles of the system's certificates, first that exists wins: Debian, Fedora, SUSE, Alpine and macOS, FreeBSD.
+/// System CA bundles; the first that exists is used. In order: Debian, Fedora, SUSE, Alpine and macOS,
+/// FreeBSD.
 const SYSTEM_BUNDLES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -26,7 +27,7 @@ pub(crate) enum Pem {
 }
 
 impl Pem {
-    /// The text; files are read now.
+    /// Returns the PEM text, reading the file if necessary.
     fn read(&self, option: &str) -> Result<Bytes> {
         let (text, hint) = match self {
             Pem::Text(text) => {
@@ -57,7 +58,7 @@ fn path_option(option: &str) -> String {
     option.replace("_pem", "_path")
 }
 
-/// The PEM texts that the options stand for at one time.
+/// A snapshot of the PEM texts that the options refer to.
 #[derive(PartialEq, Eq)]
 pub(super) struct PemContents {
     authorities: Vec<Bytes>,
@@ -65,7 +66,7 @@ pub(super) struct PemContents {
     identity: Option<(Bytes, Bytes)>,
 }
 
-/// What the TLS options say.
+/// The TLS options of a client.
 #[derive(Clone, Default)]
 pub(crate) struct TlsSettings {
     pub ca: Option<Pem>,
@@ -85,7 +86,7 @@ impl TlsSettings {
             || self.domain_name.is_some()
     }
 
-    /// Whether something comes from a file, which may change.
+    /// Whether any input comes from a file, which may change.
     pub(super) fn has_files(&self) -> bool {
         let is_file = |pem: &Option<Pem>| matches!(pem, Some(Pem::File(_)));
         self.trusts_system() || [&self.ca, &self.cert, &self.key].into_iter().any(is_file)
@@ -95,11 +96,11 @@ impl TlsSettings {
         self.ca.is_none() || self.use_system_roots
     }
 
-    /// The texts that the options stand for now.
+    /// Reads the current PEM texts.
     ///
     /// # Errors
-    /// `InvalidArgument` when a file cannot be read, certificate and key do not come together or no trusted certificates
-    /// are found.
+    /// `InvalidArgument` if a file cannot be read, only one of certificate and key is set, or no trusted
+    /// certificates are found.
     pub(super) fn read(&self) -> Result<PemContents> {
         let mut authorities = Vec::new();
         if let Some(ca) = &self.ca {
@@ -121,10 +122,10 @@ impl TlsSettings {
         Ok(PemContents { authorities, identity })
     }
 
-    /// The configuration of a connection.
+    /// Builds the TLS configuration for a connection.
     ///
     /// # Errors
-    /// `InvalidArgument` when the texts are no certificates and keys, or a key is of another certificate.
+    /// `InvalidArgument` if a certificate or key is invalid, or the key does not match the certificate.
     pub(super) fn config(&self, texts: &PemContents) -> Result<ClientTlsConfig> {
         let authorities = texts.authorities.iter().map(Certificate::from_pem);
         let mut config = ClientTlsConfig::new().ca_certificates(authorities);
@@ -134,7 +135,7 @@ impl TlsSettings {
         if let Some(name) = &self.domain_name {
             config = config.domain_name(name.clone());
         }
-        // What fits together only by its looks (a key of another certificate) is told now, not by every connection.
+        // Detect a mismatched key now instead of on every connection.
         let probe = Endpoint::from_static("https://localhost").tls_config(config.clone());
         probe.map_err(|error| {
             let reason = error.source().map_or_else(|| error.to_string(), ToString::to_string);
@@ -145,7 +146,7 @@ impl TlsSettings {
 }
 
 fn system_bundle() -> Result<Vec<u8>> {
-    // The variable OpenSSL and most tools know.
+    // The same variable as in OpenSSL and most other tools.
     if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
         return fs::read(&path).map_err(|error| {
             refuse("tls_ca_pem", "cannot read the file that SSL_CERT_FILE names").with_source(error)

@@ -1,4 +1,4 @@
-//! Tokens that change while a client lives: asked for when needed, kept until they end or are refused.
+//! Fetches tokens from the application's provider, and caches them until they expire or are rejected.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
@@ -14,10 +14,10 @@ use std::{
 };
 use tokio::{sync::OnceCell, time::Instant};
 
-/// A token is replaced this long before it ends, or a tenth of its life before if that is less.
+/// A token is refreshed this long before it expires, or a tenth of its lifetime if that is shorter.
 const REFRESH_MARGIN: Duration = Duration::from_secs(30);
 
-/// A token for the `authorization` header, with the time it is good for. Debug shows neither.
+/// A token for the `authorization` header, with an optional lifetime. `Debug` prints neither.
 #[derive(Clone)]
 pub struct AuthToken {
     text: String,
@@ -25,13 +25,14 @@ pub struct AuthToken {
 }
 
 impl AuthToken {
-    /// A token sent as `Basic <token>`; one that begins with `Basic ` or `Bearer ` is sent as it is. Good until a
-    /// server refuses it.
+    /// Creates a token that is used until a server rejects it.
+    ///
+    /// It is sent as `Basic <token>`, or unchanged if it starts with `Basic ` or `Bearer `.
     pub fn new(text: impl Into<String>) -> Self {
         AuthToken { text: text.into(), valid_for: None }
     }
 
-    /// Good for this long from now; the next one is asked for shortly before the end.
+    /// Sets the token's remaining lifetime. The client fetches a new token shortly before it expires.
     #[must_use]
     pub fn valid_for(mut self, time: Duration) -> Self {
         self.valid_for = Some(time);
@@ -51,8 +52,8 @@ impl fmt::Debug for AuthToken {
     }
 }
 
-/// The header's value of a token, marked so that neither Debug nor HTTP/2 header tables hold it; `None` when it is not
-/// printable ASCII.
+/// Converts a token to a sensitive header value, which `Debug` and HTTP/2 header tables omit. Returns `None`
+/// if the token is not printable ASCII.
 pub(crate) fn header_of(token: &str) -> Option<HeaderValue> {
     let with_scheme = token.starts_with("Basic ") || token.starts_with("Bearer ");
     let mut value = if with_scheme {
@@ -66,7 +67,7 @@ pub(crate) fn header_of(token: &str) -> Option<HeaderValue> {
 
 type TokenFuture = Pin<Box<dyn Future<Output = Result<AuthToken>> + Send>>;
 
-/// What the user gave to be asked for tokens.
+/// The application's token callback.
 #[derive(Clone)]
 pub(crate) struct TokenProvider(Arc<dyn Fn() -> TokenFuture + Send + Sync>);
 
@@ -80,19 +81,19 @@ impl TokenProvider {
     }
 }
 
-/// The present token of a client.
+/// Caches a client's current token.
 pub(crate) struct TokenSource {
     provider: TokenProvider,
     present: Mutex<Arc<TokenRequest>>,
 }
 
-/// One token from its asking to its end. Callers that come while it is being asked for wait for the same answer.
+/// One token, from its request to its replacement. Concurrent callers share the request.
 #[derive(Default)]
 struct TokenRequest {
     token: OnceCell<IssuedToken>,
-    /// A server took it.
+    /// Whether a server has accepted the token.
     accepted: AtomicBool,
-    /// Asked for because the one before it was refused.
+    /// Whether the token replaces a rejected one.
     second: bool,
 }
 
@@ -101,7 +102,7 @@ struct IssuedToken {
     replace_at: Option<Instant>,
 }
 
-/// A token on its way with one call.
+/// The token used by one call.
 pub(crate) struct Token {
     pub header: HeaderValue,
     issue: Arc<TokenRequest>,
@@ -112,10 +113,11 @@ impl TokenSource {
         TokenSource { provider, present: Mutex::default() }
     }
 
-    /// The present token; asks for one when there is none or it ends soon. The provider is never called under a lock.
+    /// Returns the current token, fetching one if there is none or it expires soon. The provider is never
+    /// called under a lock.
     ///
     /// # Errors
-    /// The provider's, and `InvalidArgument` for a token that is no header value.
+    /// The provider's error, or `InvalidArgument` if the token is not a valid header value.
     pub(crate) async fn token(&self) -> Result<Token> {
         let issue = {
             let mut present = self.present.lock();
@@ -142,20 +144,20 @@ impl TokenSource {
         Ok(IssuedToken { header, replace_at })
     }
 
-    /// A server took the token.
+    /// Records that a server accepted the token.
     pub(crate) fn accepted(&self, token: &Token) {
-        // Read first: all calls share the line this is on.
+        // Read first, to avoid contention on a cache line that all calls share.
         if !token.issue.accepted.load(Ordering::Relaxed) {
             token.issue.accepted.store(true, Ordering::Relaxed);
         }
     }
 
-    /// A server refused the token, so it is used no more. Tells whether another one may do better: not when this one
-    /// replaced a refused one and nobody has taken it.
+    /// Discards a rejected token. Returns whether a new one may succeed: false if this one replaced a
+    /// rejected token and was never accepted.
     pub(crate) fn refused(&self, token: &Token) -> bool {
         let mut present = self.present.lock();
         if !Arc::ptr_eq(&present, &token.issue) {
-            // Somebody else saw to it.
+            // Another call has already replaced it.
             return true;
         }
         let again = !token.issue.second || token.issue.accepted.load(Ordering::Relaxed);

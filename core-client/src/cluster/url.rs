@@ -1,4 +1,4 @@
-//! The address a user types: `hstream://host:6570,host2`.
+//! Parses service URLs such as `hstream://host:6570,host2`.
 
 use super::address::NodeAddress;
 use crate::{
@@ -9,17 +9,18 @@ use crate::{
 /// A parsed URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ServiceUrl {
-    /// Whether the scheme asks for TLS.
+    /// Whether the scheme requires TLS.
     pub tls: bool,
-    /// At least one.
+    /// The addresses; never empty.
     pub addresses: Vec<NodeAddress>,
 }
 
 impl ServiceUrl {
-    /// Reads `hstream://`, `hstreams://`, `http://` or `https://` with a comma-separated list of hosts.
+    /// Parses `hstream://`, `hstreams://`, `http://` or `https://` followed by a comma-separated list of
+    /// hosts.
     ///
     /// # Errors
-    /// `InvalidArgument` that says what is wrong; credentials in the URL are refused and not repeated.
+    /// `InvalidArgument` if the URL is malformed or contains credentials. The message omits the credentials.
     pub(crate) fn parse(text: &str) -> Result<Self> {
         let text = text.trim();
         if text.contains('@') {

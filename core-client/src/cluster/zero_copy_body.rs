@@ -1,4 +1,4 @@
-//! Bodies that are sent from where they lie, in place of what the generated client would encode and copy.
+//! A request body that sends a payload without the copy that the generated client would make.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body::{Body, Frame};
@@ -8,11 +8,11 @@ use std::{
     task::{Context, Poll},
 };
 
-/// Flag and length before each message of gRPC.
+/// Length of the gRPC message prefix: a compression flag and the message length.
 const GRPC_PREFIX_LEN: usize = 5;
 
-/// One message in two parts. As an extension of a request it becomes its body. It does not announce its length: other calls have no
-/// `content-length` either.
+/// One gRPC message in two parts. When set as a request extension, it replaces the request's body. It reports
+/// no length, because other calls have no `content-length` either.
 #[derive(Debug, Clone)]
 pub(crate) struct ZeroCopyBody {
     head: Bytes,
@@ -20,7 +20,7 @@ pub(crate) struct ZeroCopyBody {
 }
 
 impl ZeroCopyBody {
-    /// A message that begins with `head` and ends with `rest`.
+    /// Creates a message that consists of `head` followed by `rest`.
     pub(crate) fn new(head: &[u8], rest: Bytes) -> Self {
         let mut prefixed = BytesMut::with_capacity(GRPC_PREFIX_LEN + head.len());
         // Not compressed.

@@ -1,4 +1,4 @@
-//! Acknowledging from anywhere.
+//! [`Acker`]: a lightweight handle for acknowledging records from any task.
 
 use super::shared::{ConsumerShared, closed_for_acks};
 use crate::error::Result;
@@ -6,11 +6,12 @@ use crate::record::{ReceivedBatch, RecordId};
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-/// Acknowledges records of one consumer. Cheap to clone (two counters), so one goes with each batch into whatever task
-/// handles it. It keeps neither the consumer attached nor its memory: once the consumer is gone, acknowledging fails as
-/// `Closed`.
+/// A handle that acknowledges the records of one consumer.
 ///
-/// With a record's [`id`](crate::ReceivedRecord::id) it is all that is needed to acknowledge that record later.
+/// Cloning copies two reference counts, so each task that handles a batch can have its own. An `Acker` does
+/// not keep the consumer alive: once the consumer is gone, acknowledging fails with `Closed`.
+///
+/// To acknowledge a record later, keep an `Acker` and the record's [`id`](crate::ReceivedRecord::id).
 #[derive(Clone)]
 pub struct Acker {
     shared: Weak<ConsumerShared>,
@@ -28,10 +29,10 @@ impl Acker {
         Acker { shared: Arc::downgrade(shared), subscription: Arc::clone(&shared.subscription) }
     }
 
-    /// As [`Consumer::ack`](super::Consumer::ack).
+    /// Acknowledges records, like [`Consumer::ack`](super::Consumer::ack).
     ///
     /// # Errors
-    /// Those of [`Consumer::ack`](super::Consumer::ack).
+    /// As for [`Consumer::ack`](super::Consumer::ack).
     pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
         match self.shared.upgrade() {
             Some(shared) => shared.ack(ids),
@@ -43,7 +44,7 @@ impl Acker {
     /// Acknowledges all records of a batch.
     ///
     /// # Errors
-    /// Those of [`Consumer::ack`](super::Consumer::ack).
+    /// As for [`Consumer::ack`](super::Consumer::ack).
     pub fn ack_batch(&self, batch: &ReceivedBatch) -> Result<()> {
         self.ack(batch.ids())
     }

@@ -1,18 +1,18 @@
-//! Batches that wait to be taken: in the order in which they came, and shard by shard.
+//! A queue of received batches, ordered by arrival and indexed by shard.
 
 use crate::record::{ReceivedBatch, RecordId};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use tokio::time::Instant;
 
-/// A batch that waits.
+/// A queued batch.
 #[derive(Debug)]
 pub(super) struct QueuedBatch {
     pub batch: ReceivedBatch,
-    /// When it came, or came once more.
+    /// When the batch was last delivered.
     pub since: Instant,
-    /// What it takes in memory.
+    /// Its memory use in bytes.
     pub bytes: usize,
-    /// Its place among all batches that ever came.
+    /// Its arrival number.
     number: u64,
 }
 
@@ -48,7 +48,7 @@ impl Backlog {
         queue.push_back(QueuedBatch { batch, since: Instant::now(), bytes, number });
     }
 
-    /// The oldest batch whose shard is `free`.
+    /// Removes the oldest batch whose shard is `free`.
     pub fn take(&mut self, free: impl Fn(u64) -> bool) -> Option<QueuedBatch> {
         let (&number, &shard) = self.oldest.iter().find(|(_, shard)| free(**shard))?;
         self.oldest.remove(&number);
@@ -74,8 +74,8 @@ impl Backlog {
         queue.iter().map(|waiting| waiting.batch.len() as u64).sum()
     }
 
-    /// Takes in that records were delivered once more: true if all of them wait here already. Their time begins anew then.
-    /// Otherwise the parts of them that wait make room for the new delivery.
+    /// Handles a redelivery. If all `ids` are already queued, resets their age and returns true. Otherwise
+    /// drops the queued parts that the new delivery replaces.
     pub fn renew(&mut self, ids: &[RecordId]) -> bool {
         let Some(first) = ids.first() else { return false };
         let Some(queue) = self.shards.get_mut(&first.shard_id) else { return false };

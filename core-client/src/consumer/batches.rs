@@ -1,4 +1,4 @@
-//! A consumer as a stream of batches.
+//! [`Batches`]: a consumer as a `Stream`.
 
 use super::Consumer;
 use crate::error::Result;
@@ -9,10 +9,11 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// The batches of a consumer, one at a time; made by [`Consumer::batches`]. Ends when the consumer has stopped; the error
-/// that ended it, if one did, is the last item.
+/// A stream of a consumer's batches, returned by [`Consumer::batches`].
 ///
-/// Nothing is taken from the consumer before it is polled for, and dropping the stream loses nothing.
+/// The stream ends when the consumer stops. If an error stopped the consumer, that error is the last item.
+///
+/// The stream takes a batch only when polled, so dropping it loses nothing.
 pub struct Batches(BoxStream<'static, Result<ReceivedBatch>>);
 
 impl Batches {

@@ -1,4 +1,4 @@
-//! Settings of a consumer.
+//! [`ConsumerBuilder`]: configures and starts a consumer.
 
 use super::event::{ConsumerEvent, ConsumerSink, EventListener};
 use super::settings::Settings;
@@ -10,7 +10,7 @@ use crate::options::OptionValue;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Builds a [`Consumer`]; made by [`Client::consumer`](crate::Client::consumer).
+/// Configures and starts a [`Consumer`]. Returned by [`Client::consumer`](crate::Client::consumer).
 #[derive(Debug, Clone)]
 #[must_use = "a consumer does nothing before it is started"]
 pub struct ConsumerBuilder {
@@ -20,7 +20,7 @@ pub struct ConsumerBuilder {
 }
 
 impl Client {
-    /// A consumer of a subscription.
+    /// Returns a builder for a consumer of `subscription`.
     pub fn consumer(&self, subscription: &str) -> ConsumerBuilder {
         ConsumerBuilder::new(self.clone(), subscription)
     }
@@ -31,107 +31,118 @@ impl ConsumerBuilder {
         ConsumerBuilder { client, subscription: subscription.to_owned(), settings: Settings::default() }
     }
 
-    /// Sets an option by its name in the table of options (scope `Consumer`).
+    /// Sets a consumer option by its name in the options table.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value out of range.
+    /// `InvalidArgument` if the name is unknown or the value is out of range. The message lists the known
+    /// names.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         self.settings.set(name, value.into())?;
         Ok(self)
     }
 
-    /// Name of the consumer, unique among those of the subscription: 1 to 255 characters without control characters,
-    /// checked when it starts. Default, and for the empty name: `consumer-` and 16 random hexadecimal digits.
+    /// Sets the consumer's name, which must be unique within the subscription.
     ///
-    /// A name that is taken three times in a row gets a suffix, a dash and 8 such digits; see [`Consumer::name`].
+    /// A name has 1 to 255 characters and no control characters; this is checked on start. The default, also
+    /// used for an empty name, is `consumer-` followed by 16 random hexadecimal digits.
+    ///
+    /// If the name is in use on three consecutive attempts, the consumer appends a dash and 8 random
+    /// hexadecimal digits. See [`Consumer::name`].
     pub fn name(mut self, name: impl Into<String>) -> Self {
         let name = name.into();
         self.settings.name = (!name.is_empty()).then_some(name);
         self
     }
 
-    /// Ends with `AlreadyExists` when another consumer keeps the name, instead of going on with a suffix. Only until it is
-    /// attached for the first time: later the name is held by its own last session.
+    /// Fails with `AlreadyExists` if the name stays in use, instead of adding a suffix. Default: false.
+    ///
+    /// This applies only until the consumer first attaches. After that, its own previous session may hold the
+    /// name.
     pub fn name_must_be_free(mut self, must: bool) -> Self {
         self.settings.name_must_be_free = must;
         self
     }
 
-    /// Acknowledgements are sent when this many wait; at least 1, default 100.
+    /// Sets the number of pending acknowledgements that triggers a send. At least 1; default 100.
     pub fn ack_max_records(mut self, records: u32) -> Self {
         self.settings.ack_max_records = u64::from(records.max(1));
         self
     }
 
-    /// How long an acknowledgement may wait for company. Default zero: it leaves at once, unless one left in the last two
-    /// milliseconds.
+    /// Sets how long an acknowledgement may wait to be batched with others.
+    ///
+    /// With zero, the default, acknowledgements are sent immediately, but at most once every 2 ms.
     pub fn ack_max_age(mut self, age: Duration) -> Self {
         self.settings.ack_max_age = age.min(Duration::from_secs(86_400));
         self
     }
 
-    /// Bytes of batches received ahead of the application; at least 1, default 16 MiB.
+    /// Sets the size of the prefetch buffer in bytes. At least 1; default 16 MiB.
     ///
-    /// What a consumer holds that is not taken yet is at most this, one more batch, and what HTTP/2 lets the server send
-    /// ahead: as much again, but no less than 64 KiB and no more than 2 MiB.
+    /// A consumer buffers at most this much, plus one batch, plus the HTTP/2 flow-control window. That window
+    /// has the same size, limited to between 64 KiB and 2 MiB.
     pub fn prefetch_bytes(mut self, bytes: usize) -> Self {
         self.settings.prefetch_bytes = bytes.max(1);
         self
     }
 
-    /// Batches received ahead of the application; at least 1, default 100.
+    /// Sets the number of batches to prefetch. At least 1; default 100.
     pub fn prefetch_batches(mut self, batches: usize) -> Self {
         self.settings.prefetch_batches = batches.max(1);
         self
     }
 
-    /// Sessions in a row that may be lost, or not be attached, before the consumer ends with the last error; default 0,
-    /// without limit.
+    /// Sets how many consecutive sessions may fail or be lost before the consumer stops with the last error.
+    /// The default, 0, means no limit.
     pub fn reconnect_max_attempts(mut self, attempts: u32) -> Self {
         self.settings.reconnect_max_attempts = attempts;
         self
     }
 
-    /// How long there may be no working session before the consumer ends with the last error, as seen after each failed
-    /// try; default zero, without limit.
+    /// Sets how long the consumer may go without a working session before it stops with the last error.
+    ///
+    /// The limit is checked after each failed attempt. The default, zero, means no limit.
     pub fn reconnect_timeout(mut self, timeout: Duration) -> Self {
         self.settings.reconnect_timeout = timeout.min(MAX_WAIT);
         self
     }
 
-    /// How long the server may say nothing before it is asked whether the session is still one; default 15 s, zero never
-    /// asks. Two questions without an answer within the request timeout end the session, and another one is opened.
+    /// Sets how long a session may be idle before the consumer probes it. Default: 15 s; zero disables
+    /// probes.
     ///
-    /// It costs a quiet consumer one small call per interval (`GetSubscription`, every fourth time `ListConsumers`); one
-    /// that receives batches asks nothing.
+    /// If two consecutive probes get no response within the request timeout, the consumer reconnects.
+    ///
+    /// An idle consumer makes one small call per interval: `GetSubscription`, or `ListConsumers` every fourth
+    /// time. A consumer that receives batches sends no probes.
     pub fn probe_interval(mut self, interval: Duration) -> Self {
         self.settings.probe_interval = interval.min(MAX_WAIT);
         self
     }
 
-    /// Calls `listener` for every event. It is called from the client's tasks and must not block; a panic in it is
-    /// contained.
+    /// Sets a listener for consumer events.
+    ///
+    /// The listener runs on the client's tasks and must not block. A panic in it is caught.
     pub fn on_event(mut self, listener: impl Fn(&ConsumerEvent) + Send + Sync + 'static) -> Self {
         self.settings.listener = Some(EventListener::new(listener));
         self
     }
 
-    /// Starts the consumer, to be read with [`Consumer::next_batch`].
+    /// Starts the consumer. Receive its batches with [`Consumer::next_batch`].
     ///
-    /// Returns when it is attached, or after the request timeout if no answer has come by then; it goes on trying in the
-    /// background, without an end unless that was limited.
+    /// Returns once the consumer is attached, or after the request timeout. In the latter case the consumer
+    /// keeps trying in the background, indefinitely unless a reconnect limit is set.
     ///
     /// # Errors
-    /// `InvalidArgument` for a name that is none; what trying again cannot cure: `NotFound` for an unknown subscription,
-    /// `Unauthenticated`, `InvalidArgument`.
+    /// `InvalidArgument` if the name is invalid. Errors that a retry cannot fix: `NotFound` if the
+    /// subscription does not exist, `Unauthenticated` and `InvalidArgument`.
     pub async fn start(self) -> Result<Consumer> {
         self.starting(None).await
     }
 
-    /// Starts the consumer; batches go to `sink`, as many as are granted with [`Consumer::grant`].
+    /// Starts the consumer and delivers batches to `sink`, one per credit from [`Consumer::grant`].
     ///
     /// # Errors
-    /// Those of [`start`](Self::start); the sink's `closed` is not called then.
+    /// As for [`start`](Self::start). The sink's `closed` is not called in that case.
     pub async fn start_with_sink(self, sink: Arc<dyn ConsumerSink>) -> Result<Consumer> {
         self.starting(Some(sink)).await
     }

@@ -1,47 +1,47 @@
-//! How many batches the server may send ahead, for servers that keep to it.
+//! Credit-based flow control that limits how many batches the server sends ahead.
 //!
-//! HTTP/2 limits bytes only, and hundreds of small batches fit into its smallest window. What a consumer holds and does not
-//! get to is missing elsewhere: another consumer could have it. `docs/protocol.md` has the exchange.
+//! HTTP/2 limits only bytes, and hundreds of small batches fit in its smallest window. Batches buffered by a
+//! slow consumer are unavailable to other consumers. `docs/protocol.md` describes the exchange.
 
 use hstreamdb_proto::api;
 
-/// Counts the batches of one call. Pure.
+/// The batch credit of one call. Performs no I/O.
 #[derive(Debug)]
 pub(super) struct Credit {
-    /// As many more are worth saying: a quarter of the limit. With less the server would read in small pieces, with more it
-    /// would wait for a round trip.
+    /// Minimum credit increase: a quarter of the limit. A smaller step would make the server read in small
+    /// pieces; a larger one would make it wait for a round trip.
     step: u64,
-    /// Batches that may be sent in the call altogether, as last said.
+    /// Total number of batches allowed in this call, as last sent to the server.
     allowed: u64,
     came: u64,
-    /// Whether the server counts, too.
+    /// Whether the server honours the credit.
     pub is_kept: bool,
 }
 
 impl Credit {
-    /// A new call of a consumer that takes up to `limit` batches ahead; `vacancies` of them would find room now.
+    /// Creates the credit of a new call, for a buffer of `limit` batches with `vacancies` free slots.
     pub fn new(limit: usize, vacancies: usize) -> Self {
-        // A call without any credit would be one without a limit.
+        // A credit of 0 would mean no limit.
         Credit { step: (limit as u64 / 4).max(1), allowed: vacancies.max(1) as u64, came: 0, is_kept: false }
     }
 
-    /// What the call begins with.
+    /// Returns the credit that the call starts with.
     pub fn allowed(&self) -> u64 {
         self.allowed
     }
 
-    /// A batch came.
+    /// Counts a received batch.
     pub fn came(&mut self) {
         self.came += 1;
     }
 
-    /// How many vacancies are worth a message: enough more than the server knows of.
+    /// Returns the number of free slots at which a credit update is worth sending.
     pub fn update_threshold(&self) -> Option<usize> {
         let known = self.allowed.saturating_sub(self.came);
         self.is_kept.then(|| usize::try_from(known.saturating_add(self.step)).unwrap_or(usize::MAX))
     }
 
-    /// Allows as many more batches as there are vacancies, in a message to the server.
+    /// Raises the credit to match the free slots, and returns the entry that tells the server.
     pub fn raise(&mut self, vacancies: usize) -> Option<api::RecordId> {
         if self.update_threshold().is_none_or(|worth| vacancies < worth) {
             return None;

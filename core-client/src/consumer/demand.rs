@@ -1,4 +1,4 @@
-//! Demand by credits: batches into a sink, as many as were granted.
+//! Delivers batches to a sink, one per granted credit.
 
 use super::event::{ConsumerSink, StopReport};
 use super::shared::{ConsumerShared, Control};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 use tokio::sync::watch;
 
-/// How many batches the sink may still get; the largest number is without limit.
+/// The number of batches that the sink may still receive. `u64::MAX` means no limit.
 #[derive(Debug, Default)]
 pub(super) struct Credits {
     left: AtomicU64,
@@ -17,20 +17,20 @@ pub(super) struct Credits {
 
 impl Credits {
     pub fn add(&self, batches: u64) {
-        // Saturating: a wrap would take away what was granted.
+        // Saturate: wrapping would lose granted credits.
         let _ = self
             .left
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| Some(left.saturating_add(batches)));
         self.changed.notify_one();
     }
 
-    /// What may still come, whatever was granted before.
+    /// Replaces the remaining credits. `None` means no limit.
     pub fn set(&self, batches: Option<u64>) {
         self.left.store(batches.unwrap_or(u64::MAX), Ordering::Release);
         self.changed.notify_one();
     }
 
-    /// Resolves when there is a credit, or when there is none; for one task only.
+    /// Waits until a credit is available (`true`) or none is left (`false`). Supports one waiting task.
     async fn until(&self, is_there: bool) {
         while (self.left.load(Ordering::Acquire) > 0) != is_there {
             self.changed.notified().await;
@@ -44,14 +44,14 @@ impl Credits {
     }
 }
 
-/// Moves batches into the sink, one per credit, and says once that it is over.
+/// Moves batches to the sink, one per credit, and calls `closed` once at the end.
 pub(super) async fn pump(shared: Arc<ConsumerShared>, credits: Arc<Credits>, sink: Arc<dyn ConsumerSink>) {
     let mut closing = Closing { sink, reason: None };
     let mut report = shared.report.subscribe();
     loop {
         tokio::select! {
             () = credits.until(true) => {}
-            // The end is told without a credit, unless batches are still to be had.
+            // Reporting the end needs no credit, unless batches are still buffered.
             _ = ended(&shared, &mut report) => {
                 closing.reason = shared.prefetch.take_error();
                 return;
@@ -59,7 +59,7 @@ pub(super) async fn pump(shared: Arc<ConsumerShared>, credits: Arc<Credits>, sin
         }
         let next = tokio::select! {
             next = shared.pull() => next,
-            // They were taken back.
+            // The credits were withdrawn.
             () = credits.until(false) => continue,
         };
         match next {
@@ -80,7 +80,7 @@ pub(super) async fn pump(shared: Arc<ConsumerShared>, credits: Arc<Credits>, sin
     }
 }
 
-/// Resolves when the consumer is over and nothing is left in its buffer, be it that the rest was thrown away.
+/// Waits until the consumer has ended and its buffer is empty or discarded.
 async fn ended(shared: &ConsumerShared, report: &mut watch::Receiver<Option<StopReport>>) {
     if report.wait_for(Option::is_some).await.is_ok() && shared.prefetch.buffered().0 > 0 {
         let mut control = shared.control.subscribe();

@@ -1,4 +1,4 @@
-//! What a consumer tells about itself.
+//! Consumer events, states and stop reports, and the sink trait.
 
 use crate::error::Error;
 use crate::named_enum::named_enum;
@@ -7,60 +7,61 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Something a user may want to see in a log or on a screen.
+/// An event in the life of a consumer, for logging or display.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum ConsumerEvent {
-    /// The subscription's owner has taken the consumer.
+    /// The consumer has attached to the node that owns the subscription.
     Connected {
-        /// Name under which it is attached.
+        /// The name under which it attached.
         name: String,
-        /// The owner as `host:port`, also where another node passes on what is said.
+        /// The owner as `host:port`, even if another node forwards the session.
         node: String,
     },
-    /// The session ended without having been asked to; another try follows.
+    /// The session ended unexpectedly. The consumer will retry.
     Reconnecting {
-        /// Why.
+        /// The cause.
         error: Error,
-        /// Pause before the next try.
+        /// The delay before the next attempt.
         delay: Duration,
     },
-    /// The name stayed taken, so the consumer goes on under another one.
+    /// The consumer's name stayed in use, so the consumer continues under a new name.
     Renamed {
         /// The new name.
         name: String,
     },
-    /// A batch came again, or what is left of it: its ack timeout has passed, or a session was lost.
+    /// All or part of a batch was redelivered, after its ack timeout or a lost session.
     Redelivered {
-        /// How many records.
+        /// Number of redelivered records.
         records: u64,
-        /// How many of them had been acknowledged: those acknowledgements are sent once more, and a batch of nothing
-        /// else is not shown again.
+        /// How many of them were already acknowledged. Their acknowledgements are resent, and a fully
+        /// acknowledged batch is not passed to the application again.
         acked: u64,
     },
-    /// A batch cannot be decoded, as was found when the application wanted its records. It can be acknowledged by its ids.
+    /// A batch failed to decode when the application accessed its records. It can still be acknowledged by
+    /// its ids.
     Unreadable {
-        /// Its first record; the others follow in the same batch.
+        /// The id of its first record. The other records follow in the same batch.
         first: Option<RecordId>,
-        /// How many.
+        /// Number of records in the batch.
         records: u64,
-        /// What is wrong with it.
+        /// The decoding error.
         error: Error,
     },
-    /// The subscription was deleted and made anew while the connection was lost: acknowledgements for the
-    /// old one were dropped.
+    /// The subscription was deleted and recreated while the consumer was disconnected. Acknowledgements for
+    /// the old subscription were dropped.
     SubscriptionReplaced,
-    /// The consumer is over. Only for listeners; a sink has a call of its own.
+    /// The consumer has ended. Only listeners receive this event; a sink gets a `closed` call instead.
     Closed {
-        /// How it ended.
+        /// The final report.
         report: StopReport,
-        /// What ended it, unless it was stopped.
+        /// The error that ended the consumer, or `None` if it was stopped.
         error: Option<Error>,
     },
 }
 
 impl ConsumerEvent {
-    /// Name in snake case.
+    /// Returns the event's name in snake case.
     pub fn name(&self) -> &'static str {
         match self {
             ConsumerEvent::Connected { .. } => "connected",
@@ -75,36 +76,36 @@ impl ConsumerEvent {
 }
 
 named_enum! {
-    /// Where a consumer is in its life.
+    /// The lifecycle state of a consumer.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     #[non_exhaustive]
     pub enum ConsumerState {
-        /// Looking for the subscription's owner for the first time.
+        /// Connecting to the subscription's owner for the first time.
         Connecting = "connecting",
-        /// Attached.
+        /// Attached to the subscription.
         Connected = "connected",
-        /// The session was lost; acknowledgements are kept.
+        /// The session was lost. Acknowledgements are kept for the next session.
         Reconnecting = "reconnecting",
         /// Sending the last acknowledgements.
         Stopping = "stopping",
-        /// Over.
+        /// The consumer has ended.
         Closed = "closed",
     }
 }
 
-/// How a consumer ended.
+/// The result of stopping a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StopReport {
-    /// Acknowledgements the server is not known to have seen; their records may be delivered again.
+    /// Number of acknowledgements that the server may not have received. Their records may be redelivered.
     pub unsent_acks: u64,
-    /// Whether the server ended the session with OK after having read every acknowledgement, or there was
-    /// nothing to tell it.
+    /// Whether the server read every acknowledgement and ended the session with OK, or there was nothing to
+    /// send.
     pub clean: bool,
-    /// Handlers of a run that were not finished in time and were dropped; their records may be delivered again.
+    /// Number of handlers that did not finish in time and were dropped. Their records may be redelivered.
     pub unfinished_handlers: u64,
 }
 
-/// The user's function for events.
+/// The application's event callback.
 #[derive(Clone)]
 pub(super) struct EventListener(Arc<dyn Fn(&ConsumerEvent) + Send + Sync>);
 
@@ -124,14 +125,14 @@ impl fmt::Debug for EventListener {
     }
 }
 
-/// Takes batches as they come, as many as were granted with [`Consumer::grant`](crate::Consumer::grant).
+/// Receives a consumer's batches, one per credit from [`Consumer::grant`](crate::Consumer::grant).
 ///
-/// Calls come from the client's runtime threads and must not block; `batch` and `closed` never overlap.
+/// The methods run on the client's runtime threads and must not block. `batch` and `closed` never overlap.
 pub trait ConsumerSink: Send + Sync {
-    /// A batch; one of the granted ones.
+    /// Receives a batch, which uses one credit.
     fn batch(&self, batch: ReceivedBatch);
-    /// Something happened; may come at any time, also before the first batch.
+    /// Receives an event. Events can arrive at any time, even before the first batch.
     fn event(&self, event: ConsumerEvent);
-    /// The last call: no batch follows. `None` after a stop, otherwise the error that ended the consumer.
+    /// Called last; no batch follows. `reason` is `None` after a stop, or the error that ended the consumer.
     fn closed(&self, reason: Option<Error>);
 }

@@ -1,26 +1,27 @@
-//! Handlers at work, which stopping waits for.
+//! Tracks running handlers, so that a stop can wait for them.
 
 use crate::runtime::CancelToken;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Counts what [`Consumer::run`](super::Consumer::run) has under way.
+/// Counts the work that [`Consumer::run`](super::Consumer::run) has in progress.
 #[derive(Debug)]
 pub(super) struct HandlerTracker {
-    /// Runs that have not come to their end; while there is one, acknowledgements may still come.
+    /// Active `run` calls. While there is one, more acknowledgements may arrive.
     runs: watch::Sender<usize>,
-    /// Calls of handlers that are completed in the background.
+    /// Calls made by handlers that are completing in the background.
     calls: watch::Sender<usize>,
-    /// Handlers at work.
+    /// Running handlers.
     working: AtomicU64,
-    /// Handlers given up on.
+    /// Abandoned handlers.
     unfinished: AtomicU64,
-    /// The application has stopped the consumer. One that ends by itself still hands out the batches that it has received.
+    /// Whether the application stopped the consumer. A consumer that ends by itself still delivers its
+    /// buffered batches.
     stop_requested: AtomicBool,
     /// Cancelled when the consumer is asked to stop.
     pub stopping: CancelToken,
-    /// Cancelled when handlers are not waited for any longer.
+    /// Cancelled when the consumer stops waiting for handlers.
     pub given_up: CancelToken,
 }
 
@@ -39,7 +40,7 @@ impl Default for HandlerTracker {
 }
 
 impl HandlerTracker {
-    /// Lets no further handler begin, and tells those at work.
+    /// Prevents new handlers from starting, and signals the running ones.
     pub fn request_stop(&self) {
         self.stop_requested.store(true, Ordering::Release);
         self.stopping.cancel();
@@ -62,7 +63,7 @@ impl HandlerTracker {
         Guard(move || calls.send_modify(|calls| *calls -= 1))
     }
 
-    /// Waits until no call of a handler is under way in the background.
+    /// Waits until all background calls of handlers have completed.
     pub async fn calls_completed(&self) {
         let _ = self.calls.subscribe().wait_for(|calls| *calls == 0).await;
     }
@@ -75,22 +76,22 @@ impl HandlerTracker {
         })
     }
 
-    /// Handlers at work.
+    /// Returns the number of running handlers.
     pub fn working(&self) -> u64 {
         self.working.load(Ordering::Relaxed)
     }
 
-    /// Handlers that were not finished when waiting for them ended.
+    /// Returns the number of abandoned handlers.
     pub fn unfinished(&self) -> u64 {
         self.unfinished.load(Ordering::Relaxed)
     }
 
-    /// Whether nothing more is waited for.
+    /// Whether all runs have ended or been abandoned.
     pub fn settled(&self) -> bool {
         self.given_up.is_cancelled() || *self.runs.borrow() == 0
     }
 
-    /// Waits until every run has ended, and gives up on the rest at `until`.
+    /// Waits until all runs have ended, and abandons the rest at `until`.
     pub async fn settle(&self, until: Instant) {
         let mut runs = self.runs.subscribe();
         tokio::select! {
@@ -101,7 +102,7 @@ impl HandlerTracker {
         }
     }
 
-    /// Waits for no handler any longer.
+    /// Abandons all running handlers.
     pub fn give_up(&self) {
         if !self.given_up.is_cancelled() {
             self.unfinished.store(self.working(), Ordering::Relaxed);

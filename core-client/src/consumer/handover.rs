@@ -1,4 +1,4 @@
-//! Hands a batch to the application, as a whole or record by record, and reports how far that got.
+//! Passes a batch to the application, whole or record by record, and reports the progress to the server.
 
 use super::reports::Cursor;
 use super::shared::ConsumerShared;
@@ -7,16 +7,17 @@ use hstreamdb_proto::directives::Directive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A batch between the buffer and the application. Dropping it returns the records to the server that the application did not get.
+/// A batch on its way from the buffer to the application. Dropping it returns the undelivered records to the
+/// server.
 pub(crate) struct Handover {
     shared: Arc<ConsumerShared>,
     batch: ReceivedBatch,
-    /// Records that the application has got.
+    /// Number of records passed to the application.
     handed: usize,
     cursor: Option<Arc<Cursor>>,
-    /// The application works on no other record meanwhile.
+    /// Whether the application handles no other record at the same time.
     alone: bool,
-    /// The start of its records has to be reported in advance.
+    /// Whether the start of its records must be reported in advance.
     announces: bool,
 }
 
@@ -26,7 +27,7 @@ impl Handover {
         Handover { shared: Arc::clone(shared), batch, handed: 0, cursor: None, alone: false, announces }
     }
 
-    /// For a batch that was pulled: if it is a suspect, the server has counted its attempt.
+    /// Wraps a pulled batch. If it is a suspect, the server has already counted the attempt.
     pub(super) fn announced(shared: &Arc<ConsumerShared>, batch: ReceivedBatch) -> Self {
         Handover {
             shared: Arc::clone(shared),
@@ -38,7 +39,7 @@ impl Handover {
         }
     }
 
-    /// Notes that no other handler runs beside this one.
+    /// Records that no other handler runs concurrently.
     pub(super) fn isolate(&mut self) {
         self.alone = true;
     }
@@ -47,8 +48,8 @@ impl Handover {
         &self.batch
     }
 
-    /// Starts the attempt of the next `count` records. False if the application must not get them: the consumer is stopping, or the
-    /// server has revoked them. Waits only for suspects, until the server has counted the attempt.
+    /// Starts the attempt of the next `count` records. Returns false if the consumer is stopping or the
+    /// server has revoked them. For suspects, waits until the server has counted the attempt.
     pub(crate) async fn begin(&mut self, count: usize) -> bool {
         let (reports, handlers) = (&self.shared.reports, &self.shared.handlers);
         let end = self.handed + count;
@@ -72,7 +73,7 @@ impl Handover {
         true
     }
 
-    /// The application did not get the last `count` records after all, and gets no further ones.
+    /// Marks the last `count` records as undelivered and ends the handover.
     pub(super) fn withdraw(mut self, count: usize) {
         self.handed = self.handed.saturating_sub(count);
     }

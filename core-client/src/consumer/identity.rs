@@ -1,24 +1,24 @@
-//! Which subscription a consumer's acknowledgements are for.
+//! Identifies the subscription incarnation that a consumer's acknowledgements belong to.
 
 use hstreamdb_proto::metadata::SUBSCRIPTION_INCARNATION;
 use tonic::metadata::MetadataMap;
 
-/// What tells a subscription from another one of the same name, and from itself at another position.
+/// Distinguishes a subscription from a recreated one of the same name, and from itself before a seek.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Identity {
-    /// Creation time as (seconds, nanoseconds), where the server says it.
+    /// Creation time as (seconds, nanoseconds), if the server reports it.
     pub created: Option<(i64, i32)>,
-    /// Announced by servers that can move a subscription.
+    /// Reported by servers that support seeking.
     pub incarnation: Option<u64>,
 }
 
 impl Identity {
-    /// The incarnation in response metadata.
+    /// Reads the incarnation from response metadata.
     pub(super) fn incarnation_in(metadata: &MetadataMap) -> Option<u64> {
         metadata.get(SUBSCRIPTION_INCARNATION)?.to_str().ok()?.parse().ok()
     }
 
-    /// Takes in what was seen now; true if that is another subscription than before.
+    /// Merges a newly observed identity. Returns true if the subscription has changed.
     pub(super) fn note(&mut self, seen: Identity) -> bool {
         let differs = match (self.incarnation, seen.incarnation) {
             (Some(before), Some(now)) => before != now,

@@ -1,29 +1,29 @@
-//! When a session that says nothing is asked whether it is still one.
+//! Schedules liveness probes for an idle session.
 //!
-//! A peer that vanished without a word, a frozen process or a proxy that lost its other side look like a quiet
-//! subscription. HTTP/2 pings are off by default (servers of the original end connections for them) and TCP finds only
-//! peers whose kernel is gone. Pure: the clock is passed in.
+//! A vanished peer, a frozen process and a proxy that lost its backend all look like an idle subscription.
+//! HTTP/2 pings are off by default because upstream servers close the connection on them, and TCP keepalive
+//! detects only a dead host. The caller passes in the time.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Questions in a row without an answer after which the session counts as lost.
+/// Number of consecutive unanswered probes after which the session counts as lost.
 const MAX_UNANSWERED_PROBES: u32 = 2;
-/// Every how manyth question of a silence asks whether the consumer is attached; the others are cheaper.
+/// One in this many probes checks that the consumer is attached. The others are cheaper.
 const PROBES_PER_ATTACH_CHECK: u32 = 4;
 
-/// What to ask.
+/// The question that a probe asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProbeKind {
-    /// Whether the owner is there and still the owner.
+    /// Whether the node is reachable and still owns the subscription.
     Subscription,
     /// Whether the owner lists this consumer.
     Attached,
-    /// Whether the owner says anything at all.
+    /// Whether the owner responds at all.
     Alive,
 }
 
-/// How long nothing was heard, and what was done about it.
+/// The idle time and probe counts of a session.
 #[derive(Debug)]
 pub(super) struct IdleProbe {
     interval: Option<Duration>,
@@ -33,26 +33,26 @@ pub(super) struct IdleProbe {
 }
 
 impl IdleProbe {
-    /// Zero never asks.
+    /// A zero `interval` disables probes.
     pub fn new(interval: Duration, now: Instant) -> Self {
         IdleProbe { interval: (!interval.is_zero()).then_some(interval), since: now, asked: 0, unanswered: 0 }
     }
 
-    /// Something came from the session itself.
+    /// Records activity on the session.
     pub fn heard(&mut self, now: Instant) {
         self.since = now;
         self.asked = 0;
         self.unanswered = 0;
     }
 
-    /// When to ask next.
+    /// Returns when the next probe is due.
     pub fn due(&self) -> Option<Instant> {
-        // After a question without an answer the next one follows at once.
+        // After an unanswered probe, the next one is due immediately.
         self.interval.map(|interval| if self.unanswered > 0 { self.since } else { self.since + interval })
     }
 
-    /// What to ask now. `opening` while the server has not begun to answer: then only the list of consumers tells
-    /// whether it ever got to know of us.
+    /// Chooses the next probe. While the call is `opening`, only the consumer list shows whether the server
+    /// has received it.
     pub fn ask(&mut self, opening: bool) -> ProbeKind {
         self.asked = self.asked.wrapping_add(1);
         if opening || self.asked.is_multiple_of(PROBES_PER_ATTACH_CHECK) {
@@ -62,13 +62,13 @@ impl IdleProbe {
         }
     }
 
-    /// A question was answered.
+    /// Records an answered probe.
     pub fn answered(&mut self, now: Instant) {
         self.since = now;
         self.unanswered = 0;
     }
 
-    /// A question was not answered in time; true if that was one too many.
+    /// Records a probe timeout. Returns true if the session counts as lost.
     pub fn unanswered(&mut self, now: Instant) -> bool {
         self.since = now;
         self.unanswered += 1;
@@ -76,7 +76,7 @@ impl IdleProbe {
     }
 }
 
-/// Never, without a time.
+/// Sleeps until `at`, or forever if it is `None`.
 pub(super) async fn sleep_until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,

@@ -1,19 +1,19 @@
-//! Whether a session is on the subscription that our acknowledgements are for.
+//! Verifies that a new session is attached to the subscription that the pending acknowledgements belong to.
 //!
-//! What the owner said before the call was made need not hold for the call: the subscription may have been deleted and
-//! made anew in between. Servers that announce incarnations refuse such a call. Of others the owner is asked once the
-//! consumer is attached: what it says then is what the call is on, or newer. Pure: the clock is passed in.
+//! The subscription may be deleted and recreated between the lookup and the call. Servers that report
+//! incarnations reject such a call. On other servers the consumer queries the owner after attaching; the
+//! response describes the attached subscription or a newer one. The caller passes in the time.
 
 use super::idle_probe::ProbeKind;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause before asking again whether the consumer is attached.
+/// Interval between checks whether the consumer is attached.
 const ATTACH_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often it may be found not attached, which takes ten seconds and more.
+/// Maximum number of such checks, which takes at least ten seconds.
 const MAX_ATTACH_POLLS: u32 = 100;
 
-/// What is left to ask.
+/// The remaining steps of the check.
 #[derive(Debug)]
 pub(super) struct IncarnationCheck {
     next: Option<(ProbeKind, Instant)>,
@@ -21,32 +21,32 @@ pub(super) struct IncarnationCheck {
 }
 
 impl IncarnationCheck {
-    /// There is no doubt.
+    /// Creates a check that has already passed.
     pub fn none() -> Self {
         IncarnationCheck { next: None, not_yet: 0 }
     }
 
-    /// To be settled from now on.
+    /// Starts a check at `now`.
     pub fn from(now: Instant) -> Self {
         IncarnationCheck { next: Some((ProbeKind::Attached, now)), not_yet: 0 }
     }
 
-    /// Whether it is still open: no acknowledgement may go out, no batch be taken in.
+    /// Whether the check is pending. If so, the session must not send acknowledgements or accept batches.
     pub fn is_open(&self) -> bool {
         self.next.is_some()
     }
 
-    /// When to ask next.
+    /// Returns when the next probe is due.
     pub fn due(&self) -> Option<Instant> {
         self.next.map(|(_, at)| at)
     }
 
-    /// What to ask.
+    /// Returns the next probe.
     pub fn ask(&self) -> ProbeKind {
         self.next.map_or(ProbeKind::Subscription, |(question, _)| question)
     }
 
-    /// The consumer is not attached; true if that may still come.
+    /// Records that the consumer is not attached yet. Returns true if the check keeps polling.
     pub fn not_yet(&mut self, now: Instant) -> bool {
         self.not_yet += 1;
         match &mut self.next {
@@ -58,7 +58,7 @@ impl IncarnationCheck {
         }
     }
 
-    /// Anything else was answered, also that the server does not know the question.
+    /// Advances after any other response, including "unimplemented".
     pub fn answered(&mut self, now: Instant) {
         self.next = match self.next {
             Some((ProbeKind::Attached, _)) => Some((ProbeKind::Subscription, now)),

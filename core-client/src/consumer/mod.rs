@@ -1,7 +1,7 @@
-//! Consumers: what a subscription delivers, acknowledgements that survive a lost connection, and an orderly end.
+//! The consumer: receives batches from a subscription, acknowledges them across reconnects and stops cleanly.
 //!
-//! At least once: a record whose acknowledgement the server has not seen is delivered again. The ledger keeps
-//! acknowledgements until they are known to be safe, so a reconnect alone does not bring records again.
+//! Delivery is at least once: the server redelivers a record if it has not received the acknowledgement. The
+//! consumer keeps acknowledgements until they are confirmed, so a reconnect alone causes no duplicates.
 
 mod acker;
 mod backlog;
@@ -56,30 +56,30 @@ use std::time::Duration;
 use tokio::time::Instant;
 use worker::Worker;
 
-/// What a caller does who takes batches one at a time.
+/// The operation name in errors from waiting for a batch.
 const WAIT: &str = "wait for a batch of subscription";
 
-/// Whether an error says only that no batch came while the caller waited.
+/// Whether `error` only means that no batch arrived in time.
 pub(crate) fn is_late(error: &Error) -> bool {
     error.kind() == ErrorKind::Timeout && error.operation() == WAIT
 }
 
-/// How long a consumer whose last handle was dropped goes on to send its acknowledgements.
+/// Time for sending acknowledgements after the consumer's last handle is dropped.
 const DROP_GRACE: Duration = Duration::from_secs(5);
-/// The longest wait that is told apart from for ever.
+/// Upper bound for timeouts, which keeps deadlines from overflowing.
 const MAX_WAIT: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// A consumer of a subscription. Cheap to clone; clones are the same consumer.
+/// Receives and acknowledges the records of a subscription. Cheap to clone; clones share one consumer.
 ///
-/// Stop it with [`stop`](Self::stop). When the last handle is dropped instead, it leaves in the background within
-/// 5 seconds, if the runtime lives that long.
+/// Call [`stop`](Self::stop) to shut it down. If the last handle is dropped instead, the consumer detaches in
+/// the background within 5 seconds, provided that the runtime is still running.
 #[derive(Clone)]
 pub struct Consumer(Arc<Handle>);
 
 struct Handle {
     shared: Arc<ConsumerShared>,
     credits: Arc<Credits>,
-    /// Where the consumer's tasks run.
+    /// The runtime of the consumer's tasks.
     runtime: tokio::runtime::Handle,
     outage_cause: Arc<OutageCause>,
 }
@@ -113,27 +113,31 @@ impl fmt::Debug for Consumer {
 }
 
 impl Consumer {
-    /// The next batch; `None` when the consumer has stopped.
+    /// Waits for the next batch. Returns `None` once the consumer has stopped.
     ///
-    /// Batches of one shard come in order, except those delivered again after the ack timeout. Dropping the future
-    /// loses nothing. With a sink, batches go there instead. The attempt of all records of the batch, and their ack timeout,
-    /// begin when this returns.
+    /// The batches of a shard arrive in order, except for redeliveries after the ack timeout. The delivery
+    /// attempt and the ack timeout of the batch's records start when this call returns. If the consumer has a
+    /// sink, batches go there instead.
+    ///
+    /// This method is cancel safe: dropping the future loses no batch.
     ///
     /// # Errors
-    /// Once, after what had been received: the error that ended the consumer (`NotFound`, `FailedPrecondition` when the
-    /// subscription is deleted, `Unauthenticated`, `InvalidArgument`). A lost connection is not an error here.
+    /// The error that ended the consumer is returned once, after all buffered batches: `NotFound`,
+    /// `FailedPrecondition` if the subscription was deleted, `Unauthenticated` or `InvalidArgument`. A lost
+    /// connection is not an error; the consumer reconnects.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
         Ok(self.next_unreported().await?.inspect(|batch| self.0.shared.note_pulled(batch)))
     }
 
-    /// [`next_batch`](Self::next_batch) for a caller that passes the batch on later, and reports that.
+    /// Like [`next_batch`](Self::next_batch), but the caller reports the start of the batch later.
     pub(crate) async fn next_unreported(&self) -> Result<Option<ReceivedBatch>> {
         let shared = &self.0.shared;
         let late = || self.0.outage_cause.explain(shared.error(ErrorKind::Timeout, WAIT));
         CallLimit::keep(with_timers(&self.0.runtime, shared.pull()), late).await
     }
 
-    /// A function that reports a batch of [`next_unreported`](Self::next_unreported) as started. It does not keep the consumer attached.
+    /// Returns a function that reports a batch from [`next_unreported`](Self::next_unreported) as started.
+    /// The function does not keep the consumer alive.
     pub(crate) fn reporter(&self) -> impl Fn(&ReceivedBatch) + Send + Sync + use<> {
         let shared = Arc::downgrade(&self.0.shared);
         move |batch| {
@@ -143,43 +147,46 @@ impl Consumer {
         }
     }
 
-    /// Passes a batch of [`next_unreported`](Self::next_unreported) on record by record.
+    /// Prepares a batch from [`next_unreported`](Self::next_unreported) for record-by-record delivery.
     pub(crate) fn hand_over(&self, batch: ReceivedBatch) -> Handover {
         Handover::announced(&self.0.shared, batch)
     }
 
-    /// Returns records of one batch to the server that the application did not see, although its sink got them.
+    /// Returns records of one batch to the server that reached the sink but not the application.
     pub(crate) fn return_unseen(&self, ids: &[RecordId]) {
         self.0.shared.reports.add(Directive::Returned, ids);
     }
 
-    /// The batches as a [`futures::Stream`](futures::Stream), to be combined with others. It keeps the consumer alive.
+    /// Returns the batches as a [`futures::Stream`](futures::Stream). The stream keeps the consumer alive.
     pub fn batches(&self) -> Batches {
         Batches::new(self.clone())
     }
 
-    /// Acknowledges this consumer's records from wherever they are handled.
+    /// Returns a handle that acknowledges this consumer's records from any task.
     pub fn acker(&self) -> Acker {
         Acker::new(&self.0.shared)
     }
 
-    /// Allows the sink this many more batches.
+    /// Allows the sink to receive `batches` more batches.
     pub fn grant(&self, batches: u32) {
         self.0.credits.add(u64::from(batches));
     }
 
-    /// Allows the sink so many batches from now on, whatever was granted before: 0 takes back what was not used, `None` is
-    /// without limit. A batch that is being given to the sink at this moment still arrives.
+    /// Replaces the sink's remaining credit. 0 withdraws unused credit, and `None` removes the limit.
+    ///
+    /// A batch that is already being passed to the sink still arrives.
     pub fn set_granted(&self, batches: Option<u64>) {
         self.0.credits.set(batches);
     }
 
-    /// Acknowledges records, in any order; repeating one is harmless. Never blocks: the acknowledgements go out
-    /// in the background, and again after a reconnect.
+    /// Acknowledges records, in any order. Acknowledging a record twice is harmless.
+    ///
+    /// Never blocks. The consumer sends acknowledgements in the background and resends them after a
+    /// reconnect.
     ///
     /// # Errors
-    /// `Closed` when the consumer has stopped; `Overloaded` when about 100,000 ranges wait for a connection, then
-    /// none of `ids` is taken.
+    /// `Closed` if the consumer has stopped. `Overloaded` if about 100,000 id ranges are waiting for a
+    /// connection; none of `ids` is accepted then.
     pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
         self.0.shared.ack(ids)
     }
@@ -187,16 +194,18 @@ impl Consumer {
     /// Acknowledges all records of a batch.
     ///
     /// # Errors
-    /// Those of [`ack`](Self::ack).
+    /// As for [`ack`](Self::ack).
     pub fn ack_batch(&self, batch: &ReceivedBatch) -> Result<()> {
         self.ack(batch.ids())
     }
 
-    /// Resolves when everything acknowledged before has been handed to the connection. The wire has no answer to an
-    /// acknowledgement; only a clean [`stop`](Self::stop) tells that the server has read them.
+    /// Waits until all earlier acknowledgements have been written to the connection.
+    ///
+    /// The protocol has no response to an acknowledgement. Only a clean [`stop`](Self::stop) confirms that
+    /// the server has read them.
     ///
     /// # Errors
-    /// `Closed` when the consumer ends before that.
+    /// `Closed` if the consumer ends first.
     pub async fn flush_acks(&self) -> Result<()> {
         let shared = &self.0.shared;
         let (wanted, nothing_to_do) = {
@@ -219,47 +228,51 @@ impl Consumer {
         }
     }
 
-    /// Ends delivery: nothing more comes out of [`next_batch`](Self::next_batch) or into the sink, while
-    /// acknowledgements still go out. For handlers to finish before [`stop`](Self::stop).
+    /// Stops passing batches to [`next_batch`](Self::next_batch) and the sink, but keeps sending
+    /// acknowledgements. Use it to finish work in progress before [`stop`](Self::stop).
     pub fn stop_delivery(&self) {
         self.0.shared.end_delivery();
     }
 
-    /// Stops in order: ends delivery, waits for the handlers of [`run`](Self::run) that are at work, sends the
-    /// acknowledgements given so far, closes its side of the session and waits for the server to close its own. Takes at
-    /// most `timeout`, then cuts the session; handlers get all but a quarter of it (at most 5 s), then they are dropped.
-    /// Batches received ahead and not taken go back to the server. Idempotent; later calls get the same report.
+    /// Stops the consumer gracefully.
     ///
-    /// The stop takes effect before this function returns: no handler is called and no batch is given out after that. The future
-    /// only waits for the end, and the consumer leaves even if it is dropped.
+    /// The consumer ends delivery, waits for the running handlers of [`run`](Self::run), sends its
+    /// acknowledgements, closes the session and waits for the server to close its side. Prefetched batches
+    /// return to the server. Later calls return the same report.
     ///
-    /// In a handler of this consumer it returns at once, with a report that counts the handler as unfinished: see
-    /// [`run`](Self::run).
+    /// After `timeout` the session is aborted. The last quarter of `timeout`, at most 5 s, is reserved for
+    /// the acknowledgements: handlers that are still running then are dropped.
+    ///
+    /// The stop takes effect before this function returns: after that, no handler starts and no batch is
+    /// delivered. The future only waits for completion, and the consumer detaches even if it is dropped.
+    ///
+    /// When called from one of this consumer's handlers, it returns immediately with a report that counts
+    /// that handler as unfinished. See [`run`](Self::run).
     ///
     /// # Errors
-    /// None; what could not be confirmed is in the report.
+    /// Currently never fails. The report counts the unconfirmed acknowledgements.
     pub fn stop(&self, timeout: Duration) -> impl Future<Output = Result<StopReport>> + Send + use<> {
         let deadlines = begin_stop(&self.0.shared, timeout);
         let handle = Arc::clone(&self.0);
         async move { with_timers(&handle.runtime, stopped(&handle.shared, deadlines)).await }
     }
 
-    /// Where it is in its life.
+    /// Returns the consumer's lifecycle state.
     pub fn state(&self) -> ConsumerState {
         *self.0.shared.state.borrow()
     }
 
-    /// Name under which it is attached; may get a suffix when the name stays taken.
+    /// Returns the consumer's current name, which has a suffix if the configured name stayed in use.
     pub fn name(&self) -> String {
         self.0.shared.name()
     }
 
-    /// Subscription it consumes.
+    /// Returns the id of the subscription.
     pub fn subscription(&self) -> &str {
         &self.0.shared.subscription
     }
 
-    /// Counters of this consumer.
+    /// Returns the consumer's statistics.
     pub fn stats(&self) -> ConsumerStats {
         let shared = &self.0.shared;
         let (batches, bytes) = shared.prefetch.buffered();
@@ -281,35 +294,34 @@ impl Consumer {
     }
 }
 
-/// Counters of a consumer.
+/// The statistics of a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerStats {
-    /// Batches received and not taken yet.
+    /// Batches in the prefetch buffer.
     pub buffered_batches: usize,
-    /// Memory they take, in bytes.
+    /// Memory used by those batches, in bytes.
     pub buffered_bytes: usize,
-    /// Acknowledgements waiting to be sent, records.
+    /// Records whose acknowledgements have not been sent yet.
     pub unsent_acks: u64,
-    /// Acknowledgements sent and not known to be safe, records.
+    /// Records whose acknowledgements were sent but are not confirmed.
     pub unconfirmed_acks: u64,
-    /// Acknowledgements sent and dropped from memory for lack of room, records.
+    /// Records whose sent acknowledgements were dropped unconfirmed to limit memory use.
     pub forgotten_acks: u64,
-    /// Records that came again, acknowledged or not; best effort as
+    /// Redelivered records, acknowledged or not. Best effort, like
     /// [`ReceivedBatch::is_redelivered`](crate::ReceivedBatch::is_redelivered).
     pub redelivered_records: u64,
-    /// Those of them that had been acknowledged.
+    /// Redelivered records that were already acknowledged.
     pub redelivered_acked_records: u64,
-    /// Batches that cannot be decoded, as far as somebody has looked.
+    /// Batches that failed to decode. Batches are decoded only when their records are accessed.
     pub unreadable_batches: u64,
-    /// Handlers at work.
+    /// Handlers that are running now.
     pub running_handlers: u64,
-    /// Tries of handlers that failed, and records and batches that were given to none.
+    /// Failed handler attempts, plus records and batches that were rejected before reaching a handler.
     pub handler_failures: u64,
-    /// Sessions lost and tries failed.
+    /// Lost sessions and failed attempts to attach.
     pub reconnects: u64,
-    /// Records that were received, waited for the application longer than the ack timeout and were left to be delivered
-    /// again.
+    /// Records that stayed in the buffer beyond the ack timeout and were left for redelivery.
     pub overdue_records: u64,
 }
 
@@ -319,7 +331,7 @@ fn begin_stop(shared: &ConsumerShared, timeout: Duration) -> Deadlines {
     deadlines
 }
 
-/// Waits for the end of a stop that has begun.
+/// Waits for a requested stop to complete.
 async fn stopped(shared: &Arc<ConsumerShared>, deadlines: Deadlines) -> Result<StopReport> {
     if handler::is_called_by_handler_of(shared) {
         return Ok(StopReport {
@@ -330,7 +342,7 @@ async fn stopped(shared: &Arc<ConsumerShared>, deadlines: Deadlines) -> Result<S
     }
     let mut report = shared.report.subscribe();
     let report = report.wait_for(Option::is_some).await.ok().and_then(|report| *report);
-    // Of a consumer that ended by itself they may still be at work.
+    // If the consumer ended by itself, handlers may still be running.
     shared.handlers.settle(deadlines.handlers).await;
     report.ok_or_else(|| shared.error(ErrorKind::Closed, "stop consumer"))
 }
@@ -351,7 +363,7 @@ async fn start(
     };
     let metrics = cluster.shared_metrics();
     let shared = Arc::new(ConsumerShared::new(subscription, name.clone(), settings, sink.clone(), metrics));
-    // From here on a dropped future stops what was started.
+    // From here on, dropping this future stops the consumer.
     let runtime = cluster.background().runtime().clone();
     let (credits, outage_cause) = (Arc::default(), cluster.outage_cause());
     let handle = Arc::new(Handle { shared: Arc::clone(&shared), credits, runtime, outage_cause });
@@ -379,7 +391,7 @@ async fn start(
     if !is_settled && end.is_some() {
         return Err(handle.outage_cause.explain(shared.error(ErrorKind::Timeout, "start consumer")));
     }
-    // The error is there before the state says that it is over.
+    // The worker stores the error before it sets the state to `Closed`.
     let state = *shared.state.borrow();
     if state == ConsumerState::Closed
         && let Some(error) = shared.prefetch.take_error()

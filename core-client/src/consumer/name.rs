@@ -1,19 +1,19 @@
-//! Names of consumers.
+//! Validates and generates consumer names.
 //!
-//! Servers put no rule on them; they are shown in lists and logs, and they must be unique in their subscription. Ours
-//! are as long as other names at most, and hold nothing that would garble a log.
+//! Servers require only that a name is unique within its subscription. Names appear in lists and logs, so the
+//! client also limits their length and rejects control characters.
 
 use crate::error::{Error, ErrorKind, Result};
 
 /// Longest name in characters, as for streams and subscriptions.
 const MAX_CHARS: usize = 255;
-/// What a suffix takes: a dash and eight digits.
+/// Length of a suffix: a dash and eight digits.
 const SUFFIX_CHARS: usize = 9;
 
 /// Checks a name given by the user.
 ///
 /// # Errors
-/// `InvalidArgument` with the rule.
+/// `InvalidArgument`, with a message that states the rule.
 pub(super) fn check(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         Err(Error::new(ErrorKind::InvalidArgument, "set consumer option").with_resource("name").with_message(
@@ -31,12 +31,12 @@ pub(super) fn check(name: &str) -> Result<()> {
     }
 }
 
-/// A name that nobody else has: `consumer-` and 16 random hexadecimal digits.
+/// Generates a unique name: `consumer-` and 16 random hexadecimal digits.
 pub(super) fn generated() -> String {
     format!("consumer-{:016x}", rand::random::<u64>())
 }
 
-/// The name with a dash and eight random hexadecimal digits; a long one is cut to make room.
+/// Appends a dash and eight random hexadecimal digits, truncating `base` if necessary.
 pub(super) fn with_suffix(base: &str) -> String {
     let kept: String = base.chars().take(MAX_CHARS - SUFFIX_CHARS).collect();
     format!("{kept}-{:08x}", rand::random::<u32>())

@@ -1,4 +1,4 @@
-//! What the owner of a subscription is asked beside the session, over the same connection.
+//! Probes the owner of a subscription over the session's connection.
 
 use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use crate::cluster::{Cluster, NodeAddress, NodeClient, ProbeAction, SilencePolicy};
@@ -12,33 +12,34 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-/// What it said.
+/// The response to a probe.
 pub(super) enum ProbeResponse {
     /// The subscription and its committed checkpoints.
     Subscription(Box<Response<GetSubscriptionResponse>>),
     /// Whether the consumer is attached.
     Attached(bool),
-    /// That it is there.
+    /// The node is alive.
     Alive,
-    /// That another node owns the subscription, and that consumers of it are served here all the same.
+    /// Another node owns the subscription, but this node forwards its consumers.
     PassesOn,
 }
 
-/// The owner, over the session's own connection: an answer shows that the connection works.
+/// The subscription's owner, reached over the session's connection. Any response shows that the connection
+/// works.
 #[derive(Clone)]
 pub(super) struct Owner {
     pub cluster: Cluster,
     pub contact: NodeClient,
     pub address: NodeAddress,
     pub subscription: String,
-    /// For one question.
+    /// Timeout of one probe.
     pub timeout: Duration,
-    /// Whether this is another node, called because the client cannot reach the owner.
+    /// Whether this node only forwards, because the client cannot reach the owner.
     pub passes_on: bool,
 }
 
 impl Owner {
-    /// Asks. `name` is the consumer's.
+    /// Sends a probe. `name` is the consumer's name.
     pub fn ask(&self, question: ProbeKind, name: String) -> BoxFuture<'static, Result<ProbeResponse>> {
         let (mut client, id) = (self.contact.client.clone(), self.subscription.clone());
         match question {
@@ -59,8 +60,8 @@ impl Owner {
         }
     }
 
-    /// Asks during a session. A node that says that another one owns the subscription, and yet names itself as the place for
-    /// its consumers, passes them on because we cannot reach the owner: nowhere would be better than here.
+    /// Sends a probe during a session. A node that denies ownership but names itself in a lookup is
+    /// forwarding for an unreachable owner, so reconnecting would not help.
     pub fn ask_in_session(
         &self,
         question: ProbeKind,
@@ -77,7 +78,7 @@ impl Owner {
         })
     }
 
-    /// Whether it sends consumers of the subscription to where we are.
+    /// Whether a subscription lookup on this node returns the node itself.
     fn names_itself(&self) -> impl Future<Output = bool> + Send + 'static {
         let (mut client, timeout) = (self.contact.client.clone(), self.timeout);
         let (cluster, address) = (self.cluster.clone(), self.address.clone());
@@ -89,14 +90,14 @@ impl Owner {
         }
     }
 
-    /// Resolves when nothing has been heard of the node for long, or something else failed on the way to it.
+    /// Waits until the node has been silent for too long, or another call to it has failed.
     pub fn next_probe_action(&self) -> BoxFuture<'static, ProbeAction> {
         let (cluster, address) = (self.cluster.clone(), self.address.clone());
         let line = self.contact.line.clone();
         Box::pin(async move { cluster.listen(&address, &line).await })
     }
 
-    /// Resolves when the connection is found not to work any more. While nothing is heard it is asked once per interval.
+    /// Waits until the connection is found to be broken, probing it once per `interval`.
     pub fn until_unresponsive(&self, interval: Duration) -> BoxFuture<'static, Error> {
         let owner = self.clone();
         Box::pin(async move {
@@ -145,13 +146,13 @@ impl Owner {
                     .with_transport(true)
                     .with_retryable(true),
             };
-            // Whatever it said, it is there, unless it is another cluster that speaks.
+            // Any response shows that the node is alive, unless it comes from another cluster.
             if !error.is_transport() {
                 cluster.trust(&address);
             } else if error.is_other_cluster() {
                 cluster.mark_suspect(&address, &error);
             }
-            // Asking changes nothing.
+            // Probes have no side effects.
             Err(error.with_node(address).with_resource(subscription).with_may_have_been_applied(false))
         })
     }

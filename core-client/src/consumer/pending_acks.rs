@@ -1,8 +1,8 @@
-//! What has been acknowledged and is not known to be safe yet.
+//! Stores acknowledgements until they are confirmed.
 //!
-//! The wire never confirms an acknowledgement, so one counts as safe only when a committed checkpoint covers it
-//! or when the server ended a session that we had closed in order. Until then it stays here: it is sent again after
-//! a reconnect, and again when the server delivers its record once more. Pure: no clock, no I/O.
+//! The protocol has no response to an acknowledgement. One counts as confirmed when a committed checkpoint
+//! covers it, or when the server ends a session that the client closed cleanly. Until then it is resent after
+//! a reconnect, and whenever the server redelivers its record. This module uses no clock and no I/O.
 
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
@@ -22,18 +22,18 @@ impl BatchAcks {
     }
 }
 
-/// No room is left: everything held waits to be sent for the first time.
+/// The store is full of unsent acknowledgements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PendingAcksFull;
 
-/// How much of a delivered batch had been acknowledged before.
+/// How much of a delivered batch was already acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Delivery {
-    /// Nothing: the application has to see it.
+    /// No records: the application must receive the batch.
     Fresh,
-    /// This many records; the application sees the batch again, the rest of it is still open.
+    /// This many records, but not all: the application receives the batch again.
     Partly(u64),
-    /// Everything: the acknowledgements are sent again and the application need not see it.
+    /// All records: the acknowledgements are resent, and the application does not receive the batch.
     Known(u64),
 }
 
@@ -41,7 +41,7 @@ pub(super) enum Delivery {
 #[derive(Debug)]
 pub(super) struct PendingAcks {
     shards: BTreeMap<u64, BTreeMap<u64, BatchAcks>>,
-    /// Batches with something unsent, so that sending does not search.
+    /// Batches with unsent acknowledgements, so that sending needs no search.
     dirty: BTreeSet<(u64, u64)>,
     /// Newest committed checkpoint by shard.
     covered: BTreeMap<u64, u64>,
@@ -54,7 +54,7 @@ pub(super) struct PendingAcks {
 }
 
 impl PendingAcks {
-    /// `max_ranges` bounds the memory: at most that many ranges of indices are held (about 100 bytes each).
+    /// `max_ranges` limits the number of stored index ranges, at about 100 bytes each.
     pub fn new(max_ranges: usize) -> Self {
         PendingAcks {
             shards: BTreeMap::new(),
@@ -69,38 +69,38 @@ impl PendingAcks {
         }
     }
 
-    /// Records waiting to be sent (again).
+    /// Returns the number of records waiting to be sent or resent.
     pub fn unsent(&self) -> u64 {
         self.unsent
     }
 
-    /// Records sent in the current session and not confirmed.
+    /// Returns the number of unconfirmed records sent in the current session.
     pub fn unconfirmed(&self) -> u64 {
         self.sent
     }
 
-    /// Acknowledgements dropped for lack of room after they had been sent; the worst that can follow is that
-    /// the records come once more after a reconnect.
+    /// Returns the number of sent acknowledgements that were dropped to free space. At worst, their records
+    /// are redelivered after a reconnect.
     pub fn forgotten(&self) -> u64 {
         self.forgotten
     }
 
-    /// Share of the room in use, in percent.
+    /// Returns the used capacity in percent.
     pub fn fill_percent(&self) -> usize {
         self.ranges.saturating_mul(100) / self.max_ranges
     }
 
-    /// Grows with every call of [`PendingAcks::ack`].
+    /// Returns a counter that increases with every call of [`PendingAcks::ack`].
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Notes acknowledgements. Known ones are ignored. All of `ids` are taken or, when there is no room, none.
+    /// Adds acknowledgements, ignoring duplicates. If the store is full, none of `ids` is added.
     pub fn ack(&mut self, ids: &[RecordId]) -> Result<(), PendingAcksFull> {
         let runs = runs_of(ids);
         let needed = runs.len();
         if self.ranges + needed > self.max_ranges {
-            // An eighth at once, so that a ledger that stays full does not search at every call.
+            // Free an eighth at a time, so that a full store does not search on every call.
             let room = needed.max(self.max_ranges / 8);
             self.forget_sent(self.max_ranges.saturating_sub(room));
             if self.ranges + needed > self.max_ranges {
@@ -155,7 +155,7 @@ impl PendingAcks {
         ids
     }
 
-    /// The session is gone: everything that was sent in it must be sent again.
+    /// Marks everything sent in the lost session as unsent.
     pub fn session_lost(&mut self) {
         for (&shard, batches) in &mut self.shards {
             for (&batch, entry) in batches {
@@ -170,7 +170,7 @@ impl PendingAcks {
         self.unsent += std::mem::take(&mut self.sent);
     }
 
-    /// The server ended the session with OK after we had closed our side: it has seen every acknowledgement sent.
+    /// Confirms all sent acknowledgements, after the server ended a cleanly closed session with OK.
     pub fn confirm_sent(&mut self) {
         for batches in self.shards.values_mut() {
             batches.retain(|_, entry| {
@@ -183,7 +183,7 @@ impl PendingAcks {
         self.sent = 0;
     }
 
-    /// A committed checkpoint: everything up to and including `batch` of `shard` is safe.
+    /// Applies a committed checkpoint, which confirms `shard` up to and including `batch`.
     pub fn checkpoint(&mut self, shard: u64, batch: u64) {
         let covered = self.covered.entry(shard).or_default();
         *covered = (*covered).max(batch);
@@ -203,7 +203,8 @@ impl PendingAcks {
         }
     }
 
-    /// The server delivered these records (of one batch). Acknowledgements it evidently has not seen are sent again.
+    /// Handles a delivery of records from one batch. Acknowledgements that the server missed are queued
+    /// again.
     pub fn delivered(&mut self, ids: &[RecordId]) -> Delivery {
         if self.ranges == 0 {
             return Delivery::Fresh;
@@ -235,7 +236,7 @@ impl PendingAcks {
         }
     }
 
-    /// Whether all of these records are acknowledged, or safe by a checkpoint.
+    /// Whether all these records are acknowledged or covered by a checkpoint.
     pub fn has_all(&self, ids: &[RecordId]) -> bool {
         !ids.is_empty()
             && runs_of(ids)
@@ -243,7 +244,7 @@ impl PendingAcks {
                 .all(|(shard, batch, first, last)| self.has_run(shard, batch, first, last))
     }
 
-    /// The same for the records `first..=last` of a batch.
+    /// Like [`has_all`](Self::has_all), for the records `first..=last` of a batch.
     pub fn has_run(&self, shard: u64, batch: u64, first: u32, last: u32) -> bool {
         if self.covered.get(&shard).is_some_and(|covered| batch <= *covered) {
             return true;
@@ -261,19 +262,19 @@ impl PendingAcks {
         false
     }
 
-    /// Whether it holds acknowledgements for batches above those of a session. A server that was started again may have
-    /// passed over them: it delivers their records first, and then they are sent once more.
+    /// Whether there are acknowledgements for batches that `session` has not delivered yet. A restarted
+    /// server may have ignored them. It redelivers their records first, and they are then resent.
     pub fn reaches_beyond(&self, session: &RedeliveryTracker) -> bool {
         self.shards.keys().any(|&shard| self.reaches_beyond_in(shard, session))
     }
 
-    /// The same for one shard.
+    /// Like [`reaches_beyond`](Self::reaches_beyond), for one shard.
     pub fn reaches_beyond_in(&self, shard: u64, session: &RedeliveryTracker) -> bool {
         let last = self.shards.get(&shard).and_then(|batches| batches.last_key_value());
         last.is_some_and(|(&batch, _)| !session.covers(shard, batch, 0))
     }
 
-    /// Forgets everything: the subscription is another one than the acknowledgements were for.
+    /// Drops all acknowledgements, after the subscription was replaced.
     pub fn clear(&mut self) {
         self.shards.clear();
         self.dirty.clear();
@@ -283,7 +284,7 @@ impl PendingAcks {
         self.ranges = 0;
     }
 
-    /// Drops what was sent, oldest batches first, until at most `target` ranges are held.
+    /// Drops sent acknowledgements, oldest first, until at most `target` ranges remain.
     fn forget_sent(&mut self, target: usize) {
         for batches in self.shards.values_mut() {
             if self.ranges <= target {
@@ -304,7 +305,7 @@ impl PendingAcks {
     }
 }
 
-/// Consecutive ids of one batch as `(shard, batch, first, last)`.
+/// Groups consecutive ids of one batch into `(shard, batch, first, last)` runs.
 pub(super) fn runs_of(ids: &[RecordId]) -> Vec<(u64, u64, u32, u32)> {
     let mut runs: Vec<(u64, u64, u32, u32)> = Vec::new();
     for id in ids {

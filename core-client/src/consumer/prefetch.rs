@@ -1,8 +1,8 @@
-//! The bounded buffer between the wire and the application.
+//! The bounded prefetch buffer between the network and the application.
 //!
-//! A lane per source (one for a consumer, one per shard for a stream reader) keeps a fast shard from pushing out a slow
-//! one: lanes with something in them are served in turn. A source reads from the wire only while its lane has room, so a
-//! slow application stops the HTTP/2 stream and, through it, the server.
+//! Each source has its own queue, or lane: one for a consumer, and one per shard for a stream reader.
+//! Non-empty lanes are served round-robin, so a fast shard cannot starve a slow one. A source reads only
+//! while its lane has space, so a slow application applies backpressure to the server through HTTP/2.
 
 use super::backlog::{Backlog, QueuedBatch};
 use crate::error::{Error, Result};
@@ -31,10 +31,9 @@ struct PrefetchState {
     open: usize,
     error: Option<Error>,
     closed: bool,
-    /// How many batches may still be taken out.
+    /// Number of batches that may still be taken.
     budget: Option<u64>,
-    /// Batches may wait up to so many times the limit, as long as those that wait are of no use to a taker that has
-    /// nothing to do.
+    /// Multiplier for the batch limit. Raised while an idle caller can use none of the buffered batches.
     reach: usize,
 }
 
@@ -42,13 +41,13 @@ struct PrefetchState {
 struct PrefetchQueue {
     backlog: Backlog,
     finished: bool,
-    /// The source need not be woken while fewer batches would find room.
+    /// Minimum number of free slots at which the source is woken.
     worth_waking: usize,
 }
 
 impl Prefetch {
-    /// `max_batches` and `max_bytes` are shared evenly by the lanes; a lane takes batches until a limit is
-    /// reached, so it may exceed the bytes by one batch. After `budget` batches the queue ends.
+    /// Creates a buffer whose lanes share `max_batches` and `max_bytes` evenly. A lane may exceed its byte
+    /// limit by one batch. The buffer closes after `budget` batches have been taken.
     pub fn new(lanes: usize, max_batches: usize, max_bytes: usize, budget: Option<u64>) -> Self {
         let count = lanes.max(1);
         Prefetch {
@@ -68,12 +67,12 @@ impl Prefetch {
         }
     }
 
-    /// Whether nothing is taken any more.
+    /// Whether the buffer is closed.
     pub fn is_closed(&self) -> bool {
         self.state.lock().closed
     }
 
-    /// Resolves when nothing is taken any more.
+    /// Waits until the buffer is closed.
     pub async fn closed(&self) {
         loop {
             let notified = self.items.notified();
@@ -86,7 +85,7 @@ impl Prefetch {
         }
     }
 
-    /// Whether the lane takes a batch now.
+    /// Whether the lane can accept a batch.
     pub fn has_room(&self, lane: usize) -> bool {
         let state = self.state.lock();
         let most = self.max_lane_batches.saturating_mul(state.reach);
@@ -96,13 +95,13 @@ impl Prefetch {
             })
     }
 
-    /// Whether the lane is below its limit in bytes, whatever the number of its batches.
+    /// Whether the lane is below its byte limit, ignoring the batch limit.
     pub fn has_room_in_bytes(&self, lane: usize) -> bool {
         let state = self.state.lock();
         !state.closed && state.queues.get(lane).is_some_and(|lane| lane.backlog.bytes() < self.max_lane_bytes)
     }
 
-    /// How many batches the lane takes now, whatever their size.
+    /// Returns the lane's free batch slots, ignoring the byte limit.
     pub fn vacancies(&self, lane: usize) -> usize {
         let state = self.state.lock();
         let most = self.max_lane_batches.saturating_mul(state.reach);
@@ -110,7 +109,7 @@ impl Prefetch {
         if state.closed { 0 } else { most.saturating_sub(waiting) }
     }
 
-    /// Waits for room in the lane; false once the queue is closed. One waiter per lane.
+    /// Waits for space in the lane. Returns false once the buffer is closed. Supports one waiter per lane.
     pub async fn room(&self, lane: usize) -> bool {
         let Some(notify) = self.lanes.get(lane) else { return false };
         loop {
@@ -126,7 +125,8 @@ impl Prefetch {
         }
     }
 
-    /// Waits until the lane takes so many batches. One waiter per lane, be it here or in [`room`](Self::room).
+    /// Waits until the lane has `batches` free slots. Shares the lane's single waiter with
+    /// [`room`](Self::room).
     pub async fn vacant(&self, lane: usize, batches: usize) {
         let Some(notify) = self.lanes.get(lane) else { return std::future::pending().await };
         loop {
@@ -145,7 +145,7 @@ impl Prefetch {
         }
     }
 
-    /// Puts a batch in, whether or not there is room: it has been received already. Dropped after the close.
+    /// Adds a received batch, even if the lane is full. After a close, the batch is dropped.
     pub fn push(&self, lane: usize, batch: ReceivedBatch) {
         let mut state = self.state.lock();
         if state.closed {
@@ -158,12 +158,11 @@ impl Prefetch {
             state.ready.push_back(lane);
         }
         drop(state);
-        // All of them, as not every taker has a use for every batch.
+        // Wake all callers: not every caller can take every batch.
         self.items.notify_waiters();
     }
 
-    /// Takes in that records were delivered once more: true if all of them wait in the lane, where their time begins
-    /// anew. Parts of them that wait make room for the new delivery.
+    /// Handles a redelivery; see [`Backlog::renew`].
     pub fn renew(&self, lane: usize, ids: &[RecordId]) -> bool {
         let mut state = self.state.lock();
         let Some(queue) = state.queues.get_mut(lane) else { return false };
@@ -185,7 +184,7 @@ impl Prefetch {
         records
     }
 
-    /// The lane has come to its end; the queue ends with its last lane.
+    /// Marks the lane as finished. The buffer ends with its last lane.
     pub fn finish(&self, lane: usize) {
         let mut state = self.state.lock();
         match state.queues.get_mut(lane) {
@@ -200,11 +199,11 @@ impl Prefetch {
         }
     }
 
-    /// Ends the queue with an error, reported once, after what is buffered.
+    /// Ends the buffer with an error, which is returned once after the buffered batches.
     pub fn fail(&self, error: Error) {
         let mut state = self.state.lock();
         if state.closed || state.error.is_some() || state.open == 0 {
-            // Everybody knows: thousands of lanes may end at once.
+            // Already ended. Skip the wake-ups: thousands of lanes may fail together.
             return;
         }
         state.error = Some(error);
@@ -217,13 +216,13 @@ impl Prefetch {
         self.wake_lanes();
     }
 
-    /// Whether an error or the last lane's end has been announced.
+    /// Whether the buffer has failed, is closed, or has no open lane.
     pub fn is_ending(&self) -> bool {
         let state = self.state.lock();
         state.closed || state.open == 0
     }
 
-    /// Ends the queue at once and drops what is buffered.
+    /// Closes the buffer and drops its batches.
     pub fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;
@@ -237,7 +236,7 @@ impl Prefetch {
         self.wake_lanes();
     }
 
-    /// Takers look again: other shards may be free now.
+    /// Wakes the callers that wait for a batch, because other shards may be free now.
     pub fn wake_waiters(&self) {
         self.items.notify_waiters();
     }
@@ -248,7 +247,7 @@ impl Prefetch {
         }
     }
 
-    /// The error, if it has not been taken yet.
+    /// Returns the error, unless it has been taken.
     pub fn error(&self) -> Option<Error> {
         self.state.lock().error.clone()
     }
@@ -258,20 +257,20 @@ impl Prefetch {
         self.state.lock().error.take()
     }
 
-    /// Batches and bytes buffered.
+    /// Returns the number of buffered batches and bytes.
     pub fn buffered(&self) -> (usize, usize) {
         let state = self.state.lock();
         let backlogs = || state.queues.iter().map(|lane| &lane.backlog);
         (backlogs().map(Backlog::batches).sum(), backlogs().map(Backlog::bytes).sum())
     }
 
-    /// The next batch; `None` at the end. Dropping the future loses nothing.
+    /// Waits for the next batch. Returns `None` at the end. Cancel safe.
     pub async fn next(&self) -> Result<Option<ReceivedBatch>> {
         Ok(self.next_of(|_| true, || 1).await?.map(|waiting| waiting.batch))
     }
 
-    /// The next batch of a shard that is `free`, with the time it has waited. While all that wait are of others, up to
-    /// `reach` times the limit in batches is taken in, to find one.
+    /// Waits for the next batch of a `free` shard. While only other shards are buffered, the batch limit is
+    /// multiplied by `reach`.
     pub(super) async fn next_of(
         &self,
         free: impl Fn(u64) -> bool,
@@ -280,7 +279,7 @@ impl Prefetch {
         loop {
             let notified = self.items.notified();
             tokio::pin!(notified);
-            // Registered before looking, so that an end announced in between is not missed.
+            // Register before checking, so that no notification is missed.
             notified.as_mut().enable();
             if let Some(result) = self.try_next(&free, reach()) {
                 return result;
@@ -289,12 +288,12 @@ impl Prefetch {
         }
     }
 
-    /// The next batch if one is there; the end and errors are left to [`next`](Self::next).
+    /// Returns a buffered batch without waiting. Only [`next`](Self::next) reports errors and the end.
     pub fn take_ready(&self) -> Option<ReceivedBatch> {
         self.take(self.state.lock(), &|_| true).ok().map(|waiting| waiting.batch)
     }
 
-    /// The next batch of a free shard, or the lock when there is none.
+    /// Takes the next batch of a free shard, or returns the lock if there is none.
     fn take<'a>(
         &'a self,
         mut state: MutexGuard<'a, PrefetchState>,
@@ -341,7 +340,7 @@ impl Prefetch {
             return Some(Ok(None));
         }
         if !state.ready.is_empty() {
-            // The end comes after them.
+            // Buffered batches come before the end.
             if state.reach < reach {
                 state.reach = reach;
                 drop(state);
@@ -362,7 +361,7 @@ impl Prefetch {
     }
 }
 
-/// What a batch takes in memory before it is decoded: its bytes, its ids and the bookkeeping.
+/// Estimates the memory use of an undecoded batch: payload, ids and overhead.
 fn cost(batch: &ReceivedBatch) -> usize {
     batch.encoded_bytes() + std::mem::size_of_val(batch.ids()) + 128
 }

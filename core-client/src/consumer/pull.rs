@@ -1,7 +1,7 @@
-//! Gives batches to an application that pulls them or has a sink.
+//! Delivers batches to an application that pulls them or has a sink.
 //!
-//! A suspect is held back until the server has counted its attempt. After a record in its last attempt, further batches wait until it is
-//! acknowledged: if the process ends meanwhile, that record is at fault.
+//! A suspect is held back until the server has counted its attempt. After a record in its last attempt, later
+//! batches wait until it is acknowledged, so that a crash can be attributed to that record.
 
 use super::idle_probe::sleep_until;
 use super::reports::Receipt;
@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 enum Step {
     Give(ReceivedBatch),
-    /// Wait for a change, this time or this receipt.
+    /// Wait for a change, the deadline or the receipt.
     Wait(Option<Instant>, Option<Receipt>),
     /// Take a batch from the buffer.
     Take,
 }
 
 impl ConsumerShared {
-    /// The next batch for an application that pulls. The caller reports its start. Dropping the future loses nothing.
+    /// Waits for the next batch. The caller reports its start. Cancel safe.
     pub(super) async fn pull(&self) -> Result<Option<ReceivedBatch>> {
         let suspects = &self.suspects;
         let is_active = || suspects.is_active.load(Ordering::SeqCst);
@@ -83,7 +83,8 @@ impl ConsumerShared {
             if !self.reports.has_received(receipt) {
                 return Step::Wait(None, Some(receipt));
             }
-            // Half, so that an application that collects records can still acknowledge this one in time.
+            // Wait only half the limit, so that an application that batches records can still acknowledge in
+            // time.
             held.isolated = alone.then(|| (batch.clone(), Instant::now() + self.isolation_limit() / 2));
         }
         (held.receipt, held.returns_at) = (None, None);

@@ -1,6 +1,6 @@
 //! A set of record indices of one batch, kept as sorted ranges.
 
-/// Sorted, disjoint, non-touching ranges, both ends inclusive. A batch acked as a whole is one of them.
+/// Sorted, disjoint, non-adjacent inclusive ranges. A fully acknowledged batch is a single range.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Ranges(Vec<(u32, u32)>);
 
@@ -9,12 +9,12 @@ impl Ranges {
         self.0.is_empty()
     }
 
-    /// How many ranges there are; what memory is proportional to.
+    /// Returns the number of ranges, which determines the memory use.
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// How many indices the ranges hold.
+    /// Returns the number of indices.
     pub fn total(&self) -> u64 {
         self.0.iter().map(|&(start, end)| u64::from(end - start) + 1).sum()
     }
@@ -32,7 +32,7 @@ impl Ranges {
     /// Adds `start..=end` and returns how many indices were new.
     pub fn insert(&mut self, start: u32, end: u32) -> u64 {
         debug_assert!(start <= end);
-        // Everything that overlaps or touches the new range melts into it.
+        // Merge all ranges that overlap or adjoin the new one.
         let first = self.0.partition_point(|&(_, e)| e.saturating_add(1) < start);
         let last = self.0.partition_point(|&(s, _)| s <= end.saturating_add(1));
         let (mut low, mut high, mut known) = (start, end, 0);

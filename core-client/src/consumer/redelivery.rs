@@ -1,12 +1,12 @@
-//! What was delivered before.
+//! Detects redelivered records.
 //!
-//! A subscription delivers each shard in order the first time, a large batch in parts. What is not above the last record
-//! seen of its shard is therefore delivered again, and remembering that one place per shard is enough to tell.
+//! A subscription first delivers each shard in order, splitting large batches. A record at or below the
+//! highest one seen for its shard is therefore a redelivery, so one position per shard is enough.
 
 use crate::record::RecordId;
 use std::collections::BTreeMap;
 
-/// Shards remembered; a subscription has at most 1,000.
+/// Maximum number of tracked shards. A subscription has at most 1,000.
 const MAX_SHARDS: usize = 10_000;
 
 /// The last record seen of each shard, as batch and index.
@@ -14,7 +14,7 @@ const MAX_SHARDS: usize = 10_000;
 pub(super) struct RedeliveryTracker(BTreeMap<u64, (u64, u32)>);
 
 impl RedeliveryTracker {
-    /// Takes in delivered records of one batch; true if some of them were delivered before.
+    /// Records a delivery from one batch. Returns true if any of the records was delivered before.
     pub fn note(&mut self, ids: &[RecordId]) -> bool {
         let (Some(first), Some(last)) = (ids.first(), ids.last()) else { return false };
         let (begin, end) = ((first.batch_id, first.batch_index), (last.batch_id, last.batch_index));
@@ -34,12 +34,12 @@ impl RedeliveryTracker {
         }
     }
 
-    /// Whether the record, or one behind it, was delivered.
+    /// Whether this record or a later one was delivered.
     pub fn covers(&self, shard: u64, batch: u64, index: u32) -> bool {
         self.0.get(&shard).is_some_and(|highest| (batch, index) <= *highest)
     }
 
-    /// Forgets everything: the subscription is another one, or was moved.
+    /// Resets the tracker, for example after the subscription was recreated or moved by a seek.
     pub fn clear(&mut self) {
         self.0.clear();
     }

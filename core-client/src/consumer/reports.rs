@@ -1,6 +1,8 @@
-//! Delivery reports that wait for the session: which records the application has got, and which it will not get.
+//! Queues delivery reports, which tell the server which records the application has started or will not
+//! receive.
 //!
-//! Most records are acknowledged before the next report is due, and are never reported. `docs/protocol.md` has the exchange.
+//! Most records are acknowledged before their report is due, and are never reported. `docs/protocol.md`
+//! describes the exchange.
 
 use super::pending_acks::runs_of;
 use crate::lock::Mutex;
@@ -14,12 +16,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// Reports in one message; each takes at most three entries.
+/// Maximum number of reports per message. Each takes at most three entries.
 const MAX_REPORTS_PER_MESSAGE: usize = directives::MAX_ENTRIES / 3;
-/// Longest wait for a receipt. After that the application gets the records without one.
+/// Maximum wait for a receipt. After that, the application receives the records anyway.
 const MAX_RECEIPT_WAIT: Duration = Duration::from_secs(2);
 
-/// A directive with the records that it is about, if any.
+/// A directive and the records that it applies to, if any.
 pub(super) type Report = (Directive, Option<Run>);
 
 /// How soon the session has to send reports.
@@ -38,25 +40,25 @@ pub(super) struct Receipt {
     expires: Instant,
 }
 
-/// How far the application is in a batch that it gets record by record. The session samples it.
+/// The application's progress through a batch that it receives record by record. The session samples it.
 #[derive(Debug)]
 pub(super) struct Cursor {
     batch: ReceivedBatch,
-    /// Records that the application has got.
+    /// Number of records passed to the application.
     pub handed: AtomicUsize,
-    /// The server has given the other records to another consumer.
+    /// Whether the server has reassigned the remaining records to another consumer.
     pub revoked: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Pending {
     reports: VecDeque<Report>,
-    /// Each with the number of its records that are reported.
+    /// Open cursors, each with the number of records already reported.
     cursors: Vec<(Arc<Cursor>, usize)>,
     /// Number of the last request for a receipt.
     requested: u64,
     is_urgent: bool,
-    /// When the current session began, if its server takes reports.
+    /// When the current session began, if its server supports reports.
     session_began: Option<Instant>,
     /// When the last such session was lost.
     session_lost: Option<Instant>,
@@ -72,7 +74,7 @@ impl Pending {
         self.reports.extend(runs_of(ids).into_iter().map(|ends| (directive, Some(run(ends)))));
     }
 
-    /// Reports the records that the cursor at this place has passed since the last call.
+    /// Reports the records that the cursor at index `place` has passed since the last call.
     fn sample(&mut self, place: usize) {
         let Some((cursor, reported)) = self.cursors.get_mut(place) else { return };
         let (batch, handed) = (cursor.batch.clone(), cursor.handed.load(Ordering::Relaxed));
@@ -85,9 +87,9 @@ impl Pending {
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     pending: Mutex<Pending>,
-    /// The server of the last session takes reports; otherwise none is kept.
+    /// Whether the last session's server supports reports. If not, none are queued.
     is_enabled: AtomicBool,
-    /// The server has revoked records, and waits to hear that the application asks for more.
+    /// Whether the server has revoked records and waits for a `Ready` report.
     owes_ready: AtomicBool,
     /// Number of the last receipt.
     confirmed: watch::Sender<u64>,
@@ -114,8 +116,8 @@ impl Reports {
         }
     }
 
-    /// Reports a start in advance. The application gets the records after [`received`](Self::received), so the attempt counts even if
-    /// they kill the process.
+    /// Reports a start in advance. The application receives the records only after
+    /// [`received`](Self::received), so the attempt counts even if they crash the process.
     pub fn announce(&self, ids: &[RecordId], alone: bool) -> Receipt {
         self.add(if alone { Directive::StartedAlone } else { Directive::Started }, ids);
         let mut number = 0;
@@ -130,7 +132,7 @@ impl Reports {
         Receipt { number, expires: Instant::now() + MAX_RECEIPT_WAIT }
     }
 
-    /// Whether the receipt has arrived, or is not waited for any longer.
+    /// Whether the receipt has arrived or timed out.
     pub fn has_received(&self, receipt: Receipt) -> bool {
         *self.confirmed.borrow() >= receipt.number || receipt.expires <= Instant::now()
     }
@@ -142,7 +144,7 @@ impl Reports {
         let _ = tokio::time::timeout_at(receipt.expires, arrived).await;
     }
 
-    /// Takes a receipt of the server.
+    /// Records a receipt from the server.
     pub fn confirm(&self, number: u64) {
         let number = number.min(self.pending.lock().requested);
         self.confirmed.send_modify(|confirmed| *confirmed = number.max(*confirmed));
@@ -153,7 +155,7 @@ impl Reports {
         requested > *self.confirmed.borrow()
     }
 
-    /// Begins to sample a batch that the application gets record by record, until [`close`](Self::close).
+    /// Starts sampling a batch that the application receives record by record, until [`close`](Self::close).
     pub fn open(&self, batch: &ReceivedBatch) -> Arc<Cursor> {
         let cursor = Arc::new(Cursor { batch: batch.clone(), handed: 0.into(), revoked: false.into() });
         if self.is_enabled.load(Ordering::Acquire) {
@@ -170,7 +172,7 @@ impl Reports {
         }
     }
 
-    /// The server has taken back the records of a shard that were not started.
+    /// Handles the server's revocation of a shard's unstarted records.
     pub fn revoke(&self, shard: u64) {
         for (cursor, _) in
             self.pending.lock().cursors.iter().filter(|(open, _)| open.batch.shard_id() == shard)
@@ -180,7 +182,7 @@ impl Reports {
         self.owes_ready.store(true, Ordering::Release);
     }
 
-    /// The application asks for records.
+    /// Records that the application is asking for records.
     pub fn note_demand(&self) {
         if self.owes_ready.load(Ordering::Acquire) && self.owes_ready.swap(false, Ordering::AcqRel) {
             self.change(|pending| pending.reports.push_back((Directive::Ready, None)));
@@ -196,7 +198,7 @@ impl Reports {
         }
     }
 
-    /// The reports for one message, and whether more are queued.
+    /// Takes the reports for one message, and returns whether more are queued.
     pub fn take(&self) -> (Vec<Report>, bool) {
         let mut pending = self.pending.lock();
         (0..pending.cursors.len()).for_each(|place| pending.sample(place));
@@ -207,7 +209,7 @@ impl Reports {
         (taken, more)
     }
 
-    /// A session has begun, whose server takes reports or not.
+    /// Records the start of a session, and whether its server supports reports.
     pub fn session_began(&self, takes_reports: bool) {
         self.is_enabled.store(takes_reports, Ordering::Release);
         let mut pending = self.pending.lock();
@@ -218,7 +220,7 @@ impl Reports {
         }
     }
 
-    /// The session is lost, and with it the receipts that were on their way.
+    /// Records the loss of the session, and releases all waits for receipts.
     pub fn session_lost(&self) {
         let mut pending = self.pending.lock();
         if pending.session_began.take().is_some() {
@@ -228,7 +230,8 @@ impl Reports {
         self.confirm(u64::MAX);
     }
 
-    /// When the server's timeout began for a buffered batch that `arrived` then. `None` while the server keeps it for this consumer.
+    /// Returns when the server's ack timeout started for a buffered batch that arrived at `arrived`, or
+    /// `None` while the server reserves the batch for this consumer.
     pub fn timeout_began(&self, arrived: Instant) -> Option<Instant> {
         let pending = self.pending.lock();
         let is_kept = pending.session_began.is_some_and(|began| began <= arrived);

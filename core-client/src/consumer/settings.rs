@@ -9,17 +9,17 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub(super) struct Settings {
     pub name: Option<String>,
-    /// A name that stays taken before the first session is an error, and not a reason for a suffix.
+    /// Whether a name conflict before the first session is an error instead of adding a suffix.
     pub name_must_be_free: bool,
     pub ack_max_records: u64,
     pub ack_max_age: Duration,
     pub prefetch_bytes: usize,
     pub prefetch_batches: usize,
-    /// Sessions in a row that may fail; 0 is without limit.
+    /// Maximum number of consecutive failed sessions; 0 means no limit.
     pub reconnect_max_attempts: u32,
-    /// How long there may be no working session; zero is without limit.
+    /// Maximum time without a working session; zero means no limit.
     pub reconnect_timeout: Duration,
-    /// Silence after which the owner is asked; zero never asks.
+    /// Idle time before the owner is probed; zero disables probes.
     pub probe_interval: Duration,
     pub listener: Option<EventListener>,
 }
@@ -42,10 +42,10 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Sets an option of the table.
+    /// Sets an option by name.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value out of range.
+    /// `InvalidArgument` if the name is unknown or the value is out of range.
     pub fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
         let setting = Setting::new(OptionScope::Consumer, name, value)?;
         match setting.name() {

@@ -1,4 +1,4 @@
-//! What the handles of a consumer and its session task have in common.
+//! The state shared by a consumer's handles and its worker task.
 
 use super::backlog::QueuedBatch;
 use super::event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
@@ -23,44 +23,45 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// Ranges of acknowledgements held at most, about 10 MB.
+/// Maximum number of pending acknowledgement ranges, about 10 MB.
 const MAX_PENDING_ACK_RANGES: usize = 100_000;
 
-/// Longest time for which a record in its last attempt and other records wait for each other.
+/// Maximum time for which a record in its last attempt and other records wait for each other.
 const MAX_ISOLATION: Duration = Duration::from_secs(20);
 
-/// What the session task is asked to do.
+/// The command for the worker task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Control {
-    /// Deliver.
+    /// Keep delivering.
     Run,
-    /// Wait for handlers, send what is acknowledged and leave.
+    /// Wait for handlers, send the acknowledgements and detach.
     Stop(Deadlines),
 }
 
-/// How long leaving may take.
+/// The deadlines of a stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Deadlines {
-    /// Handlers are waited for until then.
+    /// Deadline for running handlers.
     pub handlers: Instant,
-    /// The session ends then at the latest.
+    /// Deadline for closing the session.
     pub session: Instant,
 }
 
 impl Deadlines {
-    /// A quarter of the time, at most five seconds, is kept for the acknowledgements and the server's answer.
+    /// Reserves a quarter of `timeout`, at most five seconds, for the acknowledgements and the server's
+    /// response.
     pub fn after(timeout: Duration) -> Self {
         let session = Instant::now() + timeout;
         Deadlines { handlers: session - (timeout / 4).min(MAX_LEAVE_RESERVE), session }
     }
 }
 
-/// Longest part of the time for stopping that handlers do not get.
+/// Maximum part of the stop timeout that is reserved for closing the session.
 const MAX_LEAVE_RESERVE: Duration = Duration::from_secs(5);
 
 pub(super) struct ConsumerShared {
     pub subscription: Arc<str>,
-    /// Tells this consumer from all others, whatever their names.
+    /// A random id that identifies this consumer regardless of its name.
     pub instance: String,
     pub settings: Settings,
     pub prefetch: Prefetch,
@@ -70,12 +71,12 @@ pub(super) struct ConsumerShared {
     pub control: watch::Sender<Control>,
     pub state: watch::Sender<ConsumerState>,
     pub report: watch::Sender<Option<StopReport>>,
-    /// Generation of the ledger up to which everything has been handed to the connection.
+    /// Generation of the pending acknowledgements up to which all have been sent.
     pub flushed: watch::Sender<u64>,
-    /// Generation up to which acknowledgements go out without waiting for company.
+    /// Generation up to which acknowledgements are sent without batching delay.
     pub flush_wanted: AtomicU64,
     pub handlers: HandlerTracker,
-    /// The application takes no batches for now.
+    /// Whether delivery is paused.
     pub paused: AtomicBool,
     pub metrics: Arc<Metrics>,
     pub redelivered: AtomicU64,
@@ -85,9 +86,9 @@ pub(super) struct ConsumerShared {
     pub reconnects: AtomicU64,
     /// Records that waited longer than the ack timeout.
     pub overdue: AtomicU64,
-    /// The subscription's, in seconds; 0 while it is not known.
+    /// The subscription's ack timeout in seconds; 0 while unknown.
     pub ack_timeout_secs: AtomicU32,
-    /// What this consumer has added to the gauge of pending acknowledgements.
+    /// This consumer's contribution to the gauge of pending acknowledgements.
     pending_shown: Mutex<i64>,
     name: Mutex<String>,
     ack_state: Mutex<AckState>,
@@ -97,15 +98,15 @@ pub(super) struct ConsumerShared {
 #[derive(Debug)]
 pub(super) struct AckState {
     pub pending_acks: PendingAcks,
-    /// The subscription the ledger is for, as last seen.
+    /// The last observed identity of the subscription.
     pub identity: Identity,
-    /// Batches delivered before.
+    /// Batches delivered in any session.
     pub seen: RedeliveryTracker,
-    /// Those of the present session.
+    /// Batches delivered in the current session.
     pub session: RedeliveryTracker,
-    /// The subscription has been another one before.
+    /// Whether the subscription has ever been replaced.
     pub replaced: bool,
-    /// No acknowledgement is taken any more.
+    /// Whether new acknowledgements are rejected.
     pub closed: bool,
 }
 
@@ -165,7 +166,6 @@ impl ConsumerShared {
     }
 
     pub fn ack_state(&self) -> MutexGuard<'_, AckState> {
-        // No code between two changes of the book can panic.
         self.ack_state.lock()
     }
 
@@ -183,7 +183,7 @@ impl ConsumerShared {
 
     pub fn event(&self, event: ConsumerEvent) {
         match &event {
-            // The client logs it, once for all its consumers.
+            // The client logs this once for all its consumers.
             ConsumerEvent::Reconnecting { .. } => {}
             ConsumerEvent::Unreadable { error, .. } => {
                 tracing::warn!(subscription = %self.subscription, %error, "a batch cannot be decoded");
@@ -196,9 +196,9 @@ impl ConsumerShared {
         }
     }
 
-    /// Tells the listener only: a sink learns of the end by its last call.
+    /// Notifies the listener but not the sink, which learns of the end through `closed`.
     pub fn notify_listener(&self, event: &ConsumerEvent) {
-        // It is the user's code; the session goes on without it.
+        // A panic in application code must not end the session.
         if let Some(listener) = &self.settings.listener
             && catch_unwind(AssertUnwindSafe(|| listener.call(event))).is_err()
         {
@@ -211,7 +211,7 @@ impl ConsumerShared {
         self.sink.is_some()
     }
 
-    /// Brings the gauge of pending acknowledgements up to date.
+    /// Updates the gauge of pending acknowledgements.
     pub fn show_pending(&self, pending: u64) {
         let pending = i64::try_from(pending).unwrap_or(i64::MAX);
         let mut shown = self.pending_shown.lock();
@@ -219,7 +219,7 @@ impl ConsumerShared {
         *shown = pending;
     }
 
-    /// A batch that nobody can decode.
+    /// Counts and reports an undecodable batch.
     pub fn note_unreadable(&self, ids: &[RecordId], error: &Error) {
         self.unreadable.fetch_add(1, Ordering::Relaxed);
         self.metrics.consumer_unreadable_batches.add(1);
@@ -230,8 +230,8 @@ impl ConsumerShared {
         });
     }
 
-    /// Takes in which subscription the server speaks of. Acknowledgements for an earlier one of the same name, or
-    /// for the same one before it was moved, must not hide records of this one.
+    /// Records the subscription identity that the server reported. If it has changed, drops the old
+    /// acknowledgements so that they cannot hide new records.
     pub fn note_identity(&self, seen: Identity) {
         let replaced = {
             let mut ack_state = self.ack_state();
@@ -248,12 +248,12 @@ impl ConsumerShared {
         }
     }
 
-    /// An error on this subscription.
+    /// Creates an error for this subscription.
     pub fn error(&self, kind: ErrorKind, operation: &'static str) -> Error {
         Error::new(kind, operation).with_resource(&*self.subscription)
     }
 
-    /// Notes that the application has got a batch that it pulled. The start of a suspect was reported in advance.
+    /// Reports that the application has received a pulled batch. A suspect was reported in advance.
     pub fn note_pulled(&self, batch: &ReceivedBatch) {
         if batch.warning().is_none() {
             self.reports.add(Directive::Started, batch.ids());
@@ -271,9 +271,11 @@ impl ConsumerShared {
         self.ack_timeout().map_or(MAX_ISOLATION, |timeout| timeout.min(MAX_ISOLATION))
     }
 
-    /// The next batch whose shard is `free`, see [`Prefetch::next_of`]. Passed over are batches that came again while the
-    /// application had them and have been acknowledged since, and those whose ack timeout has passed while they waited here:
-    /// the server gives them out again, maybe to another consumer. With delivery reports that affects batches of lost sessions only.
+    /// Waits for the next batch whose shard is `free`; see [`Prefetch::next_of`].
+    ///
+    /// Skips redelivered batches that have been acknowledged since. Also skips batches whose ack timeout
+    /// expired in the buffer, because the server redelivers them. With delivery reports, only batches of lost
+    /// sessions expire.
     pub async fn next_batch_of(
         &self,
         free: impl Fn(u64) -> bool,
@@ -281,7 +283,7 @@ impl ConsumerShared {
     ) -> Result<Option<ReceivedBatch>> {
         let is_paused = || self.paused.load(Ordering::Acquire);
         let free = |shard| !is_paused() && free(shard);
-        // Called at every look into the buffer.
+        // Called on every check of the buffer.
         let reach = || {
             if is_paused() {
                 return 1;
@@ -319,19 +321,19 @@ impl ConsumerShared {
         }
     }
 
-    /// Drops the records of a shard that the application has not got: the server gives them to another consumer.
+    /// Drops a shard's undelivered records, which the server reassigns to another consumer.
     pub fn revoke(&self, shard: u64) {
         self.reports.revoke(shard);
         self.note_overdue(self.prefetch.remove_shard(0, shard));
         self.prefetch.wake_waiters();
     }
 
-    /// Whether a batch that came again has been acknowledged since.
+    /// Whether a redelivered batch has been acknowledged since.
     pub fn is_done(&self, batch: &ReceivedBatch) -> bool {
         batch.is_redelivered() && self.ack_state().pending_acks.has_all(batch.ids())
     }
 
-    /// Puts acknowledgements into the ledger.
+    /// Adds acknowledgements to the pending-ack store.
     pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
         if ids.is_empty() {
             return Ok(());
@@ -343,7 +345,7 @@ impl ConsumerShared {
         }
         let before = ack_state.pending_acks.unsent();
         let result = if ack_state.replaced {
-            // What was not delivered since is of the subscription that is gone.
+            // Ids that were not delivered since the replacement belong to the old subscription.
             let of_this: Vec<RecordId> = ids
                 .iter()
                 .filter(|id| ack_state.seen.covers(id.shard_id, id.batch_id, id.batch_index))
@@ -365,13 +367,13 @@ impl ConsumerShared {
         })
     }
 
-    /// Gives the application no further batch.
+    /// Stops delivering batches to the application.
     pub fn end_delivery(&self) {
         self.prefetch.close();
         self.suspects.close(&self.reports);
     }
 
-    /// Asks the session to leave within the time; the earlier one of several such calls counts. No handler is called after this.
+    /// Asks the session to stop; the earliest deadline of all requests applies. No handler starts after this.
     pub fn request_stop(&self, deadlines: Deadlines) {
         self.handlers.request_stop();
         self.end_delivery();
@@ -384,19 +386,19 @@ impl ConsumerShared {
         });
     }
 
-    /// Waits until the consumer has left, if it was asked to stop.
+    /// Waits until the consumer has detached, if it was asked to stop.
     pub async fn left_if_stopping(&self) {
         if *self.control.borrow() != Control::Run {
             let _ = self.report.subscribe().wait_for(Option::is_some).await;
         }
     }
 
-    /// Whether acknowledgements wait that were asked to be flushed.
+    /// Whether a requested flush is still incomplete.
     pub fn flush_is_wanted(&self) -> bool {
         self.flush_wanted.load(Ordering::Acquire) > *self.flushed.borrow()
     }
 
-    /// Everything up to this generation of the ledger has been handed to the connection.
+    /// Publishes that all acknowledgements up to `generation` have been sent.
     pub fn publish_flushed(&self, generation: u64) {
         self.flushed.send_if_modified(|flushed| {
             let grows = generation > *flushed;
@@ -406,7 +408,7 @@ impl ConsumerShared {
     }
 }
 
-/// The error of an acknowledgement that comes too late.
+/// Returns the error for an acknowledgement after the consumer has stopped.
 pub(super) fn closed_for_acks(subscription: &str) -> Error {
     Error::new(ErrorKind::Closed, "ack")
         .with_resource(subscription)

@@ -1,4 +1,5 @@
-//! Suspects that are held back from an application that pulls batches or has a sink.
+//! Holds back suspects, records that the server links to an earlier consumer crash, from an application that
+//! pulls batches or has a sink.
 
 use super::reports::{Receipt, Reports};
 use crate::lock::Mutex;
@@ -21,28 +22,29 @@ pub(super) struct Suspects {
 
 #[derive(Debug, Default)]
 pub(super) struct Held {
-    /// A suspect, and batches that concurrent calls took after it: at most one per call.
+    /// A suspect, followed by at most one batch per concurrent call.
     pub batches: VecDeque<ReceivedBatch>,
-    /// For the first of them, once its start is reported.
+    /// The receipt for the first batch, once its start is reported.
     pub receipt: Option<Receipt>,
-    /// When that start is taken back, because the call that asked for the batch was dropped and no other one came.
+    /// When to withdraw that start, if the requesting call was dropped and no other call follows.
     pub returns_at: Option<Instant>,
-    /// The last attempt that the application has, and until when other batches wait for it.
+    /// The last attempt that the application is handling, and the time until which other batches wait for it.
     pub isolated: Option<(ReceivedBatch, Instant)>,
-    /// The application did not acknowledge a last attempt in time. It may collect records first, so it is not held up again.
+    /// Set if the application did not acknowledge a last attempt in time. It may batch its records, so it is
+    /// not blocked again.
     pub acks_late: bool,
 }
 
 impl Suspects {
-    /// Makes waiting calls look again, after an acknowledgement or the end of a pause.
+    /// Wakes waiting calls after an acknowledgement or a resume.
     pub fn wake_waiters(&self) {
         if self.is_active.load(Ordering::SeqCst) {
             self.changed.notify_waiters();
         }
     }
 
-    /// Returns a suspect to the server whose attempt has been counted for `limit` while the application has not asked for it again.
-    /// The result is the time of the next check.
+    /// Returns a suspect to the server if its attempt was counted `limit` ago and the application has not
+    /// asked for it since. The result is the time of the next check.
     pub fn return_unclaimed(&self, reports: &Reports, limit: Duration, now: Instant) -> Option<Instant> {
         let mut held = self.is_active.load(Ordering::SeqCst).then(|| self.held.lock())?;
         held.receipt.filter(|receipt| reports.has_received(*receipt))?;
@@ -64,7 +66,7 @@ impl Suspects {
 }
 
 impl Held {
-    /// Takes back the start of a suspect that the application does not get now.
+    /// Withdraws the reported start of a suspect that is not delivered now.
     pub fn return_announced(&mut self, reports: &Reports) {
         self.returns_at = None;
         if self.receipt.take().is_some()

@@ -1,4 +1,4 @@
-//! The task behind a consumer: attaches it, attaches it again after every loss, and ends it.
+//! The background task of a consumer: attaches, reconnects after every lost session, and publishes the end.
 
 use super::credit::Credit;
 use super::event::{ConsumerEvent, ConsumerState, StopReport};
@@ -23,28 +23,27 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 use tracing::Instrument as _;
 
-/// Messages between the session and the connection; acknowledgements wait in the ledger, not here.
+/// Capacity of the request channel. Acknowledgements wait in the pending-ack store, not here.
 const MAX_QUEUED_REQUESTS: usize = 4;
-/// A name found taken this often in a row is given up for one with a suffix. Until then the taken one is
-/// probably our own previous session, which the server has not seen die yet.
+/// Number of consecutive name conflicts before a suffix is added. Earlier conflicts are probably with this
+/// consumer's previous session, which the server has not yet seen end.
 const MAX_NAME_CONFLICTS: u32 = 3;
-/// Most and least that HTTP/2 lets a server send ahead of what was read, in bytes.
+/// Range of the HTTP/2 flow-control window, in bytes.
 const WINDOW: std::ops::RangeInclusive<usize> = 65_535..=2 << 20;
-/// The least, and what each batch counts for, where the server knows no other limit on batches.
+/// Minimum window, and window size per prefetched batch, for servers without batch credit.
 const WINDOW_PER_BATCH: usize = 16 << 10;
-/// Longest pause before the owner is looked up again while the one that is named is known not to be it, or not to answer: the
-/// cluster is about to name another one.
+/// Maximum delay between lookups while the named owner is stale or unresponsive. The cluster will soon name
+/// another.
 const MAX_OWNER_LOOKUP_DELAY: Duration = Duration::from_secs(1);
-/// A node found not to own the subscription this often in a row, although it is named as the owner, is called all the same: it
-/// passes the call on.
+/// Number of consecutive stale lookups after which the named node is called anyway. It forwards the call.
 const MAX_STALE_LOOKUPS: u32 = 3;
-/// Others that want to attach at the same node wait at most this long for the answer to the call.
+/// Maximum time for which an unanswered call blocks other consumers from attaching to the same node.
 const MAX_ATTACH_PERMIT_HOLD: Duration = Duration::from_millis(100);
-/// A session that lived this long, or delivered something, was a working one: pauses start small again.
+/// A session that lasted this long or delivered a batch counts as healthy, and resets the back-off.
 const HEALTHY_SESSION_AGE: Duration = Duration::from_secs(5);
-/// The server's class for a subscription that is going away, in an ABORTED status.
+/// The server's error class, in an ABORTED status, for a subscription that is being deleted.
 const DELETING: &str = "SubscriptionIsDeleting";
-/// The class with which a lookup reports a cluster that has no node to offer, in a NOT_FOUND status.
+/// The error class, in a NOT_FOUND status, of a lookup in a cluster without available nodes.
 const NO_NODES: &str = "NodesNotFound";
 
 pub(super) struct Worker {
@@ -53,25 +52,25 @@ pub(super) struct Worker {
     pub control: watch::Receiver<Control>,
     /// Name without a suffix.
     pub base_name: String,
-    /// How often in a row the name was taken.
+    /// Number of consecutive name conflicts.
     pub taken: u32,
-    /// The owner that was named last.
+    /// The owner from the last lookup.
     pub owner: Option<NodeAddress>,
-    /// It was not even called: it is known to be silent, or says that it is not the owner.
+    /// Whether that node was skipped, because it is unresponsive or denies ownership.
     pub passed_over: bool,
-    /// How often in a row it was not the owner.
+    /// Number of consecutive stale lookups.
     pub misled: u32,
-    /// While it has no session, and had one or failed to get one.
+    /// Held from a lost or failed session until the next one attaches.
     pub without: Option<SessionOutageGuard>,
 }
 
 impl Worker {
-    /// Runs the consumer to its end. The report is published whatever happens, also when the task is dropped.
+    /// Runs the consumer until it ends. The report is always published, even if the task is dropped.
     pub async fn run(mut self) {
         let mut finish = Finish { shared: Arc::clone(&self.shared), clean: false };
         let policy = self.cluster.retry_policy().unlimited();
         let mut pauses = policy.backoff(rand::random::<f64>);
-        // Failures since the last working session, and when the first of them was.
+        // Failures since the last healthy session, and the time of the first.
         let (mut failures, mut failing_since) = (0u32, None);
         loop {
             let started = Instant::now();
@@ -128,8 +127,8 @@ impl Worker {
         }
     }
 
-    /// Resolves soon after the owner we wait for answers again, or the cluster thinks otherwise of it: then there is no
-    /// reason to sit out a long pause. Many consumers wait for the same news, so each takes a moment by chance.
+    /// Resolves soon after a suspect owner responds again or changes status, to cut the back-off short. A
+    /// random delay of up to `moment` spreads the reconnects of many consumers.
     async fn owner_changes(&self, moment: Duration) {
         match &self.owner {
             Some(owner) if self.cluster.is_suspect(owner) => self.cluster.status_changed(owner).await,
@@ -138,7 +137,7 @@ impl Worker {
         tokio::time::sleep(moment.mul_f64(rand::random())).await;
     }
 
-    /// Whether the user's limits on reconnecting are reached.
+    /// Whether a reconnect limit has been reached.
     fn gives_up(&self, failures: u32, since: Instant) -> bool {
         let settings = &self.shared.settings;
         let (attempts, limit) = (settings.reconnect_max_attempts, settings.reconnect_timeout);
@@ -146,14 +145,14 @@ impl Worker {
     }
 
     fn note_loss(&self) {
-        // Copied first: the state must not be locked for reading while it is set.
+        // Copy first: setting the state while it is borrowed would deadlock.
         let (control, state) = (*self.control.borrow(), *self.shared.state.borrow());
         if control == Control::Run && state == ConsumerState::Connected {
             self.shared.set_state(ConsumerState::Reconnecting);
         }
     }
 
-    /// One attachment, from the lookup to its end.
+    /// Runs one session, from the lookup to its end.
     async fn attach(&mut self, delivered: &mut bool) -> End {
         self.passed_over = false;
         let shared = Arc::clone(&self.shared);
@@ -183,12 +182,12 @@ impl Worker {
         end
     }
 
-    /// Finds the owner, confirms what its checkpoints cover and starts the call.
+    /// Finds the owner, fetches its checkpoints and starts the call.
     async fn open(&mut self) -> Result<Session> {
         let shared = Arc::clone(&self.shared);
         let named = self.cluster.owner_of_subscription(&shared.subscription).await?;
         self.owner = Some(named.clone());
-        // A node that others reach and this client does not: any other one passes the call on.
+        // If only this client cannot reach the owner, another node forwards the call.
         let forwarding_node = self.cluster.forwarding_node(&named);
         let passes_on = forwarding_node.is_some();
         let node = forwarding_node.unwrap_or(named);
@@ -198,7 +197,8 @@ impl Worker {
                 .with_operation("consume")
                 .with_resource(&*shared.subscription));
         }
-        // Held until the call is answered, or is not soon: a thousand consumers must not attach in the same moment.
+        // Held until the call is answered or a short timeout passes, so that many consumers do not attach at
+        // once.
         let _turn = self
             .cluster
             .turn(&node, AdmissionKind::Session)
@@ -217,9 +217,10 @@ impl Worker {
         };
         match owner.ask(ProbeKind::Subscription, shared.name()).await {
             Ok(ProbeResponse::Subscription(answer)) => note_subscription(&shared, &answer),
-            // Attaching without having seen which subscription it is could acknowledge the wrong records.
+            // Attaching without knowing the subscription's identity could acknowledge the wrong records.
             Err(error) if error.is_transport() => return Err(error),
-            // It moves. Who is called now would pass the call on for as long as it lasts, one more node to depend on.
+            // Ownership is moving. This node would forward the whole session, adding another point of
+            // failure.
             Err(error)
                 if error.kind() == ErrorKind::Routing && !passes_on && self.misled < MAX_STALE_LOOKUPS =>
             {
@@ -227,7 +228,7 @@ impl Worker {
                 self.passed_over = true;
                 return Err(error);
             }
-            // Not every server offers it to us (the owner may have moved meanwhile), and the fetch says best what is wrong.
+            // The call may be unsupported, or the owner may have changed. The fetch reports any real problem.
             Ok(_) | Err(_) => {}
         }
         self.misled = 0;
@@ -239,12 +240,12 @@ impl Worker {
         request.metadata_mut().insert(metadata::ACK_CONFIRMATION, MetadataValue::from_static("1"));
         request.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
         request.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
-        // A session of ours that the server has not seen die ends by that.
+        // Lets the server end this consumer's previous session if it still holds it.
         if let Ok(instance) = shared.instance.parse() {
             request.metadata_mut().insert(metadata::CONSUMER_INSTANCE, instance);
         }
         if let Some(incarnation) = shared.ack_state().identity.incarnation {
-            // Moved since we asked, it refuses us rather than take acknowledgements for what it was.
+            // After a seek, the server then rejects the call instead of applying stale acknowledgements.
             request.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         }
         let credit = Credit::new(shared.settings.prefetch_batches, shared.prefetch.vacancies(0));
@@ -255,7 +256,7 @@ impl Worker {
             call = std::future::ready(answer).boxed();
         }
         let idle_probe = IdleProbe::new(shared.settings.probe_interval, Instant::now());
-        // Before the first session nothing was delivered that could be acknowledged.
+        // The first session has no earlier acknowledgements to protect.
         let first = shared.reconnects.load(Ordering::Relaxed) == 0;
         let guarded = shared.ack_state().identity.incarnation.is_some();
         let incarnation_check =
@@ -282,8 +283,8 @@ impl Worker {
         })
     }
 
-    /// Counts how often the name was taken, and takes another one when that is not going to pass. Whether the name is not
-    /// to be had and no other one will do.
+    /// Counts name conflicts, and adds a suffix if they persist. Returns true if the consumer must fail
+    /// instead.
     fn note_name(&mut self, error: &Error) -> bool {
         if error.kind() != ErrorKind::AlreadyExists {
             self.taken = 0;
@@ -304,8 +305,8 @@ impl Worker {
     }
 }
 
-/// What HTTP/2 lets the server send ahead, in bytes. One that does not count batches is kept from sending many small ones by a
-/// smaller window, at the price of more round trips for a large one.
+/// Returns the HTTP/2 window in bytes. For a server without batch credit, a smaller window limits the number
+/// of small batches, at the cost of more round trips for large ones.
 fn window(settings: &Settings, counts_batches: bool) -> usize {
     let (least, most) = (*WINDOW.start(), *WINDOW.end());
     if counts_batches {
@@ -315,8 +316,7 @@ fn window(settings: &Settings, counts_batches: bool) -> usize {
     settings.prefetch_bytes.max(least).min(batches).clamp(WINDOW_PER_BATCH, most)
 }
 
-/// Resolves when there is no reason to look for a session: asked to stop with nothing left to tell the server,
-/// or out of time.
+/// Resolves when no session is needed any more: a stop has nothing left to send, or has timed out.
 async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control>) -> End {
     loop {
         let wanted = *control.borrow_and_update();
@@ -337,7 +337,7 @@ async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control
             tokio::select! {
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
                 () = shared.handlers.settle(deadlines.handlers), if !settled => {}
-                // An earlier deadline may come.
+                // A later stop request may shorten the deadlines.
                 changed = control.changed() => if changed.is_err() { return End::TimedOut },
             }
             continue;
@@ -348,7 +348,7 @@ async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control
     }
 }
 
-/// Whether trying again cannot help.
+/// Whether a retry cannot help.
 fn is_final(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::NotFound => error.message() != NO_NODES,
@@ -376,7 +376,8 @@ impl Drop for Finish {
             ack_state.closed = true;
             ack_state.pending_acks.unsent() + ack_state.pending_acks.unconfirmed()
         };
-        // After a failure what is buffered and the error are still to be had; after a stop this is closed already.
+        // After a failure, the buffered batches and the error remain available. After a stop, the buffer is
+        // already closed.
         if !self.shared.prefetch.is_ending() {
             self.shared.prefetch.fail(
                 self.shared

@@ -1,4 +1,4 @@
-//! An append as it goes over the wire, with the batch uncopied.
+//! Encodes an append request without copying the batch payload.
 
 use crate::cluster::ZeroCopyBody;
 use bytes::Bytes;
@@ -8,11 +8,11 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint},
 };
 
-// Field numbers of `AppendRequest` and `BatchedRecord`. Each is the last one of its message.
+// Field numbers in `AppendRequest` and `BatchedRecord`. Each is the last field of its message.
 const RECORDS: u32 = 3;
 const PAYLOAD: u32 = 4;
 
-/// The message with the payload of its batch as its end.
+/// Encodes `request` as a small head followed by the uncopied batch payload.
 pub(super) fn append_body(request: AppendRequest) -> ZeroCopyBody {
     let AppendRequest { stream_name, shard_id, records } = request;
     let mut head = AppendRequest { stream_name, shard_id, records: None }.encode_to_vec();

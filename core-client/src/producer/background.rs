@@ -1,11 +1,13 @@
-//! Work that a call leaves to the runtime.
+//! Spawns a producer's background work.
 
 use crate::runtime::spawn_on;
 use std::thread;
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// Runs `work` on the runtime. Where that has ended, `work` is dropped on a thread of its own, and tells its outcome from
-/// there: never inside the call that leaves it here, which may hold a lock that the application's completion takes.
+/// Runs `work` on the runtime.
+///
+/// If the runtime has shut down, `work` is dropped on a new thread and reports its outcome from there. The
+/// caller may hold a lock that the application's completion callback needs.
 pub(super) fn run(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
     let (sender, receiver) = oneshot::channel();
     drop(spawn_on(runtime, async move {
@@ -14,7 +16,7 @@ pub(super) fn run(runtime: &Handle, work: impl Future<Output = ()> + Send + 'sta
         }
     }));
     if let Err(work) = sender.send(Box::pin(work)) {
-        // Without a thread for it, it is dropped here all the same.
+        // If the thread cannot be spawned, `work` is dropped here.
         drop(thread::Builder::new().name("hstreamdb-end".into()).spawn(move || drop(work)));
     }
 }

@@ -1,4 +1,4 @@
-//! Records of one shard that are stored together or not at all, and who waits for them.
+//! A batch of records for one shard, stored atomically, and the generations that flushes wait for.
 
 use super::{
     flow::Permit,
@@ -15,16 +15,16 @@ use std::sync::{
 };
 use tokio::{sync::watch, time::Instant};
 
-/// A batch from its first record until everybody was told what became of it.
+/// A batch, from its first record until its waiters have been notified.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub shard_id: u64,
     pub encoder: BatchEncoder,
-    /// How many records there are; stays when the encoder is taken out.
+    /// Number of records. Remains valid after the encoder is taken out.
     pub records: usize,
-    /// Length of the content, as sent once it is packed.
+    /// Content length in bytes. After packing, the length that is sent.
     pub bytes: usize,
-    /// When its first record came.
+    /// When the first record was added.
     pub opened: Instant,
     pub waiters: Waiters,
     pub permit: Permit,
@@ -56,14 +56,14 @@ impl Batch {
         }
     }
 
-    /// Reads a little of everything that the next record is written to.
+    /// Prefetches the memory that the next record is written to.
     pub fn touch(&self) -> usize {
         let last = self.encoder.last_byte().map_or(0, usize::from);
         last.wrapping_add(self.waiters.touch()).wrapping_add(usize::from(self.resolved))
     }
 
-    /// Tells everybody what became of the records and gives their room back. Not under a lock: it runs code of the
-    /// application.
+    /// Releases the flow-control permit and notifies the waiters. Runs application code, so the caller must
+    /// not hold a lock.
     pub fn resolve(mut self, result: Result<&[RecordId], &Error>) {
         self.notify(result);
     }
@@ -74,7 +74,7 @@ impl Batch {
             self.generation.fail(error);
         }
         let parts = self.observer.as_ref().map(|_| self.waiters.parts()).unwrap_or_default();
-        // Before anybody is told, so that whoever reacts to it finds the room.
+        // Release first, so that a waiter that appends again finds the capacity free.
         self.permit.release();
         self.waiters.resolve(result);
         if let Some(observer) = &self.observer {
@@ -92,8 +92,7 @@ impl Batch {
 }
 
 impl Drop for Batch {
-    /// A batch that goes away unsent, with its runtime or its producer. Those that were sent are resolved by
-    /// their pipeline.
+    /// Fails a batch that is dropped unsent with its runtime or producer. The pipeline resolves sent batches.
     fn drop(&mut self) {
         if !self.resolved {
             let error = Error::new(ErrorKind::Closed, "append")
@@ -110,24 +109,24 @@ pub(super) struct Generation {
     flush_outcome: Arc<FlushOutcome>,
 }
 
-/// What a flush has to tell of a generation.
+/// The result that a flush reports for a generation.
 #[derive(Debug, Default)]
 struct FlushOutcome {
-    /// The first one.
+    /// The first error.
     error: OnceLock<Error>,
-    /// Whether a flush has told it.
+    /// Whether a flush has reported the error.
     told: AtomicBool,
 }
 
 impl Generation {
-    /// Notes that a record of it failed.
+    /// Records that a record of this generation failed.
     pub fn fail(&self, error: &Error) {
         // A flush reports the first error only.
         let _ = self.flush_outcome.error.set(error.clone());
     }
 }
 
-/// A generation as flushes see it.
+/// A flush's view of a generation.
 #[derive(Debug, Clone)]
 struct Watched {
     alive: watch::Receiver<()>,
@@ -144,17 +143,17 @@ impl Watched {
     }
 }
 
-/// The generations of one shard that the next flush has to know of.
+/// The generations of one shard that the next flush must wait for or report.
 #[derive(Debug, Default)]
 pub(super) struct Generations {
-    /// The one that batches opened now belong to.
+    /// The generation that new batches join.
     current: Option<Arc<Generation>>,
-    /// Those with batches left, and of the others one with a failure that no flush has told.
+    /// Generations with unresolved batches, plus at most one finished generation with an unreported failure.
     known: Vec<Watched>,
 }
 
 impl Generations {
-    /// The one that batches opened now belong to.
+    /// Returns the generation that new batches join.
     pub fn current(&mut self) -> Arc<Generation> {
         if let Some(current) = &self.current {
             return current.clone();
@@ -166,15 +165,15 @@ impl Generations {
         new
     }
 
-    /// Adds all batches opened so far to what a flush waits for.
+    /// Adds all batches opened so far to `wait`.
     pub fn wait_for_all(&mut self, wait: &mut FlushWait) {
-        // From here on it is alive only as long as its batches are.
+        // From now on only its batches keep the generation alive.
         self.current = None;
         self.tidy();
         wait.0.extend_from_slice(&self.known);
     }
 
-    /// Takes over those of a shard that is gone.
+    /// Takes over the generations of a removed shard.
     pub fn adopt(&mut self, other: Generations) {
         self.known.extend(other.known);
         drop(other.current);
@@ -190,12 +189,12 @@ impl Generations {
     }
 }
 
-/// Waits for the batches before a flush. Dropped earlier it has told nothing: the next flush will.
+/// Waits for the batches opened before a flush. If it is dropped early, the next flush reports their errors.
 #[derive(Debug, Default)]
 pub(super) struct FlushWait(Vec<Watched>);
 
 impl FlushWait {
-    /// Resolves when all are resolved, with the first error among them.
+    /// Waits until all batches are resolved, and returns the first error.
     pub async fn wait(mut self) -> Result<()> {
         for generation in &mut self.0 {
             while generation.alive.changed().await.is_ok() {}

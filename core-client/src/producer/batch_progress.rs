@@ -1,4 +1,4 @@
-//! How far a batch has come, readable while it is on its way.
+//! Tracks whether an in-flight batch may have been stored, and its last error.
 
 use crate::error::Error;
 use crate::lock::Mutex;
@@ -7,7 +7,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-/// Why the last try of any batch of a producer failed, until one is stored.
+/// The error of a producer's most recent failed attempt. Cleared when a batch is stored.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LastFailure(Arc<Mutex<Option<Error>>>);
 
@@ -23,9 +23,9 @@ impl LastFailure {
 
 #[derive(Debug, Default)]
 pub(super) struct BatchProgress {
-    /// Set from when the batch is handed to a connection, until it is known that nothing came of it.
+    /// Set when the batch is handed to a connection. Cleared when it is known not to be stored.
     maybe_stored: AtomicBool,
-    /// Why the last try failed.
+    /// The error of the last failed attempt.
     last: Mutex<Option<Error>>,
     of_producer: LastFailure,
 }
@@ -35,12 +35,12 @@ impl BatchProgress {
         BatchProgress { of_producer: of_producer.clone(), ..BatchProgress::default() }
     }
 
-    /// From here on the batch may be stored. Until a try has a node, a turn and a connection, it is certain that it is not.
+    /// Marks the batch as possibly stored. Called once an attempt has a node, a call permit and a connection.
     pub fn mark_sent(&self) {
         self.maybe_stored.store(true, Ordering::Release);
     }
 
-    /// Neither the last try nor one before has stored it.
+    /// Records that no attempt so far has stored the batch.
     pub fn mark_not_stored(&self) {
         self.maybe_stored.store(false, Ordering::Release);
     }
@@ -50,7 +50,7 @@ impl BatchProgress {
         self.maybe_stored.load(Ordering::Acquire)
     }
 
-    /// Why the last try failed, if one has.
+    /// Returns the error of the last failed attempt.
     pub fn last_failure(&self) -> Option<Error> {
         self.last.lock().clone()
     }

@@ -1,5 +1,6 @@
-//! Records into batches: one open batch per shard, closed by count, size or age, or when its shard is idle, and the queue of
-//! closed ones.
+//! Groups records into batches, with one open batch and a queue of sealed batches per shard.
+//!
+//! A batch is sealed when it reaches its record, size or age limit, or when its shard is idle.
 
 use super::{
     batch::{Batch, FlushWait, Generation, Generations},
@@ -29,41 +30,41 @@ use tokio::{
     time::Instant,
 };
 
-/// What waits for one shard.
+/// The unsent batches of one shard.
 #[derive(Debug)]
 struct ShardQueue {
     shard_id: u64,
     open: Option<Batch>,
     ready: VecDeque<Batch>,
     generations: Generations,
-    /// Length of the last batch: the next one's buffer need not grow to it step by step.
+    /// Length of the previous batch, used to preallocate the next buffer.
     usual: usize,
     wake: Arc<Notify>,
     /// Whether a pipeline serves it.
     served: bool,
 }
 
-/// A lane that got its first records and needs a pipeline.
+/// A shard queue that has received its first records and needs a pipeline.
 #[derive(Debug)]
 pub(super) struct NewShardQueue {
     pub shard_id: u64,
     pub wake: Arc<Notify>,
 }
 
-/// What a pipeline does next.
+/// The next action of a pipeline.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// Send this.
+    /// Send this batch.
     Batch(Batch),
-    /// Nothing before this moment, unless woken.
+    /// Wait until this instant, or until woken.
     At(Instant),
-    /// Nothing until woken.
+    /// Wait until woken.
     Idle,
-    /// Nothing ever again.
+    /// Exit: no more batches will come.
     Finished,
 }
 
-/// Everything that was accepted and is not yet with a pipeline.
+/// Accepted records that no pipeline has taken yet.
 #[derive(Debug)]
 pub(super) struct Intake {
     settings: Arc<ProducerSettings>,
@@ -71,33 +72,32 @@ pub(super) struct Intake {
     shards: Fetched,
     lanes: Vec<ShardQueue>,
     index: HashMap<u64, usize>,
-    /// Lanes of shards that are gone, as long as their pipelines are not: a shard may come back, and has one pipeline then,
-    /// too.
+    /// Queues of removed shards whose pipelines still run. A shard that reappears reuses its pipeline.
     retired: HashMap<u64, ShardQueue>,
-    /// What is left of shards that are gone.
+    /// Generations of removed shards.
     gone: Generations,
-    /// Whether appends wait for room, as far as pipelines have to know.
+    /// Whether appends are waiting for flow-control capacity.
     is_room_wanted: bool,
     closed: bool,
 }
 
-/// What a pipeline has in flight when it asks for a batch.
+/// The in-flight state of a pipeline that asks for a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum InFlight {
-    /// Nothing: what there is leaves at once.
+    /// Nothing is in flight: an open batch is sent immediately.
     Nothing,
-    /// Only what left a moment ago, when nothing was in flight: the rest of it follows at once.
+    /// The pipeline was idle and has just started sending: the remaining batches follow immediately.
     JustLeft,
-    /// Batches whose answers are awaited: an open batch gathers records meanwhile.
+    /// Batches await responses: an open batch keeps collecting records.
     Batches,
 }
 
-/// How old an open batch gets at most while an append waits for room, which may all be held by that batch.
+/// Maximum age of an open batch while an append waits for capacity. That batch may hold all the capacity.
 const MAX_AGE_WHEN_FULL: Duration = Duration::from_millis(100);
 
-/// So many open batches do not fit into the processor's cache.
+/// Number of shards at which the open batches no longer fit in the CPU cache.
 const CACHE_PREFETCH_MIN_SHARDS: usize = 256;
-/// Records whose batches are fetched from memory together.
+/// Number of records whose batches are prefetched together.
 const CACHE_PREFETCH_RECORDS: usize = 32;
 
 impl Intake {
@@ -114,17 +114,18 @@ impl Intake {
             is_room_wanted: false,
             closed: false,
         };
-        // A fresh intake has nothing to give back.
+        // A new intake has no batches to return.
         drop(intake.route_by(shards));
         intake
     }
 
-    /// Whether nothing is accepted any more.
+    /// Whether the intake rejects new records.
     pub fn is_closed(&self) -> bool {
         self.closed
     }
 
-    /// Notes whether appends wait for room. If they begin to, batches that were to stay open for longer are looked at again.
+    /// Records whether appends are waiting for capacity. When they start to, pipelines recheck their open
+    /// batches.
     pub fn want_room(&mut self, is_wanted: bool) {
         let begins = is_wanted && !self.is_room_wanted;
         self.is_room_wanted = is_wanted;
@@ -139,7 +140,7 @@ impl Intake {
         self.shards.map.is_complete()
     }
 
-    /// Accepts one record of this layout, or says why it never could be.
+    /// Accepts one record, or returns the reason why it cannot be sent.
     pub fn push(
         &mut self,
         view: &RecordView<'_>,
@@ -155,8 +156,8 @@ impl Intake {
         Ok(())
     }
 
-    /// Accepts records of a call, of which the first has the position `offset`. Those that never could be sent fail alone, and
-    /// the next flush tells of them, too.
+    /// Accepts the records of a call; the first has position `offset`. A record that cannot be sent fails
+    /// individually, and the next flush also reports it.
     pub fn push_many(
         &mut self,
         stream: &str,
@@ -168,7 +169,7 @@ impl Intake {
     ) -> Vec<(usize, Error)> {
         let mut refused = Vec::new();
         let lanes = self.shards.map.indexes_for_keys(records.views().map(|view| view.key));
-        // Made together: each has the processor wait until everything before it is written to memory.
+        // Cloned in bulk: each atomic increment stalls the CPU until earlier writes complete.
         let mut handles = Vec::new();
         for (at, view) in records.views().enumerate() {
             if at % CACHE_PREFETCH_RECORDS == 0 && self.lanes.len() >= CACHE_PREFETCH_MIN_SHARDS {
@@ -194,12 +195,12 @@ impl Intake {
         refused
     }
 
-    /// Flushes wait until this is dropped: for telling of records that get into no batch.
+    /// Returns a guard that blocks flushes while the failure of unbatched records is being reported.
     pub fn telling(&mut self) -> Arc<Generation> {
         self.gone.current()
     }
 
-    /// How many of the records are for which shard; those whose key has none are left out.
+    /// Counts the records per shard, skipping keys that have no shard.
     pub fn shards_of(&self, records: &RecordBatch) -> BTreeMap<u64, usize> {
         let mut counts = BTreeMap::new();
         for view in records.views() {
@@ -214,8 +215,8 @@ impl Intake {
         self.shards.map.index_for_key(key).ok_or_else(|| no_shard(key))
     }
 
-    /// Touches what the next records will be written to. The processor fetches all of it from memory at the same time, which it
-    /// cannot do while it places one record after the other.
+    /// Prefetches the memory that the next records are written to. The CPU overlaps these loads, which it
+    /// cannot do while it writes records one by one.
     fn touch<'a>(&self, lanes: impl Iterator<Item = &'a Option<usize>> + Clone) {
         let lanes = || lanes.clone().flatten().filter_map(|lane| self.lanes.get(*lane));
         let open = || lanes().filter_map(|lane| lane.open.as_ref());
@@ -224,7 +225,7 @@ impl Intake {
         black_box(open().map(Batch::touch).fold(0, usize::wrapping_add));
     }
 
-    /// Writes the record into the shard's open batch, which it opens if need be.
+    /// Writes the record to the shard's open batch, opening one if necessary.
     fn place(
         &mut self,
         lane: usize,
@@ -247,7 +248,7 @@ impl Intake {
             started.push(NewShardQueue { shard_id: lane.shard_id, wake: lane.wake.clone() });
         }
         if lane.open.is_none() {
-            // The pipeline learns when the batch will be old enough.
+            // Wake the pipeline so that it sets the age timer.
             lane.wake.notify_one();
         }
         let batch = match &mut lane.open {
@@ -277,21 +278,22 @@ impl Intake {
         }
     }
 
-    /// The next batch of a shard that is full, flushed or old enough, or has nothing to wait for.
+    /// Returns the shard's next batch that is full, flushed, old enough, or has no reason to wait.
     pub fn next(&mut self, shard_id: u64, in_flight: InFlight, now: Instant) -> Next {
         let age = match self.settings.batch_max_age {
             Some(age) if self.is_room_wanted => Some(age.min(MAX_AGE_WHEN_FULL)),
             age => age,
         };
-        // Without an age only answers are worth waiting for. With one, but without room for more records, the same holds.
+        // Without an age limit, or without capacity for more records, a batch waits only for pending
+        // responses.
         let leaves =
             self.closed || (in_flight != InFlight::Batches && (age.is_none() || self.is_room_wanted));
         let closed = self.closed;
-        // A pipeline with something under way is not finished.
+        // A pipeline with batches in flight is not finished.
         let finished = if in_flight == InFlight::Nothing { Next::Finished } else { Next::Idle };
         let Some(lane) = self.queue_mut(shard_id) else {
             if in_flight == InFlight::Nothing {
-                // If the shard comes back, it has another pipeline.
+                // If the shard reappears, it gets a new pipeline.
                 self.retired.remove(&shard_id);
             }
             return finished;
@@ -304,7 +306,7 @@ impl Intake {
             Some(batch) => match age.and_then(|age| batch.opened.checked_add(age)) {
                 Some(due) if due > now => Next::At(due),
                 Some(_) => lane.take_open().map_or(Next::Idle, Next::Batch),
-                // Without an age, or with one beyond the clock: answers, flushing and closing decide.
+                // No age limit, or one that overflows `Instant`: wait for a response, a flush or a close.
                 None => Next::Idle,
             },
             None if closed => finished,
@@ -312,7 +314,7 @@ impl Intake {
         }
     }
 
-    /// Closes all open batches; what waits for everything accepted so far.
+    /// Seals all open batches. The result waits for all records accepted so far.
     pub fn flush(&mut self) -> FlushWait {
         let mut wait = FlushWait::default();
         for lane in &mut self.lanes {
@@ -322,7 +324,7 @@ impl Intake {
         wait
     }
 
-    /// Closes the open batch of a key's shard; what waits for everything accepted so far for that shard.
+    /// Seals the open batch of the key's shard. The result waits for that shard's accepted records.
     pub fn flush_key(&mut self, key: &str) -> Result<FlushWait> {
         let mut wait = FlushWait::default();
         let lane = self.queue_of(key)?;
@@ -332,7 +334,7 @@ impl Intake {
         Ok(wait)
     }
 
-    /// The same for a shard by its id.
+    /// Like [`flush_key`](Self::flush_key), but by shard id.
     pub fn flush_shard(&mut self, shard_id: u64) -> Result<FlushWait> {
         let mut wait = FlushWait::default();
         let lane = self.queue_mut(shard_id).ok_or_else(|| {
@@ -344,9 +346,9 @@ impl Intake {
         Ok(wait)
     }
 
-    /// Accepts nothing from now on; what is in it is still sent.
+    /// Rejects new records. Accepted records are still sent.
     pub fn close(&mut self) {
-        // Every pipeline that is dropped closes it.
+        // Every dropped pipeline calls this.
         if std::mem::replace(&mut self.closed, true) {
             return;
         }
@@ -356,15 +358,14 @@ impl Intake {
         }
     }
 
-    /// All that waits for a shard, taken out: the caller resolves or drops it outside the lock.
+    /// Removes a shard's unsent batches. The caller resolves or drops them outside the lock.
     pub fn drain(&mut self, shard_id: u64) -> VecDeque<Batch> {
         let Some(lane) = self.queue_mut(shard_id) else { return VecDeque::new() };
         lane.seal();
         std::mem::take(&mut lane.ready)
     }
 
-    /// Routes by these shards from now on, unless newer ones are known. Batches of shards that are gone are
-    /// returned.
+    /// Switches to this shard map unless a newer one is known. Returns the batches of removed shards.
     #[must_use]
     pub fn route_by(&mut self, shards: Fetched) -> Vec<Batch> {
         if shards.asked < self.shards.asked {
@@ -386,7 +387,7 @@ impl Intake {
             left.extend(std::mem::take(&mut lane.ready));
             self.gone.adopt(std::mem::take(&mut lane.generations));
             if lane.served {
-                // Its pipeline finds nothing of its shard and ends once nothing is under way.
+                // The pipeline finds no queue for its shard and exits once nothing is in flight.
                 lane.wake.notify_one();
                 self.retired.insert(lane.shard_id, lane);
             }
@@ -406,7 +407,7 @@ fn no_shard(key: &str) -> Error {
         .with_message("no shard of the stream covers the hash of this key; append it again later")
 }
 
-/// Measures a record and refuses one that no server accepts, whatever batch it is in.
+/// Measures a record, and rejects it if it is too large for any batch.
 pub(super) fn measure(settings: &ProducerSettings, view: &RecordView<'_>) -> Result<RecordLayout> {
     let layout = RecordLayout::of(view);
     let alone = BatchEncoder::default().encoded_len_with(layout);

@@ -1,4 +1,4 @@
-//! Options of a producer and the first look at its stream.
+//! [`ProducerBuilder`]: configures and creates a producer.
 
 use super::{
     Compression, Producer, WhenFull,
@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-/// Options of a producer; [`build`](Self::build) makes it.
+/// Configures and creates a [`Producer`]. Returned by [`Client::producer`](crate::Client::producer).
 #[derive(Debug, Clone)]
 #[must_use = "a builder does nothing until build() is awaited"]
 pub struct ProducerBuilder {
@@ -31,117 +31,126 @@ impl ProducerBuilder {
         ProducerBuilder { cluster, stream: stream.into(), settings: ProducerSettings::default() }
     }
 
-    /// Sets an option by its name in the table of options, scope producer.
+    /// Sets a producer option by its name in the options table.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name or an unfit value.
+    /// `InvalidArgument` if the name is unknown or the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         self.settings.set(name, value.into())?;
         Ok(self)
     }
 
-    /// Records after which a batch is sent; at least 1, default 5,000.
+    /// Sets the maximum number of records in a batch. At least 1; default 5,000.
     pub fn batch_max_records(mut self, records: u32) -> Self {
         self.settings.batch_max_records = records;
         self
     }
 
-    /// Encoded bytes that a batch does not exceed, unless one record alone does; default 512 KiB.
+    /// Sets the maximum encoded size of a batch in bytes. A larger record is sent alone. Default: 512 KiB.
     pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
         self.settings.batch_max_bytes = bytes;
         self
     }
 
-    /// Age of its first record at which a batch is sent; zero sends as soon as the shard has room in flight. Default: no
-    /// age. A batch then leaves at once when nothing of its shard is in flight, and gathers records while something is.
+    /// Sets how long a batch collects records, measured from its first record.
+    ///
+    /// With zero, a batch is sent as soon as the shard's in-flight limit allows. By default there is no age
+    /// limit: a batch is sent immediately if its shard has nothing in flight, and collects records otherwise.
     pub fn batch_max_age(mut self, age: Duration) -> Self {
         self.settings.batch_max_age = Some(age);
         self
     }
 
-    /// Compression of batches, default none.
+    /// Sets the batch compression. Default: none.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.settings.compression = compression;
         self
     }
 
-    /// Level of the compression: gzip 0 to 9 (default 6), zstd -7 to 22 (default 3).
+    /// Sets the compression level: 0 to 9 for gzip (default 6), -7 to 22 for zstd (default 3).
     pub fn compression_level(mut self, level: i32) -> Self {
         self.settings.compression_level = Some(level);
         self
     }
 
-    /// Bytes that may wait for their acknowledgement, default 100 MiB.
+    /// Sets the maximum number of unacknowledged bytes. Default: 100 MiB.
     pub fn flow_control_bytes(mut self, bytes: usize) -> Self {
         self.settings.flow_control_bytes = bytes;
         self
     }
 
-    /// Records that may wait for their acknowledgement, default 1,000,000.
+    /// Sets the maximum number of unacknowledged records. Default: 1,000,000.
     pub fn flow_control_records(mut self, records: usize) -> Self {
         self.settings.flow_control_records = records;
         self
     }
 
-    /// What `append` does when flow control has no room, default wait.
+    /// Sets the behaviour of `append` when a flow-control limit is reached. Default: wait.
     pub fn when_full(mut self, when_full: WhenFull) -> Self {
         self.settings.when_full = when_full;
         self
     }
 
-    /// Batches of one shard in flight at a time, 1 to 64, default 5. Servers that cannot order them get one.
+    /// Sets the maximum number of in-flight batches per shard, from 1 to 64. Default: 5.
+    ///
+    /// The limit is 1 for servers that cannot order concurrent batches.
     pub fn max_inflight_per_shard(mut self, batches: usize) -> Self {
         self.settings.max_inflight_per_shard = batches;
         self
     }
 
-    /// Longest time from append to a result, tries included; default 120 s.
+    /// Sets the maximum time from an append to its result, including retries. Default: 120 s.
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.settings.delivery_timeout = timeout;
         self
     }
 
-    /// Against servers that cannot tell a repeat: retry also what may have been stored. Default false.
+    /// Allows retries of batches that may already be stored, on servers without deduplication. Default:
+    /// false.
     pub fn allow_duplicates(mut self, allow: bool) -> Self {
         self.settings.allow_duplicates = allow;
         self
     }
 
-    /// Deadline of one try of a batch, default the client's (5 s).
+    /// Sets the timeout of one attempt to send a batch. Default: the client's request timeout (5 s).
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = Some(timeout);
         self
     }
 
-    /// Tries of a batch altogether; 1 never retries. Default: as many as `delivery_timeout` has time for, the client's
-    /// number (5) where the server says that it failed.
+    /// Sets the maximum number of attempts per batch; 1 disables retries.
+    ///
+    /// By default the producer retries until `delivery_timeout`. For internal server errors, the client's
+    /// limit (5) applies.
     pub fn retry_max_attempts(mut self, attempts: u32) -> Self {
         self.settings.retry_max_attempts = Some(attempts);
         self
     }
 
-    /// Longest pause before the second try, which doubles up to `max` with every further one; default the client's
-    /// (100 ms, 5 s).
+    /// Sets the retry back-off. The maximum delay starts at `base` and doubles with each retry, up to `max`.
+    /// Default: the client's values (100 ms and 5 s).
     pub fn retry_pauses(mut self, base: Duration, max: Duration) -> Self {
         (self.settings.retry_base, self.settings.retry_max) = (Some(base), Some(max));
         self
     }
 
-    /// Is told what became of every batch: once, after its receipts, in the order of its shard. Also of batches that
-    /// were never sent. A record of a call with a [`tag`](crate::RecordBatch::with_tag) that gets into no batch is told alone,
-    /// of shard 0.
+    /// Sets a callback that receives the result of every batch, including batches that were never sent.
     ///
-    /// It runs on a thread of the runtime, never inside `append` and under no lock. Until it returns, its shard goes
-    /// no further and `flush` and `close` do not end, so it must not block. A panic in it is contained and logged.
+    /// The callback runs once per batch, after the batch's receipts resolve, in order within each shard. If a
+    /// record with a [`tag`](crate::RecordBatch::with_tag) fails before it enters a batch, it is reported
+    /// separately with shard id 0.
+    ///
+    /// The callback runs on a runtime thread, never inside `append` and never under a lock. It must not
+    /// block: its shard, `flush` and `close` all wait for it. A panic in it is caught and logged.
     pub fn on_batch(mut self, callback: impl Fn(&BatchReport<'_>) + Send + Sync + 'static) -> Self {
         self.settings.on_batch = Some(OnBatch(Arc::new(callback)));
         self
     }
 
-    /// Checks the options, fetches the stream's shards and makes the producer.
+    /// Validates the options, fetches the stream's shards and creates the producer.
     ///
     /// # Errors
-    /// `InvalidArgument` for options that do not fit, `NotFound` when the stream does not exist, `Unavailable`,
+    /// `InvalidArgument` if an option is invalid, `NotFound` if the stream does not exist, `Unavailable` or
     /// `Closed`.
     pub async fn build(self) -> Result<Producer> {
         self.building().await
@@ -169,7 +178,7 @@ impl ProducerBuilder {
         Ok(Producer::new(shared))
     }
 
-    /// Checks the options.
+    /// Validates the options and returns the builder's fields.
     pub(super) fn into_parts(self) -> Result<(Cluster, String, ProducerSettings)> {
         self.settings.validate()?;
         Ok((self.cluster, self.stream, self.settings))

@@ -1,4 +1,4 @@
-//! Appends through the cluster's connections.
+//! The producer transport that appends through the cluster's connections.
 
 use super::{
     append_body::append_body,
@@ -29,16 +29,16 @@ use tonic::{Code, Request, Status, metadata::MetadataValue};
 
 const LIST_SHARDS: Operation = Operation::read("list shards");
 
-/// The way to a stream of the cluster.
+/// Sends the batches of one stream to the cluster.
 #[derive(Debug)]
 pub(super) struct ClusterTransport {
     pub cluster: Cluster,
     pub stream: String,
-    /// Of one append.
+    /// Timeout of one append call.
     pub request_timeout: Duration,
 }
 
-/// The shards of a stream, for callers that have no producer.
+/// Fetches the shards of a stream without a producer.
 ///
 /// # Errors
 /// `NotFound` when the stream does not exist, `Unavailable`, `Closed`.
@@ -49,7 +49,7 @@ pub(crate) async fn shard_map(cluster: &Cluster, stream: &str) -> Result<ShardMa
 }
 
 impl ClusterTransport {
-    /// The shards the stream has now, and the node that said so.
+    /// Returns the node that responded and the stream's current shards.
     pub async fn list_shards(&self) -> Result<(NodeAddress, ShardMap)> {
         let request = ListShardsRequest { stream_name: self.stream.clone() };
         let (node, response) = self
@@ -84,13 +84,13 @@ impl ClusterTransport {
         if error.is_transport() {
             self.cluster.mark_suspect(&node, error);
         } else if error.kind() == ErrorKind::Unavailable {
-            // It is there and cannot store: another one may.
+            // The node is reachable but cannot store the batch. Another node may be able to.
             self.cluster.reroute(&node, &Resource::Shard(shard));
         }
         answer
     }
 
-    /// Appends together with others where that saves a call.
+    /// Appends a batch, coalescing it with others if that saves a call.
     async fn append_maybe_coalesced(
         &self,
         node: &NodeAddress,
@@ -119,7 +119,7 @@ impl ClusterTransport {
         answer
     }
 
-    /// Appends in a call of its own.
+    /// Appends a batch in its own call.
     async fn append_alone(
         &self,
         node: &NodeAddress,
@@ -131,7 +131,7 @@ impl ClusterTransport {
         let _turn = self.cluster.turn(node, AdmissionKind::Append).await?;
         let contact = self.cluster.channel_with_deadline(node, self.request_timeout).await?;
         let mut client = contact.client.clone();
-        // The body takes the place of the message.
+        // The zero-copy body replaces the message.
         let body = append_body(request);
         let mut request = Request::new(AppendRequest::default());
         request.extensions_mut().insert(body);
@@ -158,7 +158,7 @@ impl ClusterTransport {
             self.cluster.metrics().append_repeats.add(1);
         }
         let (shard_id, batch_id) = (request.shard_id, outcome.batch_id);
-        // One too many is as wrong as any other number.
+        // Cap the count: one extra id is enough for the pipeline to detect a mismatch.
         let sent = request.records.as_ref().map_or(0, |records| records.batch_size);
         let named = 0..outcome.records.min(sent.saturating_add(1));
         let ids = named.map(|batch_index| RecordId { shard_id, batch_id, batch_index }).collect();
@@ -211,7 +211,8 @@ fn put_stamp(request: &mut Request<AppendRequest>, stamp: SequenceStamp) -> Resu
     Ok(())
 }
 
-/// Servers answer `UNAVAILABLE` and plain words for a stream that does not exist; trying again is in vain.
+/// Maps `UNAVAILABLE` with "not found", which servers return for a missing stream, to `NOT_FOUND` so that it
+/// is not retried.
 fn missing_is_final(status: Status) -> Status {
     if status.code() == Code::Unavailable && status.message().to_ascii_lowercase().contains("not found") {
         return Status::new(Code::NotFound, status.message());

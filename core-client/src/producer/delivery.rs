@@ -1,4 +1,4 @@
-//! One batch on its way: tried until it is stored, refused, or out of time.
+//! Retries one batch until it is stored, rejected or timed out.
 
 use super::{
     batch_progress::BatchProgress,
@@ -26,54 +26,54 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// Longest pause before a batch is sent again that arrived before its predecessor.
+/// Maximum delay before resending a batch that arrived ahead of its predecessor.
 const MAX_GAP_DELAY: Duration = Duration::from_millis(250);
-/// The first of these delays.
+/// Initial delay before resending such a batch.
 const MIN_GAP_DELAY: Duration = Duration::from_millis(4);
 
-/// What servers say when they have no place for another call, or for its bytes. A full disk has words of its own.
+/// The message of a server that has reached its call or memory limit. A full disk has a different message.
 const BUSY: &str = "ResourceExhausted";
 
-/// How a batch ended.
+/// The final outcome of a batch.
 #[derive(Debug)]
 pub(super) enum Delivered {
-    /// It is stored.
+    /// The batch is stored.
     Stored(AppendAck),
-    /// The server has forgotten the producer and stored nothing: the batch may go again under a new epoch.
+    /// The server has expired the producer and stored nothing. The batch can be resent under a new epoch.
     Forgotten(Error),
-    /// The shard does not exist any more: the server said so, and the stream was asked.
+    /// The shard no longer exists, as confirmed by a shard lookup.
     ShardGone(Error, Gone),
-    /// Refused, or out of tries or time.
+    /// The batch was rejected, or ran out of attempts or time.
     Failed(Error),
 }
 
-/// What the stream has instead of a shard.
+/// The reason why a shard no longer exists.
 #[derive(Debug)]
 pub(super) enum Gone {
-    /// Other shards: it was deleted and created again.
+    /// The stream was recreated and has these shards.
     Shards(Fetched),
-    /// Nothing: there is no such stream, as this error says.
+    /// The stream does not exist.
     Stream(Error),
 }
 
-/// What one failed try means.
+/// The classification of a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FailureClass {
-    /// Nothing was stored; another try may succeed.
+    /// Not stored; a retry may succeed.
     NotStored,
-    /// Nothing was stored; the batch before this one has to arrive first.
+    /// Not stored; the previous batch must arrive first.
     Gap,
-    /// Nobody knows whether it was stored; the connection or the node broke.
+    /// The connection or node failed; the outcome is unknown.
     Unclear,
-    /// The node, or what it says of others, is broken, which may well last. Whether it was stored is open if it was sent.
+    /// An internal error that is likely to persist. If the batch was sent, the outcome is unknown.
     Broken,
-    /// Nothing was stored, the producer is unknown by now.
+    /// Not stored; the server has expired the producer.
     Forgotten,
-    /// Nothing was stored, the shard does not exist.
+    /// Not stored; the shard does not exist.
     ShardMissing,
-    /// It is or may be stored, and nothing will tell its ids.
+    /// Stored or possibly stored, but the record ids cannot be recovered.
     Lost,
-    /// Nothing was stored, nor would it be another time.
+    /// Not stored; a retry would fail too.
     Refused,
 }
 
@@ -97,13 +97,14 @@ fn classify(error: &Error) -> FailureClass {
     }
 }
 
-/// Published servers say it as `UNAVAILABLE` with the words of their storage, ours with a code.
+/// Upstream servers report a missing shard as `UNAVAILABLE` with a storage message. `hstream-server` uses an
+/// error code.
 fn says_shard_is_missing(error: &Error) -> bool {
     let gone = [ErrorCode::StreamShardNotExists as i32, ErrorCode::StreamNotFound as i32];
     if error.code().is_some_and(|code| gone.contains(&code)) || error.kind() == ErrorKind::NotFound {
         return true;
     }
-    // Only a server's words count: "not found" also comes from resolvers on the way.
+    // Match only messages from a server: DNS resolvers also say "not found".
     error.kind() == ErrorKind::Unavailable && error.status().is_some() && !error.is_transport() && {
         let words = error.message().to_ascii_lowercase();
         ["not found", "notfound", "does not exist", "not in server config"]
@@ -117,30 +118,30 @@ pub(super) struct Delivery {
     pub transport: Arc<dyn Transport>,
     pub lookup: Arc<ShardLookup>,
     pub request: AppendRequest,
-    /// Absent where the server does not honour stamps.
+    /// `None` if the server does not support sequence stamps.
     pub stamp: Option<SequenceStamp>,
-    /// Without a stamp: try also what may have been stored.
+    /// Whether to retry an unstamped batch that may already be stored.
     pub allow_duplicates: bool,
     pub retry: RetryPolicy,
-    /// Tries altogether; without it the deadline decides, except about failures that may well last.
+    /// Maximum number of attempts. With `None`, only the deadline limits retries of transient failures.
     pub max_tries: Option<u32>,
     pub deadline: Instant,
-    /// When the last caller stops waiting for the batch, if all have a time limit.
+    /// The latest deadline of the batch's callers, if they all have one.
     pub callers_end: Option<Instant>,
     /// When the batch was opened.
     pub since: Instant,
     /// The pipeline reads it when it abandons the batch.
     pub batch_progress: Arc<BatchProgress>,
-    /// How many batches are settled.
+    /// Number of batches that the pipeline has settled.
     pub progress: watch::Receiver<u64>,
-    /// How many are when all before this one are.
+    /// The value of `progress` once all earlier batches are settled.
     pub turn: u64,
-    /// Cleared when a node answers that ignores stamps: from then on a repeat could be stored twice.
+    /// Cleared when a node that ignores stamps responds. A retry could then store the batch twice.
     pub honoured: Arc<AtomicBool>,
 }
 
 impl Delivery {
-    /// Tries until there is a verdict. Ends by itself at the deadline.
+    /// Retries until the outcome is final or the deadline passes.
     pub async fn run(mut self) -> Delivered {
         self.deadline = self.callers_end.map_or(self.deadline, |end| end.min(self.deadline));
         let mut tries = 0;
@@ -166,7 +167,7 @@ impl Delivery {
             let unclear_before = self.batch_progress.is_unclear();
             let has_more = self.max_tries.is_none_or(|most| tries.saturating_sub(gaps) < most);
             let repeatable = has_more && (self.is_safe() || self.allow_duplicates);
-            // Asked before it is sent: those before it may come through while the answer is on its way.
+            // Check before sending: earlier batches may settle while the response is in flight.
             let is_next = *self.progress.borrow() >= self.turn;
             let attempt =
                 self.transport.append(self.request.clone(), self.stamp, repeatable, &self.batch_progress);
@@ -177,7 +178,7 @@ impl Delivery {
             };
             self.batch_progress.failed(&error);
             let verdict = match classify(&error) {
-                // A producer whose first batch is still on its way is as unknown as a forgotten one.
+                // The server also reports the producer as unknown while its first batch is in flight.
                 FailureClass::Forgotten if !is_next => FailureClass::Gap,
                 verdict => verdict,
             };
@@ -195,10 +196,10 @@ impl Delivery {
                 FailureClass::Forgotten if unclear_before => return Delivered::Failed(final_error(error)),
                 FailureClass::Forgotten => return Delivered::Forgotten(final_error(error)),
                 FailureClass::Gap => {
-                    // Resent as soon as the one before is through; the pause is for a server that restarted.
+                    // Resend when the previous batch settles. The delay covers a server restart.
                     let pause = gap_backoff.next_delay();
                     gaps += 1;
-                    // The server has answered: what failed before is no reason to wait longer next time.
+                    // The server responded, so reset the back-off.
                     pauses = self.retry.unlimited().backoff(rand::random::<f64>);
                     tokio::select! {
                         changed = self.progress.changed() => {
@@ -211,7 +212,7 @@ impl Delivery {
                     continue;
                 }
                 FailureClass::ShardMissing => {
-                    // The same words may come from a node that does not know the shard yet, so the stream is asked.
+                    // A node that does not know the shard yet returns the same error, so confirm it.
                     if let Some(gone) = self.confirm_shard_gone().await {
                         return Delivered::ShardGone(final_error(error), gone);
                     }
@@ -234,8 +235,8 @@ impl Delivery {
             if unclear && !self.is_safe() && !self.allow_duplicates {
                 return Delivered::Failed(final_error(error));
             }
-            // The first lost connection says something about one node only: the next node is tried at once. A node without room
-            // is left alone for a moment.
+            // The first failure concerns one node only, so try the next node immediately. Back off from an
+            // overloaded node.
             let at_once = *tries == 1
                 && matches!(verdict, FailureClass::NotStored | FailureClass::Unclear)
                 && error_kind != ErrorKind::Overloaded;
@@ -247,12 +248,12 @@ impl Delivery {
         }
     }
 
-    /// Whether sending it again stores it once.
+    /// Whether the server deduplicates a retry.
     fn is_safe(&self) -> bool {
         self.stamp.is_some() && self.honoured.load(Ordering::Acquire)
     }
 
-    /// What became of the shard, if it is certain that it is gone.
+    /// Looks up the stream's shards. Returns `Some` only if this shard definitely no longer exists.
     async fn confirm_shard_gone(&self) -> Option<Gone> {
         let fetched = timeout_at(self.deadline, self.lookup.after(Instant::now())).await.ok()?;
         match fetched {

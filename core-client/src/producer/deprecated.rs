@@ -1,4 +1,4 @@
-//! Earlier ways to append, for programs that use them.
+//! Deprecated append methods, kept for compatibility.
 
 use super::{Completion, Producer, posted::Posted};
 use crate::{
@@ -7,10 +7,11 @@ use crate::{
 };
 
 impl Producer {
-    /// Accepts many records at once if there is room now; otherwise gives everything back.
+    /// Accepts a batch of records if capacity is available now. Otherwise returns the arguments with the
+    /// error.
     ///
     /// # Errors
-    /// Those of [`append_many`](Self::append_many); `Overloaded` when there is no room.
+    /// As for [`append_many`](Self::append_many); `Overloaded` if no capacity is available.
     #[doc(hidden)]
     #[deprecated(note = "use `post`, or `try_append` for each record")]
     #[allow(clippy::result_large_err, reason = "the batch goes back to the caller without a copy")]
@@ -22,24 +23,24 @@ impl Producer {
         self.append_now(&batch, done).map_err(|(error, done)| (error, batch, done))
     }
 
-    /// Resolves when there is room for so many records and bytes. Others may take it first.
+    /// Waits until there is capacity for `records` and `bytes`. The capacity is not reserved.
     ///
     /// # Errors
-    /// `InvalidArgument` when there can never be so much room, `Closed`.
+    /// `InvalidArgument` if the amount exceeds the flow-control limits, or `Closed`.
     #[doc(hidden)]
     #[deprecated(note = "use `append` or `append_many`, which wait for room if `when_full` lets them")]
     pub async fn room(&self, records: usize, bytes: usize) -> Result<()> {
         self.wait_for_room(records, bytes).await.map(drop).map_err(|error| self.named(error))
     }
 
-    /// [`post`](Self::post) for records in memory of the application.
+    /// Like [`post`](Self::post), but for borrowed records.
     #[doc(hidden)]
     #[deprecated(note = "use `post`, or `bindings::post_views` for other languages")]
     pub fn post_views(&self, records: &[RecordView<'_>], done: Completion) -> Posted {
         self.post_in_place(records, done)
     }
 
-    /// Resolves when nothing that was [posted](Self::post) before waits for room any more.
+    /// Waits until no previously [posted](Self::post) record is waiting for capacity.
     #[doc(hidden)]
     #[deprecated(note = "use `Posted::wait`, or `flush`")]
     pub async fn drain(&self) {

@@ -1,4 +1,4 @@
-//! Appending without a producer of one's own: one producer per stream, of which the latest are kept.
+//! Appends made directly on the client, backed by an LRU cache of producers.
 
 use super::{AppendOutcome, Compression, ManyReceipt, Producer, ProducerBuilder};
 use crate::{
@@ -16,12 +16,12 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Producers that are kept. One that is forgotten still sends what it accepted.
+/// Maximum number of cached producers. An evicted producer still sends the records that it accepted.
 const MAX_CACHED_PRODUCERS: usize = 64;
-/// How long a batch whose time is over may take to tell its outcome.
+/// Extra time for a batch to report its outcome after its deadline.
 const OUTCOME_GRACE: Duration = Duration::from_millis(100);
 
-/// How [`append_batch`](crate::bindings::append_batch) sends its records.
+/// Options for [`append_batch`](crate::bindings::append_batch).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[must_use = "options do nothing by themselves"]
 pub struct AppendOptions {
@@ -31,16 +31,15 @@ pub struct AppendOptions {
 }
 
 impl AppendOptions {
-    /// No compression.
+    /// Creates the default options, without compression.
     pub fn new() -> Self {
         AppendOptions::default()
     }
 
-    /// Sets an option by its name in the table of options, scope producer: `compression`, `compression_level` or
-    /// `retry_max_attempts`.
+    /// Sets a producer option by name: `compression`, `compression_level` or `retry_max_attempts`.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, for an option that only producers take, and for an unfit value.
+    /// `InvalidArgument` for any other name, or if the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Producer, name, value)?;
         match setting.name() {
@@ -56,25 +55,25 @@ impl AppendOptions {
         Ok(self)
     }
 
-    /// Compression of the batch, default none.
+    /// Sets the batch compression. Default: none.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = compression;
         self
     }
 
-    /// Level of the compression, as for [`ProducerBuilder::compression_level`].
+    /// Sets the compression level. See [`ProducerBuilder::compression_level`].
     pub fn compression_level(mut self, level: i32) -> Self {
         self.compression_level = Some(level);
         self
     }
 
-    /// Tries of the batch altogether, as for [`ProducerBuilder::retry_max_attempts`].
+    /// Sets the maximum number of attempts. See [`ProducerBuilder::retry_max_attempts`].
     pub fn retry_max_attempts(mut self, attempts: u32) -> Self {
         self.retry_max_attempts = Some(attempts);
         self
     }
 
-    /// A producer that sends at once. What is appended in one call is one batch, as long as it fits into one.
+    /// Configures a producer that sends immediately. The records of one call form one batch if they fit.
     fn builder(self, cluster: &Cluster, stream: &str) -> ProducerBuilder {
         let builder = ProducerBuilder::new(cluster.clone(), stream)
             .batch_max_age(Duration::ZERO)
@@ -92,21 +91,21 @@ impl AppendOptions {
     }
 }
 
-/// The producers behind `Client::append`. Owned by the client and its clones: they hold the cluster, so the cluster
-/// must not hold them.
+/// The producers behind `Client::append`. The client owns them: they hold the cluster, so storing them in the
+/// cluster would create a reference cycle.
 #[derive(Default)]
 pub(crate) struct DirectProducers(Mutex<ProducerCache>);
 
 #[derive(Default)]
 struct ProducerCache {
     slots: HashMap<Target, Slot>,
-    /// Whether they are of the time after the client has left its first runtime, and run in the other one.
+    /// Whether the producers were created after the client moved to the background runtime.
     has_moved: bool,
-    /// Counts uses.
+    /// Use counter for the LRU order.
     uses: u64,
 }
 
-/// A stream, and how it is written to.
+/// Cache key: the stream and the append options.
 type Target = (String, AppendOptions);
 
 struct Slot {
@@ -132,7 +131,7 @@ impl ProducerCache {
         producer
     }
 
-    /// What was used longest ago, one without records under way if there is such a one.
+    /// Returns the least recently used entry, preferring producers without pending records.
     fn oldest(&self) -> Option<Target> {
         let is_busy =
             |slot: &Slot| slot.producer.get().is_some_and(|producer| producer.pending().records > 0);
@@ -145,7 +144,7 @@ impl DirectProducers {
     pub(crate) async fn append(&self, cluster: &Cluster, stream: &str, record: Record) -> Result<RecordId> {
         let producer = self.producer(cluster, stream, AppendOptions::default()).await?;
         match producer.append_one(&record).await?.await {
-            // The producer has learned that the stream was created again since it was used last.
+            // The stream was recreated since the last use, and the producer now has the new shards.
             Err(error) if is_stale(&error) => producer.append_one(&record).await?.await,
             result => result,
         }
@@ -185,7 +184,7 @@ impl DirectProducers {
         let slot = {
             let mut kept = self.0.lock();
             if cluster.background().has_moved() && !kept.has_moved {
-                // What they have accepted is still sent.
+                // The old producers still send the records that they accepted.
                 *kept = ProducerCache { has_moved: true, ..ProducerCache::default() };
             }
             kept.slot(&target)
@@ -193,7 +192,7 @@ impl DirectProducers {
         let built = slot.get_or_try_init(|| options.builder(cluster, stream).build()).await.cloned();
         if built.is_err() {
             let mut kept = self.0.lock();
-            // Names that no stream has must not push out producers.
+            // Names of missing streams must not evict producers.
             if kept.slots.get(&target).is_some_and(|known| Arc::ptr_eq(&known.producer, &slot)) {
                 kept.slots.remove(&target);
             }
@@ -210,8 +209,8 @@ impl fmt::Debug for DirectProducers {
     }
 }
 
-/// What became of the records. A batch ends when its callers' time is over, unless it waits behind others or has records of patient
-/// callers.
+/// Waits for the outcome of the records. A batch normally ends at its callers' deadline, but not if it is
+/// queued behind others or holds records with a later deadline.
 async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>) -> Result<AppendOutcome> {
     let Some(end) = end else { return Ok(receipt.await) };
     let outcome = timeout_at(end + OUTCOME_GRACE, receipt).await;
@@ -229,7 +228,7 @@ fn is_stale(error: &Error) -> bool {
     error.kind() == ErrorKind::Routing && !error.may_have_been_applied()
 }
 
-/// The outcome with that of the records at `positions`, which were appended once more.
+/// Merges `again`, the outcome of retrying the records at `positions`, into `outcome`.
 fn merge(mut outcome: AppendOutcome, positions: &[usize], again: AppendOutcome) -> AppendOutcome {
     outcome.errors.retain(|(_, error)| !is_stale(error));
     for (position, id) in positions.iter().zip(&again.ids) {

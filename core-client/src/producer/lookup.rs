@@ -1,19 +1,19 @@
-//! Asking for a stream's shards anew, once for all who want to know at the same time.
+//! Refreshes a stream's shard map, sharing one request among concurrent callers.
 
 use super::transport::Transport;
 use crate::{error::Result, routing::ShardMap};
 use std::sync::Arc;
 use tokio::{sync::Mutex, time::Instant};
 
-/// The shards of the stream at some moment.
+/// A snapshot of the stream's shards.
 #[derive(Debug, Clone)]
 pub(super) struct Fetched {
-    /// When they were asked for: what happened earlier shows in the answer.
+    /// When the request was made. The map reflects all earlier changes.
     pub asked: Instant,
     pub map: Arc<ShardMap>,
 }
 
-/// Shared by all pipelines of a producer, so that a stream that went away costs one question, not one per shard.
+/// Shared by all pipelines of a producer, so a deleted stream costs one request instead of one per shard.
 pub(super) struct ShardLookup {
     transport: Arc<dyn Transport>,
     last: Mutex<Option<(Instant, Result<Fetched>)>>,
@@ -24,10 +24,10 @@ impl ShardLookup {
         ShardLookup { transport, last: Mutex::new(None) }
     }
 
-    /// The shards, asked for after this moment.
+    /// Returns a shard map that was requested after `moment`.
     ///
     /// # Errors
-    /// `NotFound` when the stream does not exist; whatever else kept the answer away.
+    /// `NotFound` if the stream does not exist, or any other error of the request.
     pub async fn after(&self, moment: Instant) -> Result<Fetched> {
         let mut last = self.last.lock().await;
         if let Some((asked, answer)) = &*last

@@ -1,4 +1,4 @@
-//! Appending: records are batched per shard and sent in order; receipts say what became of each.
+//! The producer: batches records per shard, sends them in order and reports each result through a receipt.
 
 mod append_body;
 mod background;
@@ -51,23 +51,23 @@ use std::{fmt, pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 use waiting_post::Part;
 
-/// Records not yet resolved: accepted ones, and posted ones that wait for room.
+/// The unresolved records of a producer: accepted records, and posted records that wait for capacity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Pending {
     /// Number of records.
     pub records: usize,
-    /// Their payloads, keys and attributes, in bytes.
+    /// Total size of their payloads, keys and attributes, in bytes.
     pub bytes: usize,
 }
 
-/// Appends records to one stream. Cheap to clone; clones share batches, limits and order.
+/// Appends records to one stream. Cheap to clone; clones share batches, limits and ordering.
 ///
-/// Records of one key are stored in the order of the calls that appended them. Against servers that announce it
-/// every record is stored exactly once whatever happens on the way; against others a record whose answer was
-/// lost fails with `OutcomeUnknown` and is not sent again, unless `allow_duplicates` is set.
+/// Records with the same key are stored in call order. On servers that support deduplication, each record is
+/// stored exactly once, even across retries. On other servers, a record whose response is lost fails with
+/// `OutcomeUnknown` and is not resent unless `allow_duplicates` is set.
 ///
-/// When the last clone is dropped, what was accepted is still sent in the background; [`close`](Self::close)
-/// waits for it.
+/// When the last clone is dropped, accepted records are still sent in the background. Call
+/// [`close`](Self::close) to wait for them.
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);
 
@@ -88,14 +88,15 @@ impl Producer {
         &self.0.0
     }
 
-    /// Accepts a record; the receipt tells its id once it is stored.
+    /// Queues a record and returns a receipt that resolves to its id once it is stored.
     ///
-    /// Waits for flow control according to `when_full`. Dropping the future before it resolves appends nothing.
+    /// Waits for flow-control capacity as configured by `when_full`. If the future is dropped before it
+    /// resolves, nothing is appended.
     ///
     /// # Errors
-    /// `InvalidArgument` (code 207) when the record is larger than servers accept or than flow control ever
-    /// allows, `Overloaded` when there is no room and `when_full` does not wait for it, `Closed`, `Routing` when
-    /// no shard takes the key.
+    /// `InvalidArgument` (code 207) if the record exceeds the server's size limit or the flow-control limit.
+    /// `Overloaded` if no capacity is available and `when_full` does not wait. `Routing` if no shard covers
+    /// the key. `Closed` if the producer is closed.
     pub async fn append(&self, record: Record) -> Result<Receipt> {
         self.append_one(&record).await
     }
@@ -106,7 +107,7 @@ impl Producer {
         let (turn, mut permit) = self.enter(1, view.flow_bytes()).await?;
         match self.hand_over_one(&view, layout, &mut permit) {
             Err(error) if error.kind() == ErrorKind::Routing => {
-                // Later ones wait until this one has found its shard, or has not.
+                // Block later appends until the shard lookup has finished.
                 let _turn = self.keep(turn);
                 self.find_shards(error).await?;
                 self.hand_over_one(&view, layout, &mut permit)
@@ -115,11 +116,11 @@ impl Producer {
         }
     }
 
-    /// Accepts a record if there is room now. Never waits.
+    /// Queues a record if capacity is available now. Never waits.
     ///
     /// # Errors
-    /// Those of [`append`](Self::append); `Overloaded` when there is no room, or earlier appends wait for some. After `Routing` the shards are asked for in
-    /// the background.
+    /// As for [`append`](Self::append); `Overloaded` if no capacity is available or earlier appends are
+    /// waiting. After a `Routing` error, the producer refreshes its shard map in the background.
     pub fn try_append(&self, record: Record) -> Result<Receipt> {
         let view = record.view();
         let layout = self.measure(&view)?;
@@ -132,25 +133,25 @@ impl Producer {
         handed_over
     }
 
-    /// Accepts many records at once, in order; the receipt tells what became of each.
+    /// Queues several records in order, and returns a receipt for all their results.
     ///
-    /// This is the fast way: what a single record costs here is its copy into the batch and, unless the one before has
-    /// the same key, the hash of its key. A record that could never be sent fails alone; the others are sent.
+    /// This is the fastest way to append. Each record costs one copy and one key hash, and consecutive
+    /// records with the same key share the hash. An invalid record fails individually; the others are sent.
     ///
     /// # Errors
-    /// `InvalidArgument` when the records together are more than flow control ever allows, `Overloaded`,
-    /// `Closed`; nothing was appended then.
+    /// `InvalidArgument` if the records together exceed the flow-control limits, `Overloaded` or `Closed`.
+    /// Nothing is appended in these cases.
     pub async fn append_many(&self, batch: RecordBatch) -> Result<ManyReceipt> {
         self.append_until(None, &batch).await
     }
 
-    /// Records that need not be stored after `end`.
+    /// Appends records whose delivery may be abandoned after `end`.
     async fn append_until(&self, end: Option<Instant>, batch: &RecordBatch) -> Result<ManyReceipt> {
         let (turn, permit) = self.enter(batch.len(), batch.flow_bytes()).await?;
         let is_complete = self.shared().intake().takes_every_key();
         let _turn = if is_complete { turn } else { self.keep(turn) };
         if !is_complete {
-            // Whether it helps shows below.
+            // If the refresh fails, routing fails below.
             let _ = self.shared().refresh_shards().await;
         }
         let (done, receipt) = outcome::many_receipt(batch.len());
@@ -158,13 +159,13 @@ impl Producer {
         Ok(receipt)
     }
 
-    /// Sends what waits in open batches, and resolves when everything appended before is resolved.
+    /// Sends all open batches and waits until all previously appended records are resolved.
     ///
-    /// Dropping the future stops the waiting only; what it would have told the next flush tells.
+    /// Dropping the future only stops the wait. The next flush then reports any error.
     ///
     /// # Errors
-    /// The first error among the records appended since the last flush, whether or not a receipt has told it. An append that
-    /// failed itself has told so.
+    /// The first error among the records appended since the last flush, even if a receipt has already
+    /// reported it. Errors that an append call returned directly are not repeated.
     pub async fn flush(&self) -> Result<()> {
         let everything = async {
             self.posts_passed().await;
@@ -174,12 +175,12 @@ impl Producer {
         CallLimit::keep(everything, || self.still_sends("flush")).await
     }
 
-    /// Resolves when nothing that was posted before waits for room any more.
+    /// Waits until no previously posted record is waiting for capacity.
     pub(crate) async fn posts_passed(&self) {
         self.shared().flow.posts_passed().await;
     }
 
-    /// The error of a caller who does not wait any longer for records under way.
+    /// Returns the error for a caller that timed out waiting for pending records.
     fn still_sends(&self, operation: &'static str) -> Error {
         let error =
             Error::new(ErrorKind::Timeout, operation).with_resource(format!("stream {:?}", self.stream()));
@@ -192,58 +193,61 @@ impl Producer {
         })
     }
 
-    /// Sends what waits in the open batch of the key's shard, and resolves when everything appended before to that
-    /// shard is resolved. Other shards go on collecting.
+    /// Sends the open batch of the key's shard and waits until that shard's previously appended records are
+    /// resolved. Other shards keep batching.
     ///
-    /// Dropping the future stops the waiting only.
+    /// Dropping the future only stops the wait.
     ///
     /// # Errors
-    /// The first error among the shard's records since its last flush; `Routing` when no shard takes the key.
+    /// The first error among the shard's records since its last flush; `Routing` if no shard covers the key.
     pub async fn flush_key(&self, key: &str) -> Result<()> {
         self.posts_passed().await;
         let before = self.shared().intake().flush_key(key);
         before?.wait().await
     }
 
-    /// As [`flush_key`](Self::flush_key), for a shard by its id.
+    /// Like [`flush_key`](Self::flush_key), but selects the shard by id.
     ///
     /// # Errors
-    /// The first error among these records; `Routing` when the stream has no such shard, as far as the producer knows.
+    /// The first error among the shard's records; `Routing` if the shard is not in the producer's shard map.
     pub async fn flush_shard(&self, shard_id: u64) -> Result<()> {
         self.posts_passed().await;
         let before = self.shared().intake().flush_shard(shard_id);
         before.map_err(|error| self.named(error))?.wait().await
     }
 
-    /// Stops accepting, sends what was accepted or posted before, and resolves every receipt: what is left after `timeout` is
-    /// given up, with `OutcomeUnknown` if it had been sent and `Closed` if not. The report says on which shards, how
-    /// much of it may be stored, and why. Calling it again is harmless.
+    /// Rejects new records, sends all accepted and posted records, and resolves every receipt.
+    ///
+    /// Records still unresolved after `timeout` fail with `OutcomeUnknown` if they were sent, and with
+    /// `Closed` otherwise. The report lists their shards, how many may be stored, and the cause. Calling
+    /// `close` again is safe.
     ///
     /// # Errors
-    /// None today; failures of records are told by their receipts and counted in the report.
+    /// Currently never fails. Record failures are reported by their receipts and counted in the report.
     pub async fn close(&self, timeout: Duration) -> Result<CloseReport> {
         Ok(self.shared().clone().close(timeout).await)
     }
 
-    /// What is accepted or posted and not yet resolved.
+    /// Returns the number and size of the accepted or posted records that are not yet resolved.
     pub fn pending(&self) -> Pending {
         let (records, bytes) = self.shared().flow.held();
         let (waiting, waiting_bytes) = self.shared().flow.posted();
         Pending { records: records + waiting, bytes: bytes + waiting_bytes }
     }
 
-    /// Why the last attempt to store records failed, if none has been stored since. Attempts go on until `delivery_timeout`; this
-    /// explains to a user why it takes so long.
+    /// Returns the error of the last failed attempt, unless a batch has been stored since.
+    ///
+    /// The producer retries until `delivery_timeout`. Use this to find out why appends are slow.
     pub fn last_failure(&self) -> Option<Error> {
         self.shared().last_failure.get()
     }
 
-    /// The stream's name.
+    /// Returns the name of the stream.
     pub fn stream(&self) -> &str {
         &self.shared().stream
     }
 
-    /// Takes room as `when_full` says. The turn of an append that had to wait is held until the records are handed over.
+    /// Acquires capacity as configured by `when_full`. Hold the slot until the records are in the intake.
     async fn enter(&self, records: usize, bytes: usize) -> Result<(Option<QueueSlot>, Permit)> {
         let flow = &self.shared().flow;
         let entered = match self.shared().settings.when_full {
@@ -266,7 +270,8 @@ impl Producer {
         acquired.await
     }
 
-    /// Lets no later append pass one that has room and waits for something else, unless they are not to wait.
+    /// Keeps later appends behind one that has capacity but waits for something else, unless `when_full` is
+    /// `Fail`.
     fn keep(&self, turn: Option<QueueSlot>) -> Option<QueueSlot> {
         match self.shared().settings.when_full {
             WhenFull::Fail => None,
@@ -280,7 +285,8 @@ impl Producer {
         batcher::measure(&self.shared().settings, view).map_err(|error| self.named(error))
     }
 
-    /// After a key had no shard: asks which there are now. `routing` stays the error when nobody can say.
+    /// Refreshes the shard map after a key had no shard. Returns `routing` if the lookup fails for any reason
+    /// but a missing stream.
     async fn find_shards(&self, routing: Error) -> Result<()> {
         match self.shared().refresh_shards().await {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(self.named(error)),
@@ -289,7 +295,7 @@ impl Producer {
         }
     }
 
-    /// Room is taken out of `permit` if the record is taken.
+    /// Adds one record to the intake. On success, its capacity moves out of `permit`.
     fn hand_over_one(
         &self,
         view: &RecordView<'_>,
@@ -329,7 +335,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Hands over what had to wait for room. Gives it back when the producer is closed.
+    /// Adds a part that waited for capacity to the intake. Returns the part if the producer is closed.
     fn hand_over_part(&self, part: Part, permit: Permit) -> Option<Part> {
         let intake = self.shared().intake();
         if intake.is_closed() {

@@ -1,4 +1,4 @@
-//! Producers that send nothing, for measuring what batching costs by itself.
+//! A transport that discards batches, for benchmarking the cost of batching.
 
 use super::{
     Producer, ProducerBuilder,
@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use hstreamdb_proto::{api::AppendRequest, partition::even_range};
 use std::sync::Arc;
 
-/// Acknowledges every batch at once.
+/// Acknowledges every batch immediately.
 struct NullTransport {
     cluster: Cluster,
     map: ShardMap,
@@ -43,11 +43,11 @@ impl Transport for NullTransport {
 }
 
 impl ProducerBuilder {
-    /// Not an interface for applications: a producer to a stream of so many shards that does not exist. Everything
-    /// is as always, except that batches go nowhere and are acknowledged at once.
+    /// Creates a producer for benchmarks, with `shards` fake shards. It batches as usual, but each batch is
+    /// discarded and acknowledged immediately. Not for use in applications.
     ///
     /// # Errors
-    /// `InvalidArgument` for options that do not fit.
+    /// `InvalidArgument` if an option is invalid.
     #[doc(hidden)]
     pub fn build_to_nowhere(self, shards: u32) -> Result<Producer> {
         let (cluster, stream, settings) = self.into_parts()?;

@@ -1,4 +1,4 @@
-//! What an application is told about every batch.
+//! Per-batch reports for the `on_batch` callback.
 
 use crate::{
     error::{Error, Result},
@@ -12,34 +12,33 @@ use std::{
     time::Duration,
 };
 
-/// Records of one call that are in a batch.
+/// The records that one append call contributed to a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BatchPart {
-    /// The [`tag`](crate::RecordBatch::tag) they came with; 0 for a record that was appended alone.
+    /// The call's [`tag`](crate::RecordBatch::tag), or 0 for a single-record append.
     pub tag: u64,
-    /// Their positions in the call.
+    /// The positions of the records in the call.
     pub positions: Range<usize>,
 }
 
-/// What became of one batch, as told to [`on_batch`](super::ProducerBuilder::on_batch).
+/// The result of one batch, passed to [`on_batch`](super::ProducerBuilder::on_batch).
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct BatchReport<'a> {
     /// The stream's name.
     pub stream: &'a str,
-    /// The shard the records were for.
+    /// The destination shard.
     pub shard_id: u64,
     /// Number of records.
     pub records: usize,
-    /// Length of their encoded form, compressed if it was sent.
+    /// Encoded size in bytes; after compression if the batch was sent.
     pub bytes: usize,
     /// Time since the batch's first record was accepted.
     pub took: Duration,
-    /// One id per record, in order, or why none has one.
+    /// One id per record, in order, or the error that failed the batch.
     pub result: Result<&'a [RecordId], &'a Error>,
-    /// Where the records came from, in the order of the batch: together the parts have as many positions as there are
-    /// records.
+    /// The calls that the records came from, in batch order. The parts cover every record exactly once.
     pub parts: &'a [BatchPart],
 }
 
@@ -59,7 +58,7 @@ impl Observer {
         &self.stream
     }
 
-    /// A panic in it is the application's and must not take the shard's pipeline along.
+    /// Calls the callback, catching a panic so that the shard's pipeline survives.
     pub fn notify(&self, report: &BatchReport<'_>) {
         if catch_unwind(AssertUnwindSafe(|| (self.callback)(report))).is_err() {
             tracing::error!(stream = &*self.stream, "the callback given to on_batch panicked");

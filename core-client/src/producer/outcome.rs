@@ -1,4 +1,4 @@
-//! Who waits for what became of records, told exactly once.
+//! Receipts and completions, which report the result of an append exactly once.
 
 use super::observer::BatchPart;
 use crate::{
@@ -18,17 +18,17 @@ use std::{
 };
 use tokio::{sync::oneshot, time::Instant};
 
-/// What became of the records of one `append_many`.
+/// The per-record results of one `append_many` call.
 #[derive(Debug, Clone, Default)]
 pub struct AppendOutcome {
-    /// One per record, in order; `None` for records that failed.
+    /// One id per record, in order; `None` for a failed record.
     pub ids: Vec<Option<RecordId>>,
-    /// Why records failed: ranges of their positions, ascending, without overlap.
+    /// The errors of failed records, by position range. The ranges are ascending and do not overlap.
     pub errors: Vec<(Range<usize>, Error)>,
 }
 
 impl AppendOutcome {
-    /// All ids, or the first error.
+    /// Returns all ids, or the first error.
     ///
     /// # Errors
     /// The error of the first record that failed.
@@ -43,11 +43,14 @@ impl AppendOutcome {
     }
 }
 
-/// Told what became of the records of one [`post`](super::Producer::post): called exactly once, when all are resolved, on a
-/// thread of the runtime. It must not block.
+/// The callback that receives the results of one [`post`](super::Producer::post).
+///
+/// It is called exactly once, on a runtime thread, when all records are resolved. It must not block.
 pub type Completion = Box<dyn FnOnce(AppendOutcome) + Send>;
 
-/// The id of an appended record, once it is stored. Dropping it does not take the record back.
+/// A future that resolves to the id of an appended record once the record is stored.
+///
+/// Dropping the receipt does not cancel the append.
 #[must_use = "the record may fail: await the receipt, or flush the producer"]
 #[derive(Debug)]
 pub struct Receipt(oneshot::Receiver<Result<RecordId>>);
@@ -60,7 +63,9 @@ impl Future for Receipt {
     }
 }
 
-/// The outcome of an `append_many`, once all its records are resolved. Dropping it does not take them back.
+/// A future that resolves to the outcome of an `append_many` call once all its records are resolved.
+///
+/// Dropping the receipt does not cancel the append.
 #[must_use = "records may fail: await the receipt, or flush the producer"]
 #[derive(Debug)]
 pub struct ManyReceipt {
@@ -80,31 +85,31 @@ impl Future for ManyReceipt {
     }
 }
 
-/// The error of everything that comes after the end of a producer.
+/// Returns the error for an operation on a closed producer.
 pub(super) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "append").with_message("the producer is closed")
 }
 
-/// A waiter for one record and its receipt.
+/// Creates a receipt for one record, and its sender.
 pub(super) fn receipt() -> (oneshot::Sender<Result<RecordId>>, Receipt) {
     let (sender, receiver) = oneshot::channel();
     (sender, Receipt(receiver))
 }
 
-/// A completion and the receipt that waits for it.
+/// Creates a completion and the receipt that it resolves.
 pub(super) fn many_receipt(records: usize) -> (Completion, ManyReceipt) {
     let (sender, receiver) = oneshot::channel();
     let done: Completion = Box::new(move |outcome| {
-        // Nobody waits any more: the records are stored all the same.
+        // The receipt may have been dropped; the records are stored regardless.
         let _ = sender.send(outcome);
     });
     (done, ManyReceipt { receiver, records })
 }
 
-/// One call with several records, shared by the batches they are in.
+/// One multi-record append call, shared by the batches that hold its records.
 pub(super) struct Call {
     tag: u64,
-    /// When its caller stops waiting: after that its records need not be stored.
+    /// The caller's deadline, after which delivery may be abandoned.
     end: Option<Instant>,
     state: Mutex<CallState>,
 }
@@ -120,7 +125,7 @@ impl Call {
         Call::until(None, records, tag, done)
     }
 
-    /// A call that is over at `end`.
+    /// Creates a call with the deadline `end`.
     pub fn until(end: Option<Instant>, records: usize, tag: u64, done: Completion) -> Arc<Self> {
         let outcome = AppendOutcome { ids: vec![None; records], errors: Vec::new() };
         let state = CallState { outcome, remaining: records, done: Some(done) };
@@ -132,12 +137,12 @@ impl Call {
         self.tag
     }
 
-    /// The records at `positions` failed before they got into a batch.
+    /// Fails the records at `positions`, which never entered a batch.
     pub fn fail(&self, positions: Range<usize>, error: Error) {
         self.resolve(Positions::Run(positions), Err(&error));
     }
 
-    /// `ids` are those of `positions`, in order.
+    /// Resolves the records at `positions`. The ids in `result` are in the same order.
     fn resolve(&self, positions: Positions, result: Result<&[RecordId], &Error>) {
         let finished = {
             let mut state = self.state.lock();
@@ -172,7 +177,7 @@ impl CallState {
 }
 
 impl Drop for Call {
-    /// Records that never reached a batch, because the producer went away in between.
+    /// Fails the records that never reached a batch because the producer was dropped.
     fn drop(&mut self) {
         let state = self.state.get_mut();
         if state.done.is_none() {
@@ -208,14 +213,14 @@ impl fmt::Debug for Call {
     }
 }
 
-/// Runs a caller's completion; a panic in it is the caller's and must not take the shard's pipeline along.
+/// Runs a completion, catching a panic so that the shard's pipeline survives.
 pub(super) fn complete(done: Completion, outcome: AppendOutcome) {
     if catch_unwind(AssertUnwindSafe(move || done(outcome))).is_err() {
         tracing::error!("the completion of an append panicked");
     }
 }
 
-/// Ascending positions of records in their call. Neighbours cost nothing each.
+/// Ascending positions of records in their call. A contiguous run needs no allocation.
 #[derive(Debug, Clone)]
 enum Positions {
     Run(Range<usize>),
@@ -250,7 +255,7 @@ impl Positions {
         run.chain(list.iter().map(|at| *at as usize))
     }
 
-    /// The positions as ranges of neighbours.
+    /// Returns the positions as contiguous ranges.
     fn runs(&self) -> impl Iterator<Item = Range<usize>> + '_ {
         let mut positions = self.iter().peekable();
         std::iter::from_fn(move || {
@@ -279,17 +284,18 @@ impl Waiter {
     }
 }
 
-/// Who waits for the records of one batch, in the batch's order.
+/// The waiters for the records of one batch, in batch order.
 #[derive(Debug, Default)]
 pub(super) struct Waiters(Vec<Waiter>);
 
 impl Waiters {
-    /// The batch's next record belongs to this receipt.
+    /// Registers a receipt for the batch's next record.
     pub fn push_one(&mut self, sender: oneshot::Sender<Result<RecordId>>) {
         self.0.push(Waiter::One(sender));
     }
 
-    /// The batch's next record is the one at `position` of `call`, of which `handle` gives one more handle if it takes that.
+    /// Registers the batch's next record as `position` of `call`. `handle` supplies a clone of `call` if
+    /// needed.
     pub fn push_many(&mut self, call: &Arc<Call>, position: usize, mut handle: impl FnMut() -> Arc<Call>) {
         if let Some(Waiter::Many(last, positions)) = self.0.last_mut()
             && Arc::ptr_eq(last, call)
@@ -297,12 +303,12 @@ impl Waiters {
             positions.push(position);
             return;
         }
-        // Made in its place: `push` would copy it there, for which the processor waits until all earlier writes are done.
+        // Construct in place: `push` would copy the value, stalling the CPU until earlier writes complete.
         let waiters = self.0.len() + 1;
         self.0.resize_with(waiters, || Waiter::Many(handle(), Positions::Run(position..position + 1)));
     }
 
-    /// Reads the last one.
+    /// Prefetches the last waiter.
     pub fn touch(&self) -> usize {
         match self.0.last() {
             Some(Waiter::Many(_, positions)) => positions.len(),
@@ -310,7 +316,7 @@ impl Waiters {
         }
     }
 
-    /// When the last caller stops waiting for its records; `None` if one has no time limit.
+    /// Returns the latest deadline of the callers, or `None` if one has no deadline.
     pub fn end(&self) -> Option<Instant> {
         let mut last = None;
         for waiter in &self.0 {
@@ -322,7 +328,7 @@ impl Waiters {
         last
     }
 
-    /// Where the records came from, in the batch's order.
+    /// Returns the calls that the records came from, in batch order.
     pub fn parts(&self) -> Vec<BatchPart> {
         let mut parts = Vec::with_capacity(self.0.len());
         for waiter in &self.0 {
@@ -336,9 +342,9 @@ impl Waiters {
         parts
     }
 
-    /// Tells everybody. `ids` holds one id per record of the batch; the caller has checked that.
+    /// Notifies all waiters. The caller has checked that `result` holds one id per record.
     pub fn resolve(&mut self, result: Result<&[RecordId], &Error>) {
-        // Calls that wait for one record each are fetched from memory together, not one after the other.
+        // Prefetch the calls together instead of taking one cache miss after another.
         black_box(self.0.iter().map(Waiter::tag).fold(0, u64::wrapping_add));
         let mut rest = result;
         for waiter in self.0.drain(..) {
@@ -360,7 +366,7 @@ impl Waiters {
                         Ok(ids) => ids.first().copied().ok_or_else(closed),
                         Err(error) => Err(error.clone()),
                     };
-                    // Nobody waits any more: fine.
+                    // The receipt may have been dropped.
                     let _ = sender.send(result);
                 }
                 Waiter::Many(call, positions) => call.resolve(positions, mine),

@@ -1,5 +1,6 @@
-//! One shard's ordered pipeline: batches leave in order, several at a time where the server can order them, and
-//! are settled in order.
+//! The ordered send pipeline of one shard.
+//!
+//! Batches are sent and settled in order. Several can be in flight if the server supports sequence stamps.
 
 use super::{
     background,
@@ -26,17 +27,17 @@ use tokio::{
 };
 use tracing::{Instrument as _, field::Empty};
 
-/// How often a batch goes again under a new epoch because the server has forgotten the producer.
+/// Maximum number of times a batch is resent under a new epoch after the server expired the producer.
 const MAX_RESTARTS: u32 = 3;
 
-/// A batch with its final bytes.
+/// An encoded batch that is ready to send.
 struct ReadyBatch {
     batch: Batch,
     encoded: BatchedRecord,
     restarts: u32,
 }
 
-/// A batch on its way, as the metrics show it; taken back on drop, however the flight ends.
+/// Counts a batch in the in-flight gauges until dropped.
 struct InFlightGauge {
     transport: Arc<dyn Transport>,
     bytes: i64,
@@ -58,9 +59,9 @@ impl Drop for InFlightGauge {
     }
 }
 
-/// A parcel on its way.
+/// A batch that has been sent and is not yet settled.
 struct InFlightBatch {
-    /// Counts launches; tells answers of abandoned tries apart.
+    /// Launch number, used to ignore the results of abandoned attempts.
     number: u64,
     ready_batch: ReadyBatch,
     batch_progress: Arc<BatchProgress>,
@@ -68,8 +69,10 @@ struct InFlightBatch {
     _on_the_way: InFlightGauge,
 }
 
-/// Starts a pipeline for every lane. Never under the intake's lock: on a runtime that is going away the task is
-/// dropped at once, and takes the lock to tell everybody.
+/// Starts a pipeline for each shard queue.
+///
+/// Never call this under the intake lock: a runtime that is shutting down drops the task immediately, and the
+/// drop takes that lock.
 pub(super) fn start(shared: &Arc<ProducerShared>, lanes: Vec<NewShardQueue>) {
     for lane in lanes {
         let pipeline = Pipeline::new(shared.clone(), lane.shard_id, lane.wake);
@@ -85,7 +88,7 @@ struct Pipeline {
     epoch: u32,
     next_sequence: u64,
     launched: u64,
-    /// To be sent before anything new.
+    /// Batches to resend before any new batch.
     again: VecDeque<ReadyBatch>,
     flights: VecDeque<InFlightBatch>,
     tries: FuturesUnordered<BoxFuture<'static, (u64, Delivered)>>,
@@ -121,7 +124,7 @@ impl Pipeline {
             () = abort.cancelled() => {}
             () = self.serve() => {}
         }
-        // What is left is resolved by `drop`, as it is when the runtime goes away.
+        // `drop` resolves the remaining batches, as it does on runtime shutdown.
     }
 
     async fn serve(&mut self) {
@@ -151,9 +154,9 @@ impl Pipeline {
         if self.stamps.load(Ordering::Acquire) { self.shared.settings.max_inflight_per_shard } else { 1 }
     }
 
-    /// Sends as much as may be in flight. Says what to wait for when there is room left.
+    /// Sends batches up to the in-flight limit, and returns the event to wait for.
     fn launch_what_is_ready(&mut self) -> Next {
-        // Behind a batch that failed nothing can be stored under this epoch.
+        // After a failed batch, nothing can be stored under this epoch.
         let failed = |flight: &InFlightBatch| {
             flight.outcome.as_ref().is_some_and(|outcome| !matches!(outcome, Delivered::Stored(_)))
         };
@@ -256,8 +259,8 @@ impl Pipeline {
         });
     }
 
-    /// Settles what has an outcome, oldest first: a later batch that is stored implies that those before it are,
-    /// and a batch that failed decides about the later ones.
+    /// Settles finished batches, oldest first. A stored batch implies that its predecessors are stored, and a
+    /// failed batch determines the handling of its successors.
     fn settle(&mut self) {
         while let Some(outcome) = self.flights.front_mut().and_then(|flight| flight.outcome.take()) {
             let Some(InFlightBatch { ready_batch, batch_progress, .. }) = self.flights.pop_front() else {
@@ -322,7 +325,8 @@ impl Pipeline {
         }
     }
 
-    /// After the oldest batch failed: what is behind it goes again under a new epoch, unless it may be stored.
+    /// Handles a failure of the oldest batch: later batches are resent under a new epoch unless they may be
+    /// stored.
     fn abandon_or_keep(&mut self, oldest_unclear: bool) {
         if self.flights.is_empty() && self.next_sequence == 0 {
             return;
@@ -334,8 +338,8 @@ impl Pipeline {
                 self.stored(flight.ready_batch, answer);
                 continue;
             }
-            // A gap in the sequence keeps later batches out of the log, so while the oldest is certainly not
-            // stored none of them is.
+            // The server rejects batches after a sequence gap. If the oldest batch is definitely not stored,
+            // neither are the later ones.
             let possible = flight.batch_progress.is_unclear() && (oldest_unclear || !stamped);
             if possible {
                 let error = unknown(Error::new(ErrorKind::OutcomeUnknown, "append").with_message(
@@ -351,9 +355,9 @@ impl Pipeline {
         self.new_epoch();
     }
 
-    /// From here on the server refuses what is still under way under the old epoch.
+    /// Starts a new epoch, which fences the batches still in flight under the old one.
     fn new_epoch(&mut self) {
-        // Dropping the tries ends their calls.
+        // Dropping the attempts cancels their calls.
         self.tries = FuturesUnordered::new();
         let mut keep: VecDeque<ReadyBatch> =
             self.flights.drain(..).map(|flight| flight.ready_batch).collect();
@@ -370,7 +374,7 @@ impl Pipeline {
 }
 
 impl Drop for Pipeline {
-    /// Aborted, or the runtime is going away: everybody is told, exactly once.
+    /// Resolves every remaining batch exactly once, after an abort or on runtime shutdown.
     fn drop(&mut self) {
         if self.ended {
             return;
@@ -395,7 +399,7 @@ impl Drop for Pipeline {
             }
         }
         let unsent = self.again.drain(..).map(|ready_batch| ready_batch.batch);
-        // The lock is released before anybody is told: completions may call the producer again.
+        // Release the lock before notifying: completions may call the producer again.
         let queued = {
             let mut intake = self.shared.intake();
             intake.close();
@@ -410,7 +414,7 @@ impl Drop for Pipeline {
     }
 }
 
-/// The error of a batch that the end of the producer came before.
+/// Returns the error for a batch that was unresolved when the producer closed.
 fn given_up(what: &str, cause: Option<&Error>) -> Error {
     let message = match cause {
         Some(cause) => format!("{what}; the last failure was {cause}"),
@@ -419,17 +423,17 @@ fn given_up(what: &str, cause: Option<&Error>) -> Error {
     Error::new(ErrorKind::Closed, "append").with_message(message)
 }
 
-/// The error of a batch that may be stored.
+/// Marks the error as that of a batch that may be stored.
 fn unknown(error: Error) -> Error {
     error.with_kind(ErrorKind::OutcomeUnknown).with_may_have_been_applied(true)
 }
 
-/// The error of a batch that is certainly not stored.
+/// Marks the error as that of a batch that is definitely not stored.
 fn certain(error: Error) -> Error {
     error.with_may_have_been_applied(false)
 }
 
-/// A deadline that stays inside what the clock can say.
+/// Adds `timeout` to `since`, or one year if that overflows.
 fn saturating_deadline(since: Instant, timeout: std::time::Duration) -> Instant {
     since.checked_add(timeout).unwrap_or_else(|| since + std::time::Duration::from_secs(86_400 * 365))
 }

@@ -1,9 +1,9 @@
-//! The task that hands over posted records, in the order of the calls and each part as soon as there is room for it.
+//! The task that moves posted records into the intake, in call order, as capacity becomes free.
 
 use super::{Producer, outcome::closed, waiting_post::Refusal};
 use tokio::task::coop::consume_budget;
 
-/// Works while posts wait. Until then the producer stays open, whether or not the application has dropped it.
+/// Runs while posts are queued, and keeps the producer open even if the application has dropped it.
 pub(super) struct PostWorker {
     producer: Producer,
     is_done: bool,
@@ -20,10 +20,10 @@ impl PostWorker {
             match shared.flow.room_for(&post).await {
                 Ok(permit) => {
                     if !shared.intake().takes_every_key() {
-                        // Whether it helps shows below.
+                        // If the refresh fails, routing fails below.
                         let _ = shared.refresh_shards().await;
                     }
-                    // From here on nothing is awaited until the ticket is told.
+                    // No await from here until the ticket is notified.
                     if let Some((part, turn)) = shared.flow.take_post(&post) {
                         match self.producer.hand_over_part(part, permit) {
                             None => {
@@ -51,7 +51,7 @@ impl PostWorker {
 }
 
 impl Drop for PostWorker {
-    /// Refuses what is left when the runtime ends.
+    /// Rejects the remaining posts on runtime shutdown.
     fn drop(&mut self) {
         if !self.is_done {
             let shared = self.producer.shared();

@@ -1,4 +1,4 @@
-//! What the caller of [`Producer::post`](super::Producer::post) gets.
+//! The handle that [`Producer::post`](super::Producer::post) returns.
 
 use super::{shared::ProducerShared, waiting_post::Ticket};
 use crate::error::Result;
@@ -7,9 +7,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
-/// Says whether the records of a [`post`](super::Producer::post) were accepted, and takes them back while they wait for room.
+/// A handle to a [`post`](super::Producer::post). It reports whether the records were accepted, and can
+/// cancel them while they wait for capacity.
 ///
-/// Dropping it changes nothing. Cheap to clone.
+/// Cheap to clone. Dropping it has no effect on the records.
 #[derive(Clone)]
 pub struct Posted(State);
 
@@ -28,13 +29,16 @@ impl Posted {
         Posted(State::Waits(ticket, producer))
     }
 
-    /// Whether the records were accepted; `None` while they wait for room. Never waits.
+    /// Returns whether the records were accepted, or `None` while they wait for capacity. Never waits.
     ///
     /// # Errors
-    /// The error is also what the completion is told for these records: `Overloaded` when there is no room and `when_full` does not
-    /// wait for it (any longer), or when too much waits already; `InvalidArgument` for a record that flow control can never
-    /// admit; `Cancelled` after [`cancel`](Self::cancel); `Closed`. Of a call that passes in parts, some may have been accepted
-    /// before: the error says so by `may_have_been_applied`, and the completion tells which.
+    /// The completion receives the same error for these records. `Overloaded` if no capacity is available
+    /// within the wait that `when_full` allows, or if the queue is full. `InvalidArgument` if a record
+    /// exceeds the flow-control limit. `Cancelled` after [`cancel`](Self::cancel). `Closed` if the producer
+    /// is closed.
+    ///
+    /// If the call was split into parts, earlier parts may have been accepted. `may_have_been_applied` is
+    /// then true, and the completion reports which records were stored.
     pub fn accepted(&self) -> Option<Result<()>> {
         match &self.0 {
             State::Known(accepted) => Some(accepted.clone()),
@@ -42,10 +46,10 @@ impl Posted {
         }
     }
 
-    /// Waits until [`accepted`](Self::accepted) has an answer. Dropping the future stops the waiting only.
+    /// Waits until [`accepted`](Self::accepted) has a result. Dropping the future only stops the wait.
     ///
     /// # Errors
-    /// Those of [`accepted`](Self::accepted).
+    /// As for [`accepted`](Self::accepted).
     pub async fn wait(&self) -> Result<()> {
         match &self.0 {
             State::Known(accepted) => accepted.clone(),
@@ -53,8 +57,9 @@ impl Posted {
         }
     }
 
-    /// Takes back what still waits for room: it fails as `Cancelled` and is not stored. What was accepted is sent all the
-    /// same. May be called from any thread, and again.
+    /// Cancels the records that still wait for capacity: they fail with `Cancelled` and are not stored.
+    ///
+    /// Accepted records are still sent. Safe to call repeatedly and from any thread.
     pub fn cancel(&self) {
         if let State::Waits(ticket, producer) = &self.0
             && ticket.accepted.get().is_none()

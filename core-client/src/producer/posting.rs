@@ -1,4 +1,4 @@
-//! Appending for callers that cannot wait.
+//! Non-blocking appends with a completion callback.
 
 use super::{
     Completion, Producer, WhenFull, background,
@@ -15,16 +15,18 @@ use std::{iter, sync::Arc};
 use tokio::time::Instant;
 
 impl Producer {
-    /// Appends in the order of the calls without waiting: for callers that cannot wait, such as an event loop. Records that find
-    /// no room wait in the producer, behind those that came before, if `when_full` lets them; no later append overtakes them.
-    /// What waits is counted by [`pending`](Self::pending), and [`flush`](Self::flush) and [`close`](Self::close) wait for it.
+    /// Appends records without waiting, for callers such as event loops that cannot await.
     ///
-    /// `done` is called exactly once, when all records are resolved, on a thread of the runtime: never inside this call, but maybe
-    /// before it returns. That holds also when the records are refused at once.
+    /// If no capacity is available and `when_full` allows waiting, the records queue inside the producer.
+    /// Call order is preserved. [`pending`](Self::pending) counts queued records, and [`flush`](Self::flush)
+    /// and [`close`](Self::close) wait for them.
     ///
-    /// Beside those that flow control admits, 1 000 000 records and 256 MiB may wait; beyond that, posts fail as `Overloaded`.
-    /// A program that stays below awaits its appends, or their acceptance ([`Posted::wait`]), now and then. A call with more
-    /// records than flow control ever admits at once passes in parts.
+    /// `done` is called exactly once, when all records are resolved, even if they are rejected immediately.
+    /// It runs on a runtime thread: never inside this call, but possibly before this call returns.
+    ///
+    /// Up to 1,000,000 records and 256 MiB can queue in addition to the flow-control limits. Further posts
+    /// fail with `Overloaded`. To avoid that, periodically await the appends or [`Posted::wait`]. A call that
+    /// exceeds the flow-control limits is split into parts.
     pub fn post(&self, batch: RecordBatch, done: Completion) -> Posted {
         match self.append_now(&batch, done) {
             Ok(()) => Posted::known(Ok(())),
@@ -32,7 +34,8 @@ impl Producer {
         }
     }
 
-    /// The same for records in memory of the application. They are copied once more only where they wait for room.
+    /// Like [`post`](Self::post), but for borrowed records. They need an extra copy only if they have to
+    /// queue.
     pub(crate) fn post_in_place(&self, records: &[RecordView<'_>], done: Completion) -> Posted {
         match self.append_now(records, done) {
             Ok(()) => Posted::known(Ok(())),
@@ -40,7 +43,7 @@ impl Producer {
         }
     }
 
-    /// Accepts records if there is room now. After an error `done` was not and will not be called.
+    /// Accepts records if capacity is available now. On error, `done` is returned uncalled.
     pub(crate) fn append_now(
         &self,
         records: &(impl Records + ?Sized),
@@ -52,7 +55,7 @@ impl Producer {
         }
     }
 
-    /// Goes on with records that were refused with `error`, if there may be room for them another time.
+    /// Queues records that were rejected with `error`, if they can be accepted later.
     fn post_later(&self, error: Error, batch: RecordBatch, done: Completion) -> Posted {
         let shared = self.shared();
         let telling = shared.intake().telling();
@@ -91,7 +94,7 @@ impl Producer {
         posted
     }
 
-    /// Accepts parts as long as there is room. Behind a refused one nothing is accepted: the call would be stored with a hole.
+    /// Accepts parts while capacity lasts. All parts after a rejected one are rejected too, to avoid a gap.
     fn append_parts_now(&self, parts: Vec<Part>, refused: &mut Vec<Refusal>) -> Result<()> {
         let (mut is_begun, mut outcome) = (false, Ok(()));
         for part in parts {
@@ -116,7 +119,8 @@ impl Producer {
         outcome.map_err(|error| error.with_may_have_been_applied(is_begun))
     }
 
-    /// Parts that flow control admits one after the other, and single records that it never does.
+    /// Splits a batch into parts that fit the flow-control limits, and rejects records that exceed them
+    /// alone.
     fn split(&self, batch: &RecordBatch, call: &Arc<Call>) -> (Vec<Part>, Vec<Refusal>) {
         let flow = &self.shared().flow;
         let (mut parts, mut refused, mut offset) = (Vec::new(), Vec::new(), 0);

@@ -1,38 +1,39 @@
-//! What a close has to say about records it could not wait for.
+//! [`CloseReport`]: the totals and unresolved records of a closed producer.
 
 use crate::error::Error;
 use std::{collections::BTreeMap, fmt};
 
-/// What became of a producer's records, over its whole life. Records refused on the spot are not in it.
+/// The totals over a producer's lifetime. Records that an append call rejected directly are not counted.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct CloseReport {
-    /// Stored.
+    /// Number of stored records.
     pub acknowledged: u64,
-    /// Failed before the close ended; their receipts say why, and whether they may be stored all the same.
+    /// Number of records that failed before the close ended. Their receipts give the cause, and say whether
+    /// they may be stored.
     pub failed: u64,
-    /// Given up because the time of the close was over: the sum over [`shards`](Self::shards).
+    /// Number of records abandoned when the close timed out: the sum over [`shards`](Self::shards).
     pub unresolved: u64,
-    /// Where records were given up, ascending by shard. Their receipts tell which: `OutcomeUnknown` for those that
-    /// may be stored, `Closed` for those that are not.
+    /// The shards with abandoned records, in ascending order. The receipts fail with `OutcomeUnknown` for
+    /// records that may be stored, and with `Closed` for the others.
     pub shards: Vec<UnresolvedShard>,
 }
 
-/// Records of one shard that a close gave up.
+/// The records of one shard that a close abandoned.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct UnresolvedShard {
-    /// The shard.
+    /// The shard's id.
     pub shard_id: u64,
-    /// Records that were on their way: look before appending them again.
+    /// Number of records that were in flight. Check the stream before appending them again.
     pub may_be_stored: u64,
-    /// Records that are certainly not stored: append them again.
+    /// Number of records that are definitely not stored, and can safely be appended again.
     pub not_stored: u64,
-    /// Why the shard took nothing, if a try had failed.
+    /// The error of the shard's last failed attempt, if any.
     pub cause: Option<Error>,
 }
 
-/// Reads as `3 records were given up (shard 7: 1 may be stored, 2 are not: append at ...)`.
+/// Formats as `3 records were given up (shard 7: 1 may be stored, 2 are not: append at ...)`.
 impl fmt::Display for CloseReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} records were given up", self.unresolved)?;
@@ -57,7 +58,7 @@ impl fmt::Display for CloseReport {
     }
 }
 
-/// Shards named in a message.
+/// Maximum number of shards listed in a message.
 const MAX_LISTED_SHARDS: usize = 3;
 
 impl CloseReport {
@@ -67,12 +68,12 @@ impl CloseReport {
     }
 }
 
-/// What is given up so far, by shard.
+/// The records abandoned so far, by shard.
 #[derive(Debug, Default)]
 pub(super) struct Unresolved(BTreeMap<u64, UnresolvedShard>);
 
 impl Unresolved {
-    /// All of them.
+    /// Returns the total over all shards.
     pub fn records(&self) -> u64 {
         self.0.values().map(|shard| shard.may_be_stored + shard.not_stored).sum()
     }
@@ -85,7 +86,7 @@ impl Unresolved {
         } else {
             shard.not_stored += records;
         }
-        // The oldest batch's says most: the others wait for it.
+        // Keep the oldest batch's cause: the others were waiting for that batch.
         shard.cause = shard.cause.take().or(cause);
     }
 }

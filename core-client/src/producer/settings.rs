@@ -1,4 +1,4 @@
-//! What can be set on a producer.
+//! Producer settings and their validation.
 
 use super::observer::{BatchReport, Observer};
 use crate::{
@@ -11,24 +11,24 @@ use crate::{
 use hstreamdb_proto::api::CompressionType;
 use std::{fmt, sync::Arc, time::Duration};
 
-/// Largest record that is compressed in the hope that a server then accepts it, in bytes.
+/// Maximum uncompressed record size in bytes for a producer that compresses.
 const MAX_COMPRESSIBLE_BYTES: usize = 16 << 20;
 
-/// How batches are compressed.
+/// The compression algorithm for batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip, level 0 to 9, 6 by default.
     Gzip,
-    /// zstd, level -7 to 22, 3 by default. Published Python clients cannot read it, published Java clients no batch that it
-    /// made smaller.
+    /// zstd, level -7 to 22, 3 by default. Upstream Python clients cannot read it. Upstream Java clients
+    /// cannot read a batch that zstd made smaller.
     Zstd,
 }
 
 impl Compression {
-    /// The compression of that word of the table of options.
+    /// Parses a value of the `compression` option.
     pub(super) fn from_name(name: &str) -> Self {
         match name {
             "gzip" => Compression::Gzip,
@@ -46,19 +46,19 @@ impl Compression {
     }
 }
 
-/// What `append` does when flow control has no room.
+/// The behaviour of `append` when a flow-control limit is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum WhenFull {
-    /// Waits for room, first come first served.
+    /// Waits for capacity, in call order.
     #[default]
     Wait,
-    /// Waits for room at most this long, then fails with `Overloaded`.
+    /// Waits for capacity up to this long, then fails with `Overloaded`.
     WaitTimeout(Duration),
-    /// Fails with `Overloaded` at once.
+    /// Fails with `Overloaded` immediately.
     Fail,
 }
 
-/// What the application wants to be told about every batch.
+/// The application's `on_batch` callback.
 #[derive(Clone)]
 pub(super) struct OnBatch(pub Arc<dyn Fn(&BatchReport<'_>) + Send + Sync>);
 
@@ -68,12 +68,12 @@ impl fmt::Debug for OnBatch {
     }
 }
 
-/// All settings of a producer. What is `None` is as the client has it.
+/// The settings of a producer. Timeout and retry settings that are `None` default to the client's.
 #[derive(Debug, Clone)]
 pub(super) struct ProducerSettings {
     pub batch_max_records: u32,
     pub batch_max_bytes: usize,
-    /// `None` gathers company while something of the shard is in flight, and only then.
+    /// With `None`, a batch collects records only while its shard has a batch in flight.
     pub batch_max_age: Option<Duration>,
     pub compression: Compression,
     pub compression_level: Option<i32>,
@@ -114,7 +114,7 @@ impl Default for ProducerSettings {
 }
 
 impl ProducerSettings {
-    /// Sets one option of the table.
+    /// Sets an option by name.
     pub fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
         let setting = Setting::new(OptionScope::Producer, name, value)?;
         match setting.name() {
@@ -152,7 +152,7 @@ impl ProducerSettings {
         Ok(())
     }
 
-    /// Checks what single options cannot say, whatever way they were set.
+    /// Validates the settings, whether they were set by name or by a builder method.
     pub fn validate(&self) -> Result<()> {
         let refuse = |name: &str, reason: String| {
             Err(Error::new(ErrorKind::InvalidArgument, "set producer option")
@@ -189,7 +189,7 @@ impl ProducerSettings {
         }
     }
 
-    /// The client's retry policy with what is set here.
+    /// Returns the client's retry policy with this producer's overrides.
     pub fn retry(&self, client: RetryPolicy) -> RetryPolicy {
         RetryPolicy {
             max_attempts: self.retry_max_attempts.unwrap_or(client.max_attempts),
@@ -198,13 +198,13 @@ impl ProducerSettings {
         }
     }
 
-    /// Who is told about every batch.
+    /// Returns the observer for the `on_batch` callback, if one is set.
     pub fn observer(&self, stream: &str) -> Option<Observer> {
         self.on_batch.as_ref().map(|on_batch| Observer::new(stream, on_batch.0.clone()))
     }
 
-    /// Largest encoded size of one record alone in its batch. Servers measure what arrives: how much of a record is left
-    /// after compression they can tell best.
+    /// Returns the maximum encoded size of a single-record batch. With compression the limit is higher,
+    /// because the server checks the compressed size.
     pub fn record_limit(&self) -> usize {
         let limit = match self.compression {
             Compression::None => MAX_BATCH_BYTES,

@@ -1,4 +1,4 @@
-//! What the handles of a producer and its pipelines share.
+//! The state shared by a producer's handles and pipelines.
 
 use super::{
     background,
@@ -37,7 +37,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Records by what became of them, over the producer's life.
+/// Record counts by outcome, over the producer's lifetime.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
     pub acknowledged: AtomicU64,
@@ -45,7 +45,7 @@ pub(super) struct Totals {
     pub unresolved: Mutex<Unresolved>,
 }
 
-/// How the producer shows itself to servers.
+/// The identity that the producer presents to servers.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Identity {
     /// Random, never 0.
@@ -66,29 +66,27 @@ pub(super) struct ProducerShared {
     pub flow: Arc<FlowControl>,
     pub totals: Totals,
     pub last_failure: LastFailure,
-    /// Ends all pipelines at once.
+    /// Aborts all pipelines.
     pub abort: CancellationToken,
     pub runtime: Handle,
-    /// Of a kind that goes to who waits after half a millisecond: a caller who appends many records at a time has it nearly always,
-    /// and without that the threads that send would neither get it nor hear from servers meanwhile.
+    /// `parking_lot` hands the lock to a waiter after about 0.5 ms. Without that fairness, a caller that
+    /// appends in bulk would starve the pipelines.
     intake: parking_lot::Mutex<Intake>,
-    /// Epochs begun, whatever the shard: one that came back has a new pipeline, which must not repeat what an earlier one
-    /// sent.
+    /// Epoch counter for all shards. The new pipeline of a shard that reappears must not reuse an epoch.
     epochs: AtomicU32,
-    /// Whether the shards are being asked for because a key had none.
+    /// Whether a background refresh of the shard map is running.
     refreshing: AtomicBool,
     me: Weak<ProducerShared>,
 }
 
-/// How long a close waits, after its time is over, for the last receipts to be told.
+/// Extra time after the close timeout for the last receipts to resolve.
 const RECEIPT_GRACE: Duration = Duration::from_secs(1);
 
-/// How old the list of shards may be when a key has none: a stream without a place for it is asked about once in
-/// this time, however many records come.
+/// Maximum age of the shard map when a key has no shard. Limits refreshes to one per interval.
 const MAX_SHARD_MAP_AGE: Duration = Duration::from_secs(1);
 
 impl ProducerShared {
-    /// What it takes to produce to `stream`, which has the shards of `map`.
+    /// Creates the state of a producer for `stream`, whose shards are `map`.
     pub fn new(
         stream: String,
         identity: Identity,
@@ -119,18 +117,18 @@ impl ProducerShared {
         })
     }
 
-    /// Short critical sections only; nobody is told anything while it is held.
+    /// Locks the intake. Keep critical sections short, and never notify waiters under this lock.
     pub fn intake(&self) -> parking_lot::MutexGuard<'_, Intake> {
         self.intake.lock()
     }
 
-    /// An epoch higher than all that this producer has had.
+    /// Returns an epoch higher than any that this producer has used.
     pub fn next_epoch(&self) -> u32 {
         self.epochs.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Tells the observer of batches about records that get into none, so that each record of a call with a tag is told
-    /// of exactly once.
+    /// Reports records that never entered a batch to `on_batch`, so that each tagged record is reported
+    /// exactly once.
     pub fn report_refused(&self, tag: u64, positions: Range<usize>, error: &Error) {
         if tag == 0 {
             return;
@@ -148,13 +146,13 @@ impl ProducerShared {
         }
     }
 
-    /// Stops the intake; what was accepted is still sent.
+    /// Closes the intake. Accepted records are still sent.
     pub fn finish(&self) {
         self.intake().close();
         self.flow.close();
     }
 
-    /// Takes back what still waits for room of a call.
+    /// Cancels the parts of a call that still wait for capacity.
     pub fn take_back(self: &Arc<Self>, ticket: &Ticket) {
         let error = Error::new(ErrorKind::Cancelled, "append")
             .with_message("it was taken back before there was room for it");
@@ -162,7 +160,7 @@ impl ProducerShared {
         self.refuse_later(self.flow.take_back(ticket.numbers.clone(), &self.named(error)), telling);
     }
 
-    /// Refuses what still waits for room when the time of a close is over.
+    /// Rejects the posts that still wait for capacity when a close times out.
     fn give_up_posts(self: &Arc<Self>) {
         let error = Error::new(ErrorKind::Closed, "append")
             .with_message("the producer was closed before there was room for the record");
@@ -177,7 +175,7 @@ impl ProducerShared {
         self.refuse_later(refused, telling);
     }
 
-    /// Tells of refused records, on a thread of the runtime. Flushes wait for `telling`.
+    /// Fails rejected records. Must run on a runtime thread. Flushes wait for `telling`.
     pub fn refuse(&self, refused: Vec<Refusal>, telling: &Generation) {
         for Refusal { part: Part { batch, offset, call }, error, is_rest } in refused {
             let positions = offset..offset + batch.len();
@@ -189,7 +187,7 @@ impl ProducerShared {
         }
     }
 
-    /// The same from a call of the application.
+    /// Runs [`refuse`](Self::refuse) on the runtime, for use inside an application call.
     pub fn refuse_later(self: &Arc<Self>, refused: Vec<Refusal>, telling: Arc<Generation>) {
         if !refused.is_empty() {
             let shared = self.clone();
@@ -197,7 +195,7 @@ impl ProducerShared {
         }
     }
 
-    /// Stops the intake, sends what was accepted or waits for room, and after `limit` gives up what is left.
+    /// Closes the intake, sends accepted and queued records, and abandons the rest after `limit`.
     pub async fn close(self: Arc<Self>, limit: Duration) -> CloseReport {
         let runtime = self.runtime.clone();
         with_timers(&runtime, self.close_in_time(limit)).await
@@ -212,7 +210,7 @@ impl ProducerShared {
         let limit = limit.saturating_sub(started.elapsed());
         self.finish();
         let sent = self.intake().flush();
-        // Errors are the receipts' business here.
+        // Ignore the flush result: the receipts report the errors.
         if timeout(limit, sent.wait()).await.is_err() {
             self.abort.cancel();
             let told = self.intake().flush();
@@ -227,8 +225,7 @@ impl ProducerShared {
         )
     }
 
-    /// Routes by the shards the stream has now, and gives the error of the records that were meant for the one
-    /// that is gone.
+    /// Updates the routing after a shard was removed, and returns the error for that shard's records.
     pub fn shard_is_gone(&self, shard_id: u64, error: Error, gone: Gone) -> Error {
         let (left, error) = match gone {
             Gone::Shards(shards) => {
@@ -249,10 +246,10 @@ impl ProducerShared {
         error
     }
 
-    /// Asks for the shards after a key had none; an answer of the last moments will do.
+    /// Refreshes the shard map after a key had no shard. A recent result is reused.
     ///
     /// # Errors
-    /// `NotFound` when the stream does not exist, whatever else kept the answer away.
+    /// `NotFound` if the stream does not exist, or any other error of the lookup.
     pub async fn refresh_shards(&self) -> Result<()> {
         let now = Instant::now();
         let shards = self.lookup.after(now.checked_sub(MAX_SHARD_MAP_AGE).unwrap_or(now)).await?;
@@ -263,7 +260,7 @@ impl ProducerShared {
         Ok(())
     }
 
-    /// The same for callers that cannot wait.
+    /// Refreshes the shard map in the background.
     pub fn refresh_shards_later(self: &Arc<Self>) {
         if self.refreshing.swap(true, Ordering::AcqRel) {
             return;
@@ -277,7 +274,7 @@ impl ProducerShared {
         }));
     }
 
-    /// Told outside the lock: completions may call the producer again.
+    /// Fails unsent batches. Call it outside the lock: completions may call the producer again.
     fn fail_left(&self, left: Vec<Batch>, error: &Error) {
         for batch in left {
             self.count_failed(batch.records);
@@ -287,7 +284,7 @@ impl ProducerShared {
         }
     }
 
-    /// An error of the whole producer with its stream.
+    /// Adds the stream name to an error.
     pub fn named(&self, error: Error) -> Error {
         match error.kind() {
             ErrorKind::Routing => error,
@@ -295,7 +292,7 @@ impl ProducerShared {
         }
     }
 
-    /// The error with what it happened on.
+    /// Adds the operation, stream and shard to an error.
     pub fn describe(&self, error: Error, shard_id: u64) -> Error {
         error.with_operation("append").with_resource(format!("stream {:?} shard {shard_id}", self.stream))
     }
@@ -312,7 +309,7 @@ impl ProducerShared {
         self.transport.metrics().append_failures.add(1);
     }
 
-    /// Records given up by the end of the producer, and why their shard took none.
+    /// Counts records abandoned when the producer closed, with their shard's last error.
     pub fn count_unresolved(&self, shard_id: u64, records: usize, unclear: bool, cause: Option<Error>) {
         self.totals.unresolved.lock().add(shard_id, records as u64, unclear, cause);
         self.transport.metrics().append_failures.add(1);
@@ -325,7 +322,7 @@ impl Closable for ProducerShared {
         Box::pin(async move {
             let Some(shared) = me else { return Ok(()) };
             let stream = shared.stream.clone();
-            // What an earlier close gave up was reported by that one.
+            // Exclude the records that an earlier close reported.
             let before = shared.totals.unresolved.lock().records();
             let report = shared.close(limit).await;
             if report.unresolved > before {

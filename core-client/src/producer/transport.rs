@@ -1,35 +1,35 @@
-//! What the pipeline needs from the cluster: one try of one append, and the shards of the stream.
+//! The pipeline's interface to the cluster: single append attempts and shard lookups.
 
 use super::batch_progress::BatchProgress;
 use crate::{error::Result, metrics::Metrics, record::RecordId, routing::ShardMap};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::AppendRequest;
 
-/// Identity and place of a batch among all batches of its producer on one shard.
+/// Identifies a batch and its position among its producer's batches for one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct SequenceStamp {
     /// Random identity of the producer, never 0.
     pub producer: u128,
     /// A higher epoch fences all lower ones.
     pub epoch: u32,
-    /// From 0 in every epoch, growing by one.
+    /// Starts at 0 in each epoch and increases by one per batch.
     pub sequence: u64,
 }
 
-/// A batch is stored.
+/// The acknowledgement of a stored batch.
 #[derive(Debug, Clone)]
 pub(super) struct AppendAck {
-    /// One per record.
+    /// One id per record.
     pub ids: Vec<RecordId>,
     /// Whether the node that answered honours stamps.
     pub honours_stamps: bool,
 }
 
-/// The way to the cluster. One try each, with a deadline of its own; choosing another node after a failed one
-/// is its business.
+/// Access to the cluster. Each call is one attempt with its own deadline. The transport chooses another node
+/// after a failure.
 pub(super) trait Transport: Send + Sync + 'static {
-    /// Sends a batch once, and tells its journey when it sets out. One that is `repeatable` need not be waited for when its node
-    /// says nothing at all.
+    /// Sends a batch once, and marks it as sent in `batch_progress`. A `repeatable` attempt may be abandoned
+    /// if its node is unresponsive.
     fn append<'a>(
         &'a self,
         request: AppendRequest,
@@ -38,9 +38,9 @@ pub(super) trait Transport: Send + Sync + 'static {
         batch_progress: &'a BatchProgress,
     ) -> BoxFuture<'a, Result<AppendAck>>;
 
-    /// The shards the stream has now, fetched anew.
+    /// Fetches the stream's current shards.
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>>;
 
-    /// Where to count.
+    /// Returns the client's metrics.
     fn metrics(&self) -> &Metrics;
 }

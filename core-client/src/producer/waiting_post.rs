@@ -1,4 +1,4 @@
-//! Records of a post that wait for room, and what becomes of them.
+//! Posted records that wait for capacity, and the tickets that report their acceptance.
 
 use super::outcome::Call;
 use crate::{
@@ -14,7 +14,8 @@ use std::{
 };
 use tokio::{sync::SetOnce, time::Instant};
 
-/// Records of one call that are handed over together: all of them, unless flow control never admits so many at once.
+/// Records of one call that are handed over together: the whole call, unless it exceeds the flow-control
+/// limits.
 #[derive(Debug)]
 pub(super) struct Part {
     pub batch: RecordBatch,
@@ -26,19 +27,19 @@ pub(super) struct Part {
 /// A part in the queue.
 #[derive(Debug)]
 pub(super) struct WaitingPost {
-    /// Taken out to be handed over.
+    /// `None` once the part is being handed over.
     pub part: Option<Part>,
     pub ticket: Arc<Ticket>,
     pub deadline: Option<Instant>,
 }
 
-/// A part whose records fail.
+/// A rejected part.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub part: Part,
     pub error: Error,
-    /// Other records of the call were accepted. The caller is told so: who is told of batches, and the next flush, have to say which
-    /// were not.
+    /// Whether other records of the call were accepted. If so, `on_batch` and the next flush must report
+    /// these records as failed.
     pub is_rest: bool,
 }
 
@@ -48,7 +49,7 @@ impl Refusal {
     }
 }
 
-/// Of one call that waits for room.
+/// Tracks the acceptance of one queued call.
 #[derive(Debug)]
 pub(super) struct Ticket {
     /// The numbers of its parts in the queue.
@@ -62,7 +63,7 @@ impl Ticket {
         Ticket { numbers, accepted: SetOnce::new(), has_begun: AtomicBool::new(false) }
     }
 
-    /// The part of this number was handed over; the last one completes the call.
+    /// Records that part `number` was handed over. The last part completes the call.
     pub fn hand_over(&self, number: u64) {
         self.has_begun.store(true, Ordering::Release);
         if number + 1 == self.numbers.end {
@@ -70,14 +71,14 @@ impl Ticket {
         }
     }
 
-    /// Tells whether the records were accepted; the first word counts.
+    /// Sets whether the records were accepted. The first result wins.
     pub fn notify(&self, accepted: Result<()>) {
         let accepted = accepted.map_err(|error| error.with_may_have_been_applied(self.has_begun()));
-        // An error means that it was told before.
+        // Fails only if a result is already set.
         let _ = self.accepted.set(accepted);
     }
 
-    /// Refuses a part that was taken out of the queue.
+    /// Rejects a part that was removed from the queue.
     pub fn refuse(&self, part: Part, error: &Error) -> Refusal {
         self.notify(Err(error.clone()));
         Refusal { part, error: error.clone(), is_rest: self.has_begun() }

@@ -1,4 +1,4 @@
-//! Push queries: rows of a `SELECT` over streams as they come, until it is closed.
+//! Push queries, which stream the rows of a `SELECT` to the client until they are closed.
 
 mod remote;
 mod statement;
@@ -25,14 +25,16 @@ use std::{
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How long there may be no row before the server is asked whether the query still runs.
+/// Idle time after which the client checks that the query is still running.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Rows that are given at once, unless the server has stored more of them together.
+/// Maximum number of rows returned at once. A larger stored batch is not split.
 const MAX_ROWS_PER_BATCH: usize = 1000;
 
 impl Client {
-    /// Runs a `SELECT` over streams and gives its rows as they come, until it is closed. It sees what is appended from now on, or with
-    /// `WITH (START = EARLIEST)` behind it everything that is there.
+    /// Starts a push query: a `SELECT` over streams that yields rows until it is closed.
+    ///
+    /// The query reads the records appended from now on. End the statement with `WITH (START = EARLIEST)` to
+    /// include existing records.
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -44,36 +46,42 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// It takes only the right to read its sources. The server removes the query when it is closed or dropped, or within five minutes
-    /// if the program is killed. On published servers and earlier releases the client creates a query, a stream and a subscription
-    /// whose names begin with `cli_`.
+    /// The client needs only permission to read the source streams. The server removes the query when it is
+    /// closed or dropped, or within five minutes if the process is killed. On upstream servers and earlier
+    /// releases, the client creates a query, a stream and a subscription whose names start with `cli_`.
     ///
     /// # Errors
-    /// `InvalidArgument` for a statement that the server refuses, with the place (402), and for one that is no `SELECT`; `NotFound` when a
-    /// stream does not exist, `Unimplemented` where the server has no queries, `Unavailable`, `Timeout`, `Closed`.
+    /// `InvalidArgument` if the statement is not a `SELECT`, or if the server rejects it (code 402, with the
+    /// position). `NotFound` if a stream does not exist. `Unimplemented` if the server does not support
+    /// queries. Also `Unavailable`, `Timeout` and `Closed`.
     pub async fn query(&self, sql: &str) -> Result<Rows> {
         Ok(Rows { query: PushQuery::start(self, sql).await?, taken: Vec::new().into_iter() })
     }
 }
 
-/// The rows of a push query; made by [`Client::query`]. Each comes once, in the order of the results.
+/// The rows of a push query, returned by [`Client::query`]. Each row is delivered once, in result order.
 ///
-/// A bounded number of rows is received ahead. The server keeps further rows until the client has room for them.
+/// The client prefetches a bounded number of rows. The server keeps further rows until the client has space
+/// for them.
 #[derive(Debug)]
 pub struct Rows {
     query: PushQuery,
-    /// Of a batch, those that were not given yet.
+    /// The remaining rows of the current batch.
     taken: vec::IntoIter<Row>,
 }
 
 impl Rows {
-    /// The next row; `None` once the query or its client was closed. SQL numbers, times and bytes are plain JSON, as
-    /// [`plain_row`](crate::plain_row) has them. Dropping the future loses nothing.
+    /// Waits for the next row. Returns `None` once the query or its client is closed.
+    ///
+    /// SQL numbers, times and bytes are converted to plain JSON, as by [`plain_row`](crate::plain_row). This
+    /// method is cancel safe: dropping the future loses no row.
     ///
     /// # Errors
-    /// Once: `FailedPrecondition` or `NotFound` when the query has ended on the server, `PermissionDenied` when the token has lost the
-    /// right to read a source, `Unavailable` after a minute without the cluster.
-    /// `Codec` for rows that cannot be read; the next call goes on behind them.
+    /// These errors end the query and are returned once: `FailedPrecondition` or `NotFound` if the query has
+    /// ended on the server, `PermissionDenied` if the token may no longer read a source, and `Unavailable` if
+    /// the cluster is unreachable for a minute.
+    ///
+    /// `Codec` if rows cannot be decoded. The next call continues after them.
     pub async fn next(&mut self) -> Result<Option<Row>> {
         loop {
             if let Some(row) = self.taken.next() {
@@ -86,10 +94,11 @@ impl Rows {
         }
     }
 
-    /// Waits for the next row and gives it with those that are there already. Never empty.
+    /// Waits for the next row, and returns it together with the rows that are already buffered. The vector is
+    /// never empty.
     ///
     /// # Errors
-    /// Those of [`next`](Self::next).
+    /// As for [`next`](Self::next).
     pub async fn next_batch(&mut self) -> Result<Option<Vec<Row>>> {
         let left: Vec<Row> = self.taken.by_ref().collect();
         if !left.is_empty() {
@@ -99,16 +108,17 @@ impl Rows {
         if batches.is_empty() { Ok(None) } else { rows_of(&batches).map(Some) }
     }
 
-    /// Ends the query and removes what the server has for it, which takes 15 seconds at most.
+    /// Closes the query and removes its resources from the server, within 15 seconds.
     ///
     /// # Errors
-    /// What could not be removed, and why.
+    /// Fails if a resource could not be removed. The error names the resource and the cause.
     pub async fn close(self) -> Result<()> {
         self.query.close().await
     }
 }
 
-/// What stands behind [`Rows`]. Cheap to clone; clones take turns. Ends with its last clone.
+/// The handle behind [`Rows`]. Cheap to clone; each batch goes to one of the clones. Dropping the last clone
+/// ends the query.
 #[derive(Clone)]
 pub struct PushQuery(Arc<Running>);
 
@@ -116,20 +126,20 @@ struct Running {
     client: Client,
     results: Reader,
     remote: Remote,
-    /// The name of a query that the client has to watch. The call `PushQuery` reports the end of its query by itself.
+    /// The name of a temporary query whose state the client polls. The `PushQuery` call reports its own end.
     watched: Option<String>,
-    /// When the server was asked last whether the query runs.
+    /// When the query's state was last polled.
     looked_at: Mutex<Instant>,
-    /// Its consumer leaves when this is cancelled or dropped.
+    /// Cancelling this detaches the temporary query's consumer.
     attended: CancellationToken,
     _ends: DropGuard,
 }
 
 impl PushQuery {
-    /// Starts it, as [`Client::query`].
+    /// Starts a push query, like [`Client::query`].
     ///
     /// # Errors
-    /// Those of [`Client::query`].
+    /// As for [`Client::query`].
     pub async fn start(client: &Client, sql: &str) -> Result<Self> {
         let statement = Statement::read(sql)?;
         let started = Self::starting(client, statement).await;
@@ -169,11 +179,11 @@ impl PushQuery {
         Ok(PushQuery(running))
     }
 
-    /// Waits for results and gives them with those that are there already, as they are stored, in up to so many batches; none at the end.
-    /// Dropping the future loses nothing.
+    /// Waits for results and returns up to `max_batches` undecoded batches. The vector is empty at the end.
+    /// Cancel safe.
     ///
     /// # Errors
-    /// Those of [`Rows::next`].
+    /// As for [`Rows::next`].
     pub async fn next_batches(&self, max_batches: usize) -> Result<Vec<ReceivedBatch>> {
         let running = &self.0;
         let next = async {
@@ -201,10 +211,11 @@ impl PushQuery {
         Ok(batches)
     }
 
-    /// Ends it, and a wait for rows, and removes what the server has for it. After an error it can be tried again.
+    /// Closes the query, ends any wait for rows and removes the server's resources. Can be retried after an
+    /// error.
     ///
     /// # Errors
-    /// Those of [`Rows::close`].
+    /// As for [`Rows::close`].
     pub async fn close(&self) -> Result<()> {
         self.closing().await
     }
@@ -214,10 +225,10 @@ impl PushQuery {
     }
 }
 
-/// The rows in what [`PushQuery::next_batches`] gave, as plain JSON.
+/// Decodes the batches from [`PushQuery::next_batches`] into rows of plain JSON.
 ///
 /// # Errors
-/// `Codec` when one cannot be read.
+/// `Codec` if a row cannot be decoded.
 pub fn rows_of(batches: &[ReceivedBatch]) -> Result<Vec<Row>> {
     let mut rows = Vec::with_capacity(batches.iter().map(ReceivedBatch::len).sum());
     for batch in batches {
@@ -229,7 +240,7 @@ pub fn rows_of(batches: &[ReceivedBatch]) -> Result<Vec<Row>> {
 }
 
 impl Running {
-    /// Resolves when the query does not run any more although it was not closed.
+    /// Waits until the query has ended on the server without being closed.
     async fn end_on_server(&self) -> Error {
         let Some(query) = &self.watched else { return std::future::pending().await };
         loop {
@@ -246,7 +257,7 @@ impl Running {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
                     return error.with_operation("query");
                 }
-                // It runs, or the reader learns what is wrong.
+                // The query is running, or the reader will report the problem.
                 Ok(_) | Err(_) => {}
             }
         }

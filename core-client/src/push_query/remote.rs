@@ -1,7 +1,7 @@
 //! Creates and removes the server's side of a push query.
 //!
-//! Creation runs in a task of its own and holds a lock, so a removal never overtakes it, even if the caller has cancelled. The client's
-//! `close` waits for both.
+//! Creation runs in its own task and holds a lock, so a removal never overtakes it, even if the caller
+//! cancels. The client's `close` waits for both.
 
 use super::statement::Statement;
 use super::temporary::{self, Names};
@@ -21,13 +21,13 @@ use std::{
 };
 use tokio::sync::Mutex;
 
-/// How long a removal may take: a query may have to find a new node first.
+/// Timeout of a removal. The query may first have to fail over to another node.
 pub(super) const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The form in which the server has a push query.
+/// The server-side representation of a push query.
 #[derive(Clone)]
 pub(super) enum Form {
-    /// A hidden query, from a server with the call `PushQuery`.
+    /// A hidden query, on a server that supports the `PushQuery` call.
     Hidden(PushCalls),
     /// A query, a stream and a subscription.
     Temporary(Names),
@@ -39,7 +39,7 @@ pub(super) struct Remote(Arc<Cleanup>);
 #[derive(Clone)]
 struct Cleanup {
     cluster: Cluster,
-    /// What the server may have. Locked during creation and removal.
+    /// The resources that may exist on the server. Locked during creation and removal.
     form: Arc<Mutex<Option<Form>>>,
     is_dropped: Arc<AtomicBool>,
 }
@@ -48,7 +48,7 @@ impl Remote {
     /// Starts a query for a statement.
     ///
     /// # Errors
-    /// What the server finds wrong with the statement, with its place there; those of a call.
+    /// The server's error for an invalid statement, with its position, or the error of a call.
     pub async fn create(cluster: &Cluster, statement: Statement) -> Result<(Remote, Form)> {
         let cleanup = Cleanup { cluster: cluster.clone(), form: Arc::default(), is_dropped: Arc::default() };
         let mut form = cleanup.form.clone().lock_owned().await;
@@ -63,7 +63,7 @@ impl Remote {
         Ok((remote, CallLimit::keep(created, late).await?))
     }
 
-    /// Removes the query within the time. After an error it can be tried again.
+    /// Removes the query within `timeout`. Can be retried after an error.
     pub fn remove(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
         self.0.close(timeout)
     }
@@ -82,7 +82,7 @@ impl Drop for Remote {
     }
 }
 
-/// Creates the query, and notes in `form` what the server may have afterwards.
+/// Creates the query, and records in `form` the resources that may now exist.
 async fn create(cluster: &Cluster, statement: &Statement, form: &mut Option<Form>) -> Result<Form> {
     let may_exist = |created: &Result<()>| created.as_ref().err().is_none_or(Error::may_have_been_applied);
     if cluster.any_node_has(|capabilities| capabilities.push_query).await? {
@@ -91,7 +91,7 @@ async fn create(cluster: &Cluster, statement: &Statement, form: &mut Option<Form
         let hidden = Form::Hidden(calls);
         *form = may_exist(&started).then(|| hidden.clone());
         match started {
-            // The cluster has earlier nodes, or this one has no SQL.
+            // The cluster has nodes of an earlier release, or this node does not support SQL.
             Err(error) if error.kind() == ErrorKind::Unimplemented => {}
             started => return started.map(|()| hidden),
         }
@@ -138,7 +138,7 @@ impl Closable for Cleanup {
         let cleanup = self.clone();
         Box::pin(async move {
             match cleanup.remove(timeout).await {
-                // The application has let go of the query, so the failure is not one of its calls.
+                // The application has dropped the query, so log the failure instead of returning it.
                 Err(error) if cleanup.is_dropped.load(Ordering::Relaxed) => {
                     tracing::warn!(%error, "a push query was dropped and is left on the server");
                     Ok(())

@@ -1,4 +1,4 @@
-//! The text of a push query on its way to the server, and the server's errors on their way back.
+//! Prepares the SQL of a push query for the server, and maps error positions back to the user's text.
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -6,21 +6,22 @@ use crate::{
 };
 use std::ops::Range;
 
-/// How servers begin the place of an error in the first line.
+/// The prefix of a server's error position in the first line.
 const FIRST_LINE: &str = "<line 1, column ";
 
-/// A `SELECT` as it stands behind `CREATE STREAM … AS`. Each character that is left has the line and column of the user's text.
+/// A `SELECT` that can follow `CREATE STREAM … AS`. Every remaining character keeps its original line and
+/// column.
 #[derive(Debug)]
 pub(super) struct Statement {
     select: String,
 }
 
 impl Statement {
-    /// Reads a text that is a `SELECT`, with or without `EMIT CHANGES` and a semicolon. What else is wrong with it is for the server
-    /// to say.
+    /// Accepts a `SELECT`, with or without `EMIT CHANGES` and a semicolon. The server does all further
+    /// validation.
     ///
     /// # Errors
-    /// `InvalidArgument` for another statement, and for none.
+    /// `InvalidArgument` if the text is empty or another kind of statement.
     pub fn read(sql: &str) -> Result<Self> {
         let (mut select, tokens) = without_comments(sql);
         let words: Vec<&str> = tokens.iter().filter_map(|token| select.get(token.clone())).collect();
@@ -28,7 +29,7 @@ impl Statement {
         if !is(words.first(), "SELECT") {
             return Err(no_select(words.first().copied()));
         }
-        // Only options and the semicolon can follow it.
+        // Only options and the semicolon can follow `EMIT CHANGES`.
         let emit = words.windows(2).rposition(|pair| is(pair.first(), "EMIT") && is(pair.last(), "CHANGES"));
         let emit = emit.filter(|emit| {
             let next = words.get(emit + 2);
@@ -52,19 +53,19 @@ impl Statement {
         &self.select
     }
 
-    /// The statement that fills a stream.
+    /// Returns the `CREATE STREAM` statement that writes the results to `stream`.
     pub fn filling(&self, stream: &str) -> String {
         format!("{}{}", opening(stream), self.select)
     }
 
-    /// An error that the server gave for [`filling`](Self::filling), with the place in the user's text.
+    /// Maps the position in a server error for [`filling`](Self::filling) back to the user's text.
     pub fn place(error: Error, stream: &str) -> Error {
         let before = opening(stream).len();
         error.map_message(|words| moved_back(words, before))
     }
 }
 
-/// What stands before the user's text.
+/// Returns the prefix that precedes the user's text.
 fn opening(stream: &str) -> String {
     format!("CREATE STREAM {stream} AS ")
 }
@@ -79,8 +80,8 @@ fn no_select(first: Option<&str>) -> Error {
         .with_message(format!("{found}, and a push query is a SELECT{advice}"))
 }
 
-/// The text with blanks in place of its comments, which not all servers read alike, and where its words, quoted texts and symbols
-/// stand. What has no end is left to the server.
+/// Replaces comments with spaces, because servers parse them differently. Also returns the ranges of the
+/// words, quoted strings and symbols. Unterminated strings and comments are left to the server.
 fn without_comments(sql: &str) -> (String, Vec<Range<usize>>) {
     let mut text = String::with_capacity(sql.len() + 1);
     let mut tokens = Vec::new();
@@ -91,7 +92,7 @@ fn without_comments(sql: &str) -> (String, Vec<Range<usize>>) {
         } else if let Some(comment) = rest.strip_prefix("/*") {
             comment.find("*/").map_or((rest.len(), false), |end| (end + 4, true))
         } else if first == '\'' || first == '"' {
-            // A quote that is written twice ends one text and begins another.
+            // A doubled quote ends one string and starts another.
             let end = rest.char_indices().skip(1).find(|(_, other)| *other == first);
             (end.map_or(rest.len(), |(end, _)| end + 1), false)
         } else if is_of_word(first) {
@@ -118,7 +119,7 @@ fn is_of_word(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-/// A server's words, with a place in the first line moved back by so many columns.
+/// Shifts a first-line position in a server message left by `columns`.
 fn moved_back(words: &str, columns: usize) -> String {
     let moved = words.split_once(FIRST_LINE).and_then(|(head, rest)| {
         let (column, tail) = rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit())?);

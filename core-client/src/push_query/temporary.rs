@@ -1,8 +1,10 @@
-//! A push query on a server without the call `PushQuery`: a query, the stream that it fills, and a subscription to that stream.
+//! Emulates a push query on servers without the `PushQuery` call, with a query, a result stream and a
+//! subscription.
 //!
-//! Their names begin as those of the published shell. Our server removes such a query when its subscription has had no consumer for
-//! five minutes, so one is attached as long as the rows are in use. It receives nothing: a reader gives the rows, since a subscription
-//! does not keep the order of records over a lost connection.
+//! The names use the prefixes of the upstream SQL shell. `hstream-server` removes such a query once its
+//! subscription has had no consumer for five minutes, so a consumer stays attached while the rows are in use.
+//! That consumer receives nothing. A reader delivers the rows, because a subscription does not preserve order
+//! across reconnects.
 
 use super::statement::Statement;
 use crate::{
@@ -16,10 +18,10 @@ use rand::Rng as _;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How long the consumer may take to leave.
+/// Timeout for stopping the consumer.
 const CONSUMER_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Names that nothing else has.
+/// Random names for the three resources.
 #[derive(Debug, Clone)]
 pub(super) struct Names {
     pub query: String,
@@ -49,7 +51,7 @@ impl Names {
 /// Creates the query, and with it the stream.
 ///
 /// # Errors
-/// What the server finds wrong with the statement, with its place there.
+/// The server's error for an invalid statement, with its position.
 pub(super) async fn create_query(cluster: &Cluster, names: &Names, statement: &Statement) -> Result<()> {
     let request =
         api::CreateQueryRequest { sql: statement.filling(&names.stream), query_name: names.query.clone() };
@@ -61,13 +63,13 @@ pub(super) async fn create_query(cluster: &Cluster, names: &Names, statement: &S
 /// Creates the subscription.
 ///
 /// # Errors
-/// Those of a call.
+/// The error of the call.
 pub(super) async fn create_subscription(cluster: &Cluster, names: &Names) -> Result<()> {
     let request = api::Subscription {
         subscription_id: names.subscription.clone(),
         stream_name: names.stream.clone(),
         ack_timeout_seconds: 600,
-        // So it delivers nothing.
+        // With this limit the subscription delivers nothing.
         max_unacked_records: 0,
         offset: SpecialOffset::Earliest as i32,
         creation_time: None,
@@ -77,7 +79,8 @@ pub(super) async fn create_subscription(cluster: &Cluster, names: &Names) -> Res
     )
 }
 
-/// Keeps a consumer attached until it is cancelled. Some servers answer it only with the first record, so nothing waits for that.
+/// Keeps a consumer attached until `until` is cancelled. Runs in the background, because some servers respond
+/// only with the first record.
 pub(super) async fn keep_attached(client: Client, subscription: String, until: CancellationToken) {
     let Some(started) = until.run_until_cancelled(client.consumer(&subscription).start()).await else {
         return;
@@ -85,14 +88,14 @@ pub(super) async fn keep_attached(client: Client, subscription: String, until: C
     match started {
         Ok(consumer) => {
             until.cancelled().await;
-            // What it could not say is of no use any more.
+            // The consumer has no acknowledgements, so the report is irrelevant.
             let _ = consumer.stop(CONSUMER_STOP_TIMEOUT).await;
         }
         Err(error) => tracing::warn!(%error, "a push query has no consumer; the server may remove it"),
     }
 }
 
-/// An earlier try may have created it: the name is ours.
+/// Treats `AlreadyExists` as success: the name is random, so an earlier attempt created the resource.
 fn ignore_already_exists<T>(created: Result<T>) -> Result<()> {
     match created {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
@@ -107,10 +110,11 @@ fn ignore_not_found(removed: Result<()>) -> Result<()> {
     }
 }
 
-/// Removes all three. The query goes last: as long as it exists, our server finishes an interrupted removal.
+/// Removes all three resources. The query is deleted last: while it exists, `hstream-server` completes an
+/// interrupted removal.
 ///
 /// # Errors
-/// What could not be removed, and why.
+/// The error of the first removal that failed.
 pub(super) async fn remove(cluster: &Cluster, names: &Names) -> Result<()> {
     let operation = Operation::repeatable("close query");
     let Names { query, stream, subscription } = names;
@@ -124,13 +128,13 @@ pub(super) async fn remove(cluster: &Cluster, names: &Names) -> Result<()> {
     let of_query = async {
         let request = api::TerminateQueryRequest { query_id: query.clone() };
         match unary!(cluster, terminate_query(request), operation, Some(query), names.query()).await {
-            // It has ended already.
+            // The query has already ended.
             Err(error) if error.kind() == ErrorKind::FailedPrecondition => Ok(()),
             terminated => ignore_not_found(terminated),
         }
     };
     let (of_subscription, of_query) = futures::join!(of_subscription, of_query);
-    // Both first: they are in the way of the stream.
+    // The subscription and the running query both block the deletion of the stream.
     of_subscription.and(of_query)?;
     let request =
         api::DeleteStreamRequest { stream_name: stream.clone(), ignore_non_exist: true, force: true };

@@ -1,4 +1,4 @@
-//! A reader as a stream of batches.
+//! [`ReaderBatches`]: a reader as a `Stream`.
 
 use super::Reader;
 use crate::error::Result;
@@ -9,10 +9,12 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// The batches of a reader, one at a time; made by [`Reader::batches`]. Ends where the reader ends; the error that ended
-/// it, if one did, is the last item. (With a timeout, `Timeout` is an item like others, and more may follow.)
+/// A stream of a reader's batches, returned by [`Reader::batches`].
 ///
-/// Nothing is taken from the reader before it is polled for, and dropping the stream loses nothing.
+/// The stream ends with the reader. If an error ended the reader, that error is the last item. A `Timeout`
+/// error does not end the stream.
+///
+/// The stream takes a batch only when polled, so dropping it loses nothing.
 pub struct ReaderBatches(BoxStream<'static, Result<ReceivedBatch>>);
 
 impl ReaderBatches {

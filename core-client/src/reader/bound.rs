@@ -1,20 +1,21 @@
-//! Where reading starts and ends.
+//! The start and end bounds of a read.
 
 use super::position::Start;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{Offset, RecordId};
 use hstreamdb_proto::api::{ErrorCode, ShardOffset, SpecialOffset, TimestampOffset, shard_offset};
 
-/// Both ends of a read of one shard, with nothing left in them that moves.
+/// The resolved bounds of a read of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Bounds {
     pub from: Start,
     pub until: Option<Offset>,
-    /// An end was put in place of "now" or of a time: that it lies before the start means that there is nothing to read.
+    /// Whether the end was resolved from "latest" or a time. If so, an end before the start means an empty
+    /// read.
     pub frozen: bool,
 }
 
-/// What has to be known before both ends stand still.
+/// The requested bounds, before "latest" and end times are resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct UnresolvedBounds {
     pub from: Offset,
@@ -22,12 +23,13 @@ pub(super) struct UnresolvedBounds {
 }
 
 impl UnresolvedBounds {
-    /// Whether "now" occurs, so that the tail is needed. A time as the end may lie in the future.
+    /// Whether resolving needs the shard's tail: for "latest", and for an end time, which may be in the
+    /// future.
     pub fn needs_tail(&self) -> bool {
         self.from == Offset::Latest || matches!(self.until, Some(Offset::Latest | Offset::Timestamp(_)))
     }
 
-    /// The time that ends the read.
+    /// Returns the end time, if the end is a time.
     pub fn end_time(&self) -> Option<i64> {
         match self.until {
             Some(Offset::Timestamp(ms)) => Some(ms),
@@ -35,14 +37,15 @@ impl UnresolvedBounds {
         }
     }
 
-    /// Both ends, where nothing moves.
+    /// Converts bounds that need no resolving.
     pub fn as_they_are(self) -> Bounds {
         Bounds { from: start_of(self.from), until: self.until, frozen: false }
     }
 
-    /// Puts the tail in the place of "now", and `end` in the place of a time. Without that, a read resumed before its
-    /// first batch would start at a later "now" and leave a hole, and one resumed inside the millisecond that ends it
-    /// would seem to start behind its end.
+    /// Replaces "latest" with `tail`, and an end time with `end`.
+    ///
+    /// Otherwise a read that resumes before its first batch would skip records, and one that resumes within
+    /// its last millisecond would appear to start after its end.
     pub fn freeze(self, tail: RecordId, end: RecordId) -> Bounds {
         let next = RecordId { batch_id: tail.batch_id.saturating_add(1), batch_index: 0, ..tail };
         let from = if self.from == Offset::Latest { Start::Next(next) } else { start_of(self.from) };
@@ -56,7 +59,7 @@ impl UnresolvedBounds {
 
 fn start_of(offset: Offset) -> Start {
     match offset {
-        // Frozen before; what comes is all there is to it.
+        // `Latest` has been resolved before this point.
         Offset::Earliest | Offset::Latest => Start::Earliest,
         Offset::Record(id) => Start::At(id),
         Offset::Timestamp(ms) => Start::Time(ms),
@@ -64,8 +67,8 @@ fn start_of(offset: Offset) -> Start {
 }
 
 impl Bounds {
-    /// The record that ends the read, if the application named one. An end that was put in the place of "now" or of a time is a whole
-    /// batch.
+    /// Returns the last record, if the application specified one. A resolved end covers a whole batch
+    /// instead.
     pub fn last(&self) -> Option<RecordId> {
         match self.until {
             Some(Offset::Record(id)) if !self.frozen => Some(id),
@@ -73,8 +76,8 @@ impl Bounds {
         }
     }
 
-    /// Checks that record ids are of this shard and do not contradict each other within a batch. The server sees whole batches, and
-    /// what it calls a conflict of offsets has other meanings, too.
+    /// Checks that the record ids belong to this shard, and that the start is not after the end within one
+    /// batch. The server compares only whole batches, and its offset-conflict error is ambiguous.
     pub fn check(&self, shard: u64) -> Result<()> {
         let from = match self.from {
             Start::At(id) | Start::Next(id) | Start::After(id) => Some(id),
@@ -104,19 +107,19 @@ impl Bounds {
     }
 }
 
-/// Where a read begins, on the wire.
+/// Converts a start position to its wire form.
 pub(super) fn start_to_wire(start: Start) -> ShardOffset {
     to_wire(match start {
         Start::Earliest => Offset::Earliest,
         Start::Time(ms) => Offset::Timestamp(ms),
-        // The batch read last comes once more and is dropped: it is the one place that is known to exist.
+        // Start at the last batch read, the only one known to exist. Its duplicate is dropped.
         Start::At(id) | Start::Next(id) | Start::After(id) => {
             Offset::Record(RecordId { batch_index: 0, ..id })
         }
     })
 }
 
-/// The wire form.
+/// Converts an offset to its wire form.
 pub(super) fn to_wire(offset: Offset) -> ShardOffset {
     let offset = match offset {
         Offset::Earliest => shard_offset::Offset::SpecialOffset(SpecialOffset::Earliest as i32),

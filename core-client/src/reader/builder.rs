@@ -1,4 +1,4 @@
-//! Settings of a reader, and opening it.
+//! [`ReaderBuilder`]: configures and opens a reader.
 
 use super::connections::Connections;
 use super::gap::Gaps;
@@ -21,7 +21,7 @@ use hstreamdb_proto::api::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many shards are asked about at a time.
+/// Maximum number of shards whose bounds are resolved concurrently.
 const MAX_CONCURRENT_LOOKUPS: usize = 8;
 /// Defaults of the options of these names.
 pub(super) const PREFETCH_BATCHES: usize = 100;
@@ -36,8 +36,8 @@ enum Source {
     Key(String),
 }
 
-/// Builds a [`Reader`]; made by [`Client::shard_reader`], [`Client::stream_reader`], [`Client::single_shard_reader`]
-/// and [`Client::key_reader`].
+/// Configures and opens a [`Reader`]. Returned by [`Client::shard_reader`], [`Client::stream_reader`],
+/// [`Client::single_shard_reader`] and [`Client::key_reader`].
 #[derive(Debug, Clone)]
 #[must_use = "a reader does nothing before it is opened"]
 pub struct ReaderBuilder {
@@ -54,24 +54,28 @@ pub struct ReaderBuilder {
 }
 
 impl Client {
-    /// A reader of one shard.
+    /// Returns a builder for a reader of one shard.
     pub fn shard_reader(&self, stream: &str, shard: u64) -> ReaderBuilder {
         ReaderBuilder::new(self.clone(), stream, Source::Shard(shard))
     }
 
-    /// A reader of all shards of a stream, in order within each shard. The shards are those there are when it is opened:
-    /// a stream that is deleted and created again needs a new reader.
+    /// Returns a builder for a reader of all shards of a stream. Records are ordered within each shard.
+    ///
+    /// The set of shards is fixed when the reader opens. If the stream is deleted and recreated, open a new
+    /// reader.
     pub fn stream_reader(&self, stream: &str) -> ReaderBuilder {
         ReaderBuilder::new(self.clone(), stream, Source::Stream)
     }
 
-    /// A reader of a stream that has one shard, so that the shard need not be named and all records come in order.
-    /// Opening it on a stream with more fails as `InvalidArgument`.
+    /// Returns a builder for a reader of a single-shard stream, which needs no shard id and yields all
+    /// records in order.
+    ///
+    /// Opening fails with `InvalidArgument` if the stream has more than one shard.
     pub fn single_shard_reader(&self, stream: &str) -> ReaderBuilder {
         ReaderBuilder::new(self.clone(), stream, Source::OnlyShard)
     }
 
-    /// A reader of the records with this partition key.
+    /// Returns a builder for a reader of the records with this partition key.
     pub fn key_reader(&self, stream: &str, key: &str) -> ReaderBuilder {
         ReaderBuilder::new(self.clone(), stream, Source::Key(key.to_owned()))
     }
@@ -93,10 +97,11 @@ impl ReaderBuilder {
         }
     }
 
-    /// Sets an option by its name in the table of options (scope `Reader`).
+    /// Sets a reader option by its name in the options table.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value out of range.
+    /// `InvalidArgument` if the name is unknown or the value is out of range. The message lists the known
+    /// names.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Reader, name, value)?;
         match setting.name() {
@@ -114,35 +119,38 @@ impl ReaderBuilder {
         Ok(self)
     }
 
-    /// Where to start: an [`Offset`], or the [`StreamPosition`] of an earlier reader to go on behind what that one gave.
-    /// Default [`Offset::Earliest`]. If the record of an id was trimmed, the reader starts at the oldest record there is, see
+    /// Sets the start: an [`Offset`], or the [`StreamPosition`] of an earlier reader to resume from. Default:
+    /// [`Offset::Earliest`].
+    ///
+    /// If the start record was trimmed, the reader starts at the oldest remaining record; see
     /// [`Reader::gaps`].
     pub fn from(mut self, from: impl Into<ReadFrom>) -> Self {
         self.from = from.into();
         self
     }
 
-    /// Where to end, itself included. Default: never, except that a reader of a key ends at what is the newest record
-    /// when it is opened. [`Offset::Latest`] and a time are resolved then, shard by shard: what is appended later is not
-    /// read, so a time to come ends at what is the newest record at opening.
+    /// Sets the inclusive end. By default there is none, except that a key reader ends at [`Offset::Latest`].
+    ///
+    /// [`Offset::Latest`] and times are resolved per shard when the reader opens. Records appended later are
+    /// not read, even if the time is in the future.
     pub fn until(mut self, offset: Offset) -> Self {
         self.until = Some(offset);
         self
     }
 
-    /// End after this many batches; 0, the default, is without limit.
+    /// Ends the read after this many batches. The default, 0, means no limit.
     pub fn max_batches(mut self, batches: u64) -> Self {
         self.max_batches = batches;
         self
     }
 
-    /// Longest wait of one [`Reader::next_batch`]; zero, the default, waits without limit.
+    /// Sets the maximum wait of one [`Reader::next_batch`] call. The default, zero, means no limit.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = (!timeout.is_zero()).then_some(timeout);
         self
     }
 
-    /// Batches received ahead of the application; default 100.
+    /// Sets the number of batches to prefetch. Default: 100.
     ///
     /// # Errors
     /// `InvalidArgument` for 0.
@@ -150,9 +158,10 @@ impl ReaderBuilder {
         self.set("prefetch_batches", batches)
     }
 
-    /// Bytes of batches received ahead of the application, over all shards, which share them evenly; default 16 MiB. On
-    /// top come at most one message (4 MiB from our server) per shard, two for readers of 32 shards or more, and what a connection carries
-    /// (5 MiB each).
+    /// Sets the size of the prefetch buffer in bytes, shared evenly by all shards. Default: 16 MiB.
+    ///
+    /// The reader can also hold one message per shard (up to 4 MiB from `hstream-server`), or two with 32 or
+    /// more shards, and 5 MiB per connection.
     ///
     /// # Errors
     /// `InvalidArgument` for 0.
@@ -160,24 +169,25 @@ impl ReaderBuilder {
         self.set("prefetch_bytes", bytes)
     }
 
-    /// How long a connection may say nothing before it is asked whether it still is one; default 15 s, zero never asks. One
-    /// that died silently is replaced after this and the request timeout. It costs an `Echo` of some 60 bytes each way per
-    /// interval and connection while nothing is appended.
+    /// Sets how long a connection may be idle before the reader probes it. Default: 15 s; zero disables
+    /// probes.
+    ///
+    /// A dead connection is replaced after this interval plus the request timeout. An idle connection costs
+    /// one `Echo` per interval, about 60 bytes each way.
     ///
     /// # Errors
-    /// `InvalidArgument` when out of range.
+    /// `InvalidArgument` if the interval is out of range.
     pub fn probe_interval(self, interval: Duration) -> Result<Self> {
         let millis = u64::try_from(interval.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
         self.set("probe_interval_ms", millis)
     }
 
-    /// Opens the reader. What "latest" means, and where a time ends the read, is fixed here.
+    /// Opens the reader, and resolves [`Offset::Latest`] and end times to fixed positions.
     ///
     /// # Errors
-    /// `NotFound` for an unknown stream or shard, as far as it had to be looked at; `InvalidArgument` for a record id of
-    /// another shard, a position that names other shards, a stream of several shards that should have one, and a time that
-    /// can only be in seconds.
-    /// Otherwise such errors come from [`Reader::next_batch`].
+    /// `NotFound` if opening looks up a stream or shard that does not exist; otherwise [`Reader::next_batch`]
+    /// reports it. `InvalidArgument` for a record id or position of other shards, for a single-shard reader
+    /// on a stream with several shards, and for a time that is evidently in seconds instead of milliseconds.
     pub async fn open(self) -> Result<Reader> {
         self.opening().await
     }
@@ -240,8 +250,8 @@ impl ReaderBuilder {
             .with_message(message)
     }
 
-    /// A position of shards that are not read is one of another stream, or of one that was created again. That it names
-    /// more shards is fine where one is read.
+    /// Rejects a position from another stream, or from before the stream was recreated. A reader of one shard
+    /// accepts a position that also names other shards.
     fn check_position(&self, shards: &[u64]) -> Result<()> {
         let ReadFrom::Position(position) = &self.from else { return Ok(()) };
         let known = position.shards().filter(|shard| shards.contains(shard)).count();
@@ -260,7 +270,7 @@ impl ReaderBuilder {
         let shards = opening::shards(&self.client, &self.stream).await?;
         match &shards[..] {
             [shard] => Ok(shard.shard_id),
-            // As the server would refuse it, but before "latest" is looked up.
+            // Return the server's error code, but before "latest" is resolved.
             _ => Err(self
                 .refuse(format!("the stream has {} shards; use stream_reader or shard_reader", shards.len()))
                 .with_code(ErrorCode::ShardReaderTooManyShards as i32)),

@@ -1,4 +1,4 @@
-//! The connections of one reader, and noticing that one of them died without a word.
+//! A reader's dedicated connections and their liveness probes.
 
 use super::gap::Gaps;
 use super::pending_reads::PendingReads;
@@ -16,18 +16,21 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// A connection with so many holders takes no more reads; a source that reads in a call of its own holds it twice. Each such read is a
-/// stream of HTTP/2 for as long as it lasts. Servers allow some thousands of them on a connection, and the next one would wait for ever.
+/// Maximum number of references to a connection that still accepts reads; a source with its own call holds
+/// two.
+///
+/// Each such read occupies an HTTP/2 stream. Servers allow a few thousand per connection, and further calls
+/// would block.
 const MAX_CONNECTION_HOLDERS: usize = 2000;
 
-/// Pause before a connection is looked at again on which silence says nothing now.
+/// Delay before rechecking a connection whose silence may be caused by backpressure.
 const UNREAD_RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A call whose connection was alive for this long has worked, even if no record came.
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 
-/// Shared by the sources of one reader. A reader that is not read fills the window of its connection, so it must not
-/// be one that other calls use.
+/// The connections shared by the sources of one reader. An unread reader fills its connections' flow-control
+/// windows, so other calls must not use them.
 pub(super) struct Connections {
     cluster: Cluster,
     probe_interval: Duration,
@@ -47,7 +50,7 @@ impl Connections {
         }
     }
 
-    /// A line to the node the shard's load is put on, which the current span names from here on.
+    /// Returns a connection to the node that serves the shard, and records the node in the current span.
     pub async fn for_shard(&self, shard: u64) -> Result<Arc<ReadConnection>> {
         let node = self.cluster.node_for_shard(shard).await?;
         tracing::Span::current().record("node", tracing::field::display(&node));
@@ -63,12 +66,12 @@ impl Connections {
         Ok(line)
     }
 
-    /// Ends a failed call: the next one looks for a node afresh.
+    /// Handles a failed call, so that the next call looks up the node again.
     pub async fn lost(&self, shard: u64, line: &Arc<ReadConnection>, error: Error) -> Step {
         self.cluster.forget_owner(&Resource::Shard(shard));
         if error.is_transport() {
             let mut lines = self.lines.lock().await;
-            // Another source may have made a new one meanwhile.
+            // Another source may have replaced the connection already.
             let known = lines.entry(line.node.clone()).or_default();
             if let Some(at) = known.iter().position(|known| Arc::ptr_eq(known, line)) {
                 known.remove(at);
@@ -78,9 +81,9 @@ impl Connections {
         Step::Lost(error)
     }
 
-    /// Whether a node reads several shards in one call, as far as is known.
+    /// Whether the node is believed to support reading several shards in one call.
     pub fn reads_shards(&self, line: &ReadConnection) -> bool {
-        // After a lost connection nothing is known for a while: most probably it is as before.
+        // Capabilities are unknown after a lost connection. Assume that they are unchanged.
         if let Some(node) = self.cluster.likely_capabilities(&line.node) {
             self.reads_shards.store(node.read_shards, Ordering::Relaxed);
         }
@@ -94,32 +97,31 @@ impl Connections {
         metrics.reader_records.add(batch.len() as u64);
     }
 
-    /// Most bytes a batch may take decompressed.
+    /// Returns the maximum decompressed size of a batch.
     pub fn decoded_limit(&self) -> usize {
         self.cluster.decoded_limit()
     }
 }
 
-/// A connection, and whether anything is heard on it.
+/// A connection and its liveness state.
 ///
-/// Servers say nothing while there is nothing to read, and HTTP/2 pings would make some of them hang up, so a
-/// connection that has been quiet is tried with an `Echo` of its own: one of some 60 bytes each way per interval and
-/// connection, however many shards are read on it, and none while batches come.
+/// Servers send nothing while there is nothing to read, and some close the connection on HTTP/2 pings. An
+/// idle connection is therefore probed with one `Echo` per interval, however many shards it serves.
 pub(super) struct ReadConnection {
     pub node: NodeAddress,
     pub contact: NodeClient,
     cluster: Cluster,
     interval: Duration,
     heard: SyncMutex<Instant>,
-    /// One question at a time for all sources.
+    /// Allows one probe at a time across all sources.
     asking: Mutex<()>,
     dead: AtomicBool,
-    /// Sources that wait for the application. What they do not take may fill the connection's window, and then not
-    /// even an echo comes through: silence says nothing.
+    /// Number of sources blocked by the application. Their unread data may fill the flow-control window and
+    /// block probes too, so silence then proves nothing.
     unread: AtomicU64,
-    /// How often a source began to wait for the application.
+    /// Number of times that a source became blocked by the application.
     stalls: AtomicU64,
-    /// Reads for the next call that several share.
+    /// Reads that wait for the next multiplexed call.
     pub pending_reads: PendingReads,
 }
 
@@ -143,18 +145,18 @@ impl ReadConnection {
         *self.heard.lock()
     }
 
-    /// Whether a call that began then has worked for a while. Its failure starts a new outage: the time without records before it does
-    /// not count towards giving up.
+    /// Whether a call that started at `began` has been healthy for a while. If so, its failure starts a new
+    /// outage, and the idle time before it does not count towards the outage limit.
     pub fn has_served_since(&self, began: Instant) -> bool {
         self.heard() >= began + HEALTHY_AFTER
     }
 
-    /// Something came.
+    /// Records activity on the connection.
     pub fn mark_heard(&self) {
         *self.heard.lock() = Instant::now();
     }
 
-    /// Waits for room in the lane; false once the queue is closed.
+    /// Waits for space in the lane. Returns false once the buffer is closed.
     pub async fn room(&self, queue: &Prefetch, lane: usize) -> bool {
         if queue.has_room(lane) {
             return true;
@@ -171,7 +173,7 @@ impl ReadConnection {
         queue.room(lane).await
     }
 
-    /// Resolves when the connection has died without a word; never while something is heard.
+    /// Waits until the connection is idle and fails a probe.
     pub async fn silence(&self) -> Error {
         loop {
             let since = Instant::now();
@@ -183,7 +185,7 @@ impl ReadConnection {
             if self.dead.load(Ordering::Relaxed) {
                 return self.error();
             }
-            // Another source may have asked, or been answered, meanwhile.
+            // Another source may have probed or received data in the meantime.
             if self.heard() > since {
                 continue;
             }
@@ -208,7 +210,7 @@ impl ReadConnection {
         }
     }
 
-    /// Resolves when nothing came for the interval.
+    /// Waits until the connection has been idle for the probe interval.
     async fn quiet(&self) {
         if self.interval.is_zero() {
             return std::future::pending().await;
@@ -218,7 +220,7 @@ impl ReadConnection {
         }
     }
 
-    /// Whether the other side says anything at all, a refusal included.
+    /// Whether the peer responds to an echo, even with an error.
     async fn answers(&self) -> bool {
         self.cluster.metrics().reader_probes.add(1);
         let mut client = self.contact.client.clone();

@@ -1,4 +1,4 @@
-//! What a reader could not deliver.
+//! Gaps: ranges of records that a reader could not deliver.
 
 use crate::lock::Mutex;
 use crate::metrics::Metrics;
@@ -8,34 +8,34 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-/// Gaps that are kept for [`Reader::gaps`](crate::Reader::gaps); older ones are only counted.
+/// Number of gaps retained for [`Reader::gaps`](crate::Reader::gaps). Older ones are only counted.
 const MAX_RETAINED_GAPS: usize = 100;
 
 named_enum! {
-    /// Why records are missing.
+    /// The reason why records are missing.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     #[non_exhaustive]
     pub enum GapKind {
-        /// They were trimmed or outlived their retention before they were read.
+        /// The records were trimmed, or expired, before they were read.
         Trimmed = "trimmed",
-        /// They were stored and acknowledged, and the server has lost them.
+        /// The server lost records that it had stored and acknowledged.
         Lost = "lost",
-        /// The server may not read them.
+        /// The server is not permitted to read the records.
         Forbidden = "forbidden",
-        /// The server did not say, or could not: some or all of what lies there may never have been records.
+        /// The server gave no reason. Part or all of the range may never have held records.
         Unknown = "unknown",
     }
 }
 
-/// Records of one shard that were passed over because they are not there any more.
+/// A range of one shard that a reader skipped because its records are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct ReadGap {
-    /// The shard.
+    /// The shard's id.
     pub shard_id: u64,
-    /// Why.
+    /// The reason for the gap.
     pub kind: GapKind,
-    /// First and last batch id that are missing, if they are known.
+    /// The first and last missing batch id, if known.
     pub batches: Option<(u64, u64)>,
 }
 
@@ -90,7 +90,7 @@ impl Gaps {
     }
 }
 
-/// What lies between what had to come next and what came, if anything.
+/// Returns the gap between the expected batch and the batch that arrived, if any.
 pub(super) fn between(expected: RecordId, came: u64) -> Option<ReadGap> {
     let last = came.checked_sub(1)?;
     (expected.batch_id <= last).then_some(ReadGap {

@@ -1,4 +1,4 @@
-//! The answers to one streamed read.
+//! The response stream of one read call.
 
 use super::connections::ReadConnection;
 use crate::error::{Error, Result};
@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 pub(super) struct Incoming<T> {
     line: Arc<ReadConnection>,
     call: Call<T>,
-    /// The server tells by itself what is missing.
+    /// Whether the server reports gaps explicitly.
     pub reports_gaps: bool,
 }
 
@@ -30,15 +30,15 @@ impl<T> Incoming<T> {
         Incoming { line, call: Call::Opening(Box::pin(call)), reports_gaps: false }
     }
 
-    /// Whether the server has taken the call.
+    /// Whether the server has accepted the call.
     pub fn is_open(&self) -> bool {
         matches!(self.call, Call::Open(_))
     }
 
-    /// The next message; `None` at the end.
+    /// Waits for the next message. Returns `None` at the end.
     ///
     /// # Errors
-    /// What the server or the connection failed with, a connection that died without a word included.
+    /// The error of the server or the connection, including a failed liveness probe.
     pub async fn next(&mut self) -> Result<Option<T>> {
         loop {
             let line = self.line.clone();
@@ -78,7 +78,7 @@ enum Arrival<T> {
     Message(T),
 }
 
-/// A request whose reader wants to know what is missing, and understands ids in short.
+/// Wraps a message in a request that asks for gap reports and run-encoded ids.
 pub(super) fn asking<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(READ_GAPS, MetadataValue::from_static("1"));
@@ -86,7 +86,7 @@ pub(super) fn asking<T>(message: T) -> Request<T> {
     request
 }
 
-/// The gap that ids without a batch tell of: why, first and last batch.
+/// Parses a gap report, which has ids but no batch, into its kind and its first and last batch id.
 pub(super) fn reported_gap(received: &ReceivedRecord) -> Option<(super::GapKind, u64, u64)> {
     let [first, last] = &received.record_ids[..] else { return None };
     if received.record.is_some() || last.batch_id < first.batch_id {

@@ -1,4 +1,4 @@
-//! Reading the records of one key.
+//! The reader source for the records of one key.
 
 use super::bound::{Bounds, start_to_wire, to_wire};
 use super::connections::Connections;
@@ -16,10 +16,10 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Records asked for at a time.
+/// Number of records requested at a time.
 const CREDIT: u64 = 1000;
 
-/// A key, and how far it was read.
+/// Reads one key and tracks its progress.
 pub(super) struct KeySource {
     pub connections: Arc<Connections>,
     pub queue: Arc<Prefetch>,
@@ -43,8 +43,10 @@ impl KeySource {
         }
     }
 
-    /// The records of a response that are wanted and were not delivered yet, as a batch. (A batch may lie across responses, and the
-    /// first record of a key says nothing about those of others before it, so no gap shows here.)
+    /// Builds a batch from the new, in-range records of a response.
+    ///
+    /// Gaps cannot be detected here: a batch may span responses, and the records of other keys are not
+    /// visible.
     fn batch_of(&self, response: ReadStreamByKeyResponse) -> Option<ReceivedRecord> {
         let (record_ids, records): (Vec<_>, Vec<_>) = response
             .record_ids
@@ -71,7 +73,7 @@ impl Source for KeySource {
             Ok(line) => line,
             Err(error) => return Step::Lost(error),
         };
-        // The sender stays alive as long as the call: its end would end the read.
+        // Keep the sender alive for the whole call: dropping it ends the read.
         let (requests, outgoing) = mpsc::channel(1);
         if requests.try_send(self.request()).is_err() {
             return Step::Done;
@@ -86,7 +88,8 @@ impl Source for KeySource {
             }
             if credit <= CREDIT / 2 {
                 let more = ReadStreamByKeyRequest { read_record_count: CREDIT, ..Default::default() };
-                // Full or closed: the next turn tries again, or the response side says why.
+                // If the channel is full, the next iteration retries. If it is closed, the response stream
+                // reports why.
                 if requests.try_send(more).is_ok() {
                     credit += CREDIT;
                 }

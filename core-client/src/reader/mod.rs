@@ -1,9 +1,9 @@
-//! Readers: records of a shard, of all shards of a stream, or of one key, without a subscription.
+//! Readers: read a shard, a whole stream or one key without a subscription.
 //!
-//! A reader remembers what it has delivered. After a lost connection it goes on behind that, without a repeat and
-//! without a hole; its [`position`](Reader::position) lets another process do the same. Bounds that mean "now" or a time
-//! are fixed when the reader is opened, so a resumed read ends where the first one would have. What is missing, because
-//! it was trimmed or lost, is passed over, counted and told ([`gaps`](Reader::gaps)).
+//! After a lost connection, a reader resumes after the last delivered record, without duplicates or
+//! omissions. Another process can resume from its [`position`](Reader::position). "Latest" and end times are
+//! resolved when the reader opens, so a resumed read has the same end. Trimmed or lost records are skipped
+//! and reported as [`gaps`](Reader::gaps).
 
 mod batches;
 mod bound;
@@ -43,11 +43,13 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// A running reader. Cheap to clone; clones take turns. Ends when closed or when the last clone is dropped; its calls
-/// end on the wire then, too.
+/// Reads the records of a shard, a stream or a key without a subscription.
 ///
-/// A reader has connections of its own and reads ahead only as far as its options allow (`prefetch_bytes`, `prefetch_batches`):
-/// one that is not read holds up nobody else.
+/// Cheap to clone; each batch goes to one of the clones. Closing the reader, or dropping its last clone,
+/// cancels its calls to the server.
+///
+/// A reader has dedicated connections and prefetches at most `prefetch_bytes` and `prefetch_batches`. An
+/// unread reader therefore does not block other calls.
 #[derive(Clone)]
 pub struct Reader(Arc<Inner>);
 
@@ -55,11 +57,11 @@ struct Inner {
     resource: String,
     queue: Arc<Prefetch>,
     gaps: Arc<Gaps>,
-    /// Behind what was handed out.
+    /// The position after the last batch returned to the application.
     position: Mutex<StreamPosition>,
     tasks: Vec<AbortHandle>,
     timeout: Option<Duration>,
-    /// Where the tasks run.
+    /// The runtime of the reader's tasks.
     runtime: Handle,
     outage_cause: Arc<OutageCause>,
 }
@@ -73,7 +75,7 @@ impl fmt::Debug for Reader {
 impl Inner {
     async fn next(&self) -> Result<Option<ReceivedBatch>> {
         let batch = self.queue.next().await?;
-        // Nothing is awaited from here on: what was taken out is handed out.
+        // No await from here on, so cancellation cannot lose the batch.
         Ok(batch.inspect(|batch| self.pass(batch)))
     }
 
@@ -127,15 +129,20 @@ impl Reader {
         Ok(Reader(inner))
     }
 
-    /// The next batch; `None` at the end (`until` or `max_batches` reached) and after [`close`](Self::close).
+    /// Waits for the next batch. Returns `None` once `until` or `max_batches` is reached, and after
+    /// [`close`](Self::close).
     ///
-    /// Batches of one shard come in order. There is no order between shards: those with data take turns. A reader of a key
-    /// gives batches that hold its records only. Dropping the future loses nothing.
+    /// The batches of a shard arrive in order. Shards with data are served round-robin, with no order between
+    /// them. A key reader's batches contain only that key's records.
+    ///
+    /// This method is cancel safe: dropping the future loses no batch.
     ///
     /// # Errors
-    /// Once, after what had been received: `NotFound`, `InvalidArgument` (bounds that contradict each other),
-    /// `Unavailable` when the cluster stays out of reach for a minute. `Timeout` when `timeout_ms` is set and nothing
-    /// came in time; the reader goes on then.
+    /// These errors end the reader and are returned once, after all buffered batches: `NotFound`,
+    /// `InvalidArgument` if the bounds conflict, and `Unavailable` if the cluster is unreachable for a
+    /// minute.
+    ///
+    /// `Timeout` if `timeout_ms` is set and no batch arrives in time. The reader remains usable.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
         let next = || CallLimit::keep(self.0.next(), || self.0.outage_cause.explain(self.0.late()));
         let Some(timeout) = self.0.timeout else { return next().await };
@@ -146,38 +153,40 @@ impl Reader {
         }
     }
 
-    /// The next batch if it has been received already. The end and errors are left to [`next_batch`](Self::next_batch).
+    /// Returns the next batch if it is already buffered. Only [`next_batch`](Self::next_batch) reports errors
+    /// and the end.
     pub fn try_next_batch(&self) -> Option<ReceivedBatch> {
         self.0.queue.take_ready().inspect(|batch| self.0.pass(batch))
     }
 
-    /// The batches as a `futures::Stream`, from the next one on.
+    /// Returns the remaining batches as a `futures::Stream`.
     pub fn batches(&self) -> ReaderBatches {
         ReaderBatches::new(self.clone())
     }
 
-    /// Where this reader is: behind every batch it has handed out. A reader opened [`from`](ReaderBuilder::from) it gives
-    /// what follows, also in another process, also after a failure in the middle of a batch if
-    /// [`advance`](StreamPosition::advance) was called for its last record.
+    /// Returns the position after all batches returned so far.
+    ///
+    /// A reader opened [`from`](ReaderBuilder::from) this position continues there, even in another process.
+    /// To resume in the middle of a batch, keep a position and call [`advance`](StreamPosition::advance) on
+    /// it for each processed record.
     pub fn position(&self) -> StreamPosition {
         self.0.position.lock().clone()
     }
 
-    /// What was missing so far and was passed over, the newest 100, oldest first. A gap is told before the batch behind it
-    /// is handed out.
+    /// Returns the 100 most recent gaps, oldest first. A gap is listed before the batch after it is returned.
     ///
-    /// Our server tells readers exactly what is missing. Others pass over it in silence; against those a gap shows only
-    /// where reading begins or resumes and the record it begins with is gone ([`GapKind::Unknown`]).
+    /// `hstream-server` reports every gap exactly. Upstream servers skip gaps silently. There the reader
+    /// detects a gap only if the record at which it starts or resumes is missing ([`GapKind::Unknown`]).
     pub fn gaps(&self) -> Vec<ReadGap> {
         self.0.gaps.newest()
     }
 
-    /// How many gaps there were so far.
+    /// Returns the total number of gaps so far.
     pub fn gap_count(&self) -> u64 {
         self.0.gaps.count()
     }
 
-    /// Ends the reader and drops what is buffered. Idempotent.
+    /// Closes the reader and drops its buffered batches. Idempotent.
     pub fn close(&self) {
         self.0.close();
     }

@@ -1,4 +1,6 @@
-//! Reads of several shards in one call: a call for each of thousands of shards takes longer to begin than many a read.
+//! Multiplexes the reads of many shards onto one call.
+//!
+//! With thousands of shards, starting one call per shard often takes longer than the read itself.
 
 use super::connections::ReadConnection;
 use super::incoming::{Incoming, asking};
@@ -19,26 +21,26 @@ use tokio::time::sleep;
 use tonic::{Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// Readers of fewer shards have a call for each of them.
+/// Readers of fewer shards use one call per shard.
 pub(super) const MULTIPLEX_MIN_SHARDS: usize = 32;
 
-/// Reads wait no longer than this for others.
+/// Maximum time that a read waits for others to join its call.
 const MAX_LINGER: Duration = Duration::from_millis(2);
 
 /// One shard's part of a call.
 pub(super) struct MultiplexedRead {
     parts: mpsc::Receiver<Arrived>,
-    /// The server tells by itself what is missing.
+    /// Whether the server reports gaps explicitly.
     pub reports_gaps: bool,
-    /// The call was refused; one for the shard alone tells why, or succeeds.
+    /// Whether the call was rejected. A call for this shard alone then succeeds or returns the reason.
     pub is_refused: bool,
 }
 
 impl MultiplexedRead {
-    /// The next batches; `None` at the end.
+    /// Waits for the next batches. Returns `None` at the end.
     ///
     /// # Errors
-    /// Those of the call.
+    /// The error of the multiplexed call.
     pub async fn next(&mut self) -> Result<Option<Vec<ReceivedRecord>>> {
         match self.parts.recv().await {
             Some(Arrived::Part(part)) => {
@@ -56,7 +58,7 @@ impl MultiplexedRead {
     }
 }
 
-/// Reads a shard in a call with others.
+/// Adds a shard's read to the next multiplexed call.
 pub(super) fn read(line: &Arc<ReadConnection>, read: ReadShardStreamRequest) -> MultiplexedRead {
     let (parts, received) = mpsc::channel(1);
     match line.pending_reads.add(PendingRead { read, parts }) {
@@ -74,7 +76,7 @@ pub(super) fn read(line: &Arc<ReadConnection>, read: ReadShardStreamRequest) -> 
     MultiplexedRead { parts: received, reports_gaps: false, is_refused: false }
 }
 
-/// Makes the call and hands out its answers, until it ends or nobody wants them any more.
+/// Makes the call and routes its responses to the shards, until it ends or all receivers are dropped.
 async fn serve(line: Arc<ReadConnection>, waiting: Vec<PendingRead>) {
     if waiting.is_empty() {
         return;
@@ -99,7 +101,7 @@ async fn serve(line: Arc<ReadConnection>, waiting: Vec<PendingRead>) {
                 for (shard, received) in by_shard(response.received_records) {
                     let part = Part { received, reports_gaps: incoming.reports_gaps };
                     if let Some(parts) = shards.get(&shard) {
-                        // A source that has ended wants no more.
+                        // The source may have ended.
                         let _ = parts.send(Arrived::Part(part)).await;
                     }
                 }
@@ -128,7 +130,7 @@ async fn call(
     calls.server_streaming(asking(ReadShardsRequest { reads }), path, codec).await
 }
 
-/// What came together for a shard stays together.
+/// Groups consecutive batches by shard.
 fn by_shard(received: Vec<ReceivedRecord>) -> Vec<(u64, Vec<ReceivedRecord>)> {
     let mut parts: Vec<(u64, Vec<ReceivedRecord>)> = Vec::new();
     for record in received {

@@ -1,4 +1,4 @@
-//! What has to be asked before a read of one shard can begin.
+//! The lookups that precede a read: shards, tails and bounds.
 
 use super::bound::to_wire;
 use super::bound::{Bounds, UnresolvedBounds};
@@ -12,9 +12,9 @@ use hstreamdb_proto::api::{
     ErrorCode, GetStreamRequest, GetTailRecordIdRequest, ListShardsRequest, ReadShardStreamRequest, Shard,
 };
 
-/// The shards of a stream.
+/// Fetches the shards of a stream.
 pub(crate) async fn shards(client: &Client, stream: &str) -> Result<Vec<Shard>> {
-    // `ListShards` answers UNAVAILABLE for a stream that does not exist, which looks like a matter of time.
+    // Check the stream first: for a missing stream, `ListShards` returns UNAVAILABLE, which looks transient.
     let request = GetStreamRequest { name: stream.to_owned() };
     let known = unary!(client.cluster, get_stream(request), Operation::read("get stream"), Some(stream));
     known.await?;
@@ -23,7 +23,7 @@ pub(crate) async fn shards(client: &Client, stream: &str) -> Result<Vec<Shard>> 
     Ok(answer.await?.shards)
 }
 
-/// Both ends of a read of one shard, with everything that moves in its place now.
+/// Resolves the bounds of a read of one shard.
 pub(super) async fn bounds(
     client: &Client,
     stream: &str,
@@ -55,7 +55,7 @@ pub(super) async fn bounds(
     Ok(bounds)
 }
 
-/// The newest batch of a shard: its id without the index of a record.
+/// Fetches the id of a shard's newest batch. The record index is not meaningful.
 pub(crate) async fn tail(client: &Client, stream: &str, shard: u64) -> Result<RecordId> {
     let operation = Operation::read("get tail record id");
     let request = GetTailRecordIdRequest { stream_name: stream.to_owned(), shard_id: shard };
@@ -67,7 +67,7 @@ pub(crate) async fn tail(client: &Client, stream: &str, shard: u64) -> Result<Re
     })
 }
 
-/// The last place up to `tail` that holds nothing appended after a time.
+/// Finds the last position, up to `tail`, that includes no record appended after `ms`.
 async fn last_until(client: &Client, stream: &str, shard: u64, ms: i64, tail: RecordId) -> Result<RecordId> {
     let Some(later) = ms.checked_add(1) else { return Ok(tail) };
     let first = first_batch(client, stream, shard, Offset::Timestamp(later), tail).await?;
@@ -79,8 +79,8 @@ async fn last_until(client: &Client, stream: &str, shard: u64, ms: i64, tail: Re
     })
 }
 
-/// The records of the first batch from an offset up to the batch of `until`, none if there is no batch. No call of the published protocol
-/// answers that, but the batch can be read.
+/// Returns the record ids of the first batch between `from` and `until`, or none if there is no such batch.
+/// The upstream protocol has no call for this, so the batch is read.
 pub(crate) async fn first_batch(
     client: &Client,
     stream: &str,
@@ -109,7 +109,7 @@ pub(crate) async fn first_batch(
             let first = response.and_then(|response| response.received_records.into_iter().next());
             Ok(first.unwrap_or_default().record_ids.into_iter().map(RecordId::from).collect())
         }
-        // The offset lies behind the end.
+        // The offset is after the end.
         Err(error) if error.code() == Some(ErrorCode::ShardReaderConflictOffset as i32) => Ok(Vec::new()),
         Err(error) => Err(error),
     }

@@ -1,4 +1,4 @@
-//! Reads that wait for the call they share.
+//! Collects shard reads for the next multiplexed call.
 
 use crate::error::Error;
 use crate::lock::Mutex;
@@ -6,16 +6,17 @@ use hstreamdb_proto::api::{ReadShardStreamRequest, ReceivedRecord};
 use hstreamdb_proto::extension::MAX_READS;
 use tokio::sync::mpsc;
 
-/// What came for one shard of a shared call.
+/// An event of a multiplexed call, for one shard.
 #[derive(Debug, Clone)]
 pub(super) enum Arrived {
-    /// Batches.
+    /// Batches arrived.
     Part(Part),
-    /// The call has ended well.
+    /// The call ended successfully.
     End,
-    /// The server did not take the call or will not go on with it: for one of the shards, or because it, or a proxy, does not know it.
+    /// The call was rejected, because of one of its shards or because the server or a proxy does not support
+    /// it.
     Refused(Error),
-    /// The call has failed, which is a matter of time.
+    /// The call failed with a transient error.
     Lost(Error),
 }
 
@@ -23,11 +24,11 @@ pub(super) enum Arrived {
 #[derive(Debug, Clone)]
 pub(super) struct Part {
     pub received: Vec<ReceivedRecord>,
-    /// The server tells by itself what is missing.
+    /// Whether the server reports gaps explicitly.
     pub reports_gaps: bool,
 }
 
-/// A read, and where its answers go.
+/// A read request and the channel for its responses.
 #[derive(Debug)]
 pub(super) struct PendingRead {
     pub read: ReadShardStreamRequest,
@@ -38,14 +39,14 @@ pub(super) struct PendingRead {
 #[derive(Debug, Default)]
 pub(super) struct PendingReads(Mutex<Vec<PendingRead>>);
 
-/// What adding a read leads to.
+/// The result of adding a read.
 #[derive(Debug)]
 pub(super) enum Added {
-    /// These are enough for a call.
+    /// The call is full: send these reads now.
     Full(Vec<PendingRead>),
-    /// It is the first one: somebody has to see to it that it leaves in time.
+    /// This is the first read: the caller must start the linger timer.
     First,
-    /// Others wait already.
+    /// Other reads are already waiting.
     Waits,
 }
 
@@ -60,7 +61,7 @@ impl PendingReads {
         }
     }
 
-    /// All that wait.
+    /// Takes all waiting reads.
     pub fn take(&self) -> Vec<PendingRead> {
         std::mem::take(&mut self.0.lock())
     }

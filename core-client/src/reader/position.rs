@@ -1,4 +1,4 @@
-//! How far a reader has come, in a form that another process can go on from.
+//! [`StreamPosition`]: a reader's progress, in a form that another process can resume from.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{Offset, RecordId};
@@ -6,7 +6,7 @@ use hstreamdb_proto::parse::time::starts_with_date;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{collections::BTreeMap, fmt, str::FromStr, time::SystemTime};
 
-/// Where reading of one shard begins.
+/// The point at which reading a shard starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Start {
     /// At the oldest record.
@@ -15,16 +15,15 @@ pub(crate) enum Start {
     Time(i64),
     /// At this record.
     At(RecordId),
-    /// At the first batch from here on; there need not be one with this id.
+    /// At the first batch with this id or a higher one.
     Next(RecordId),
-    /// Behind this record, which was read.
+    /// After this record, which has been read.
     After(RecordId),
 }
 
-/// How far a reader has come: per shard the last record that was read, or where reading begins.
+/// A reader's progress: for each shard, the last record read or the starting point.
 ///
-/// Its text form is one line; it can be kept anywhere and be read again by another process or in another language. With
-/// `serde` it is that text.
+/// The text form is a single line that any process, in any language, can parse. `serde` uses the same text.
 ///
 /// ```
 /// use hstreamdb::{RecordId, StreamPosition};
@@ -40,22 +39,22 @@ pub(crate) enum Start {
 pub struct StreamPosition(BTreeMap<u64, Start>);
 
 impl StreamPosition {
-    /// Before everything: shards it does not name are read from their oldest record.
+    /// Creates an empty position. Shards that a position does not list are read from their oldest record.
     pub fn new() -> Self {
         StreamPosition::default()
     }
 
-    /// Whether it names no shard.
+    /// Whether the position lists no shard.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The shards it names, in the order of their ids.
+    /// Returns the listed shard ids in ascending order.
     pub fn shards(&self) -> impl Iterator<Item = u64> {
         self.0.keys().copied()
     }
 
-    /// The last record that was read of a shard; `None` when none was.
+    /// Returns the last record read from a shard, if any.
     pub fn last_read(&self, shard_id: u64) -> Option<RecordId> {
         match self.0.get(&shard_id) {
             Some(Start::After(id)) => Some(*id),
@@ -63,8 +62,7 @@ impl StreamPosition {
         }
     }
 
-    /// Everything of the record's shard up to it, itself included, was read. A position never goes back: an earlier record
-    /// changes nothing.
+    /// Marks the record's shard as read up to and including `record`. An earlier record has no effect.
     pub fn advance(&mut self, record: RecordId) {
         let place = self.0.entry(record.shard_id).or_insert(Start::After(record));
         match place {
@@ -82,8 +80,8 @@ impl StreamPosition {
     }
 }
 
-/// `shard:place,shard:place`; a place is `earliest`, `t` and milliseconds, or a batch and an index: as they are for
-/// a record that reading begins with, with `>=` for the first batch from there on, with `>` for what comes behind.
+/// Formats as `shard:start,shard:start`. A start is `earliest`, `t<ms>`, `batch-index` (at that record),
+/// `>=batch-index` (at that batch or the next one) or `>batch-index` (after that record).
 impl fmt::Display for StreamPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, (shard, start)) in self.0.iter().enumerate() {
@@ -159,13 +157,13 @@ impl<'de> Deserialize<'de> for StreamPosition {
     }
 }
 
-/// Where a reader starts: an [`Offset`], the same for all shards, or the [`StreamPosition`] of an earlier reader.
+/// The start of a read: one [`Offset`] for all shards, or the [`StreamPosition`] of an earlier reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadFrom {
     /// At an offset.
     Offset(Offset),
-    /// Where an earlier reader stopped. Shards it does not name are read from their oldest record.
+    /// At an earlier reader's position. Shards that it does not list are read from their oldest record.
     Position(StreamPosition),
 }
 
@@ -203,12 +201,12 @@ impl From<&StreamPosition> for ReadFrom {
     }
 }
 
-/// From the text of either.
+/// Parses an offset or a position.
 impl FromStr for ReadFrom {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        // Every position has a colon in its text; of offsets only times have one.
+        // A position contains a colon. Among offsets, only times do.
         if text.contains(':') && !starts_with_date(text) {
             text.parse().map(ReadFrom::Position)
         } else {

@@ -1,4 +1,4 @@
-//! What was read of a shard, and what is new in what comes.
+//! Tracks the read progress of a shard, filters duplicates and detects gaps.
 
 use super::GapKind;
 use super::gap::{Gaps, ReadGap, between};
@@ -6,17 +6,17 @@ use super::position::Start;
 use crate::record::RecordId;
 use hstreamdb_proto::api;
 
-/// How far one shard was read. A call that resumes begins at the batch read last, so the heads of what comes may have
-/// been delivered before.
+/// The read progress of one shard. A resumed call starts at the last batch read, so its first records may be
+/// duplicates.
 #[derive(Debug)]
 pub(super) struct Progress {
     shard: u64,
     start: Start,
-    /// The last record that is wanted, if one was named.
+    /// The last record to read, if the application specified one.
     until: Option<RecordId>,
-    /// Highest batch of a gap that was told; a call that resumes meets it again.
+    /// Highest batch id of a reported gap. A resumed call encounters that gap again.
     told: u64,
-    /// Nothing has come on this call yet.
+    /// Whether the current call has not received a batch yet.
     at_head: bool,
 }
 
@@ -25,7 +25,7 @@ impl Progress {
         Progress { shard, start, until: None, told: 0, at_head: true }
     }
 
-    /// The same for a read that ends with a record. Servers give its whole batch.
+    /// Sets the last record to read. Servers send its whole batch.
     pub fn until(self, last: Option<RecordId>) -> Self {
         Progress { until: last, ..self }
     }
@@ -35,8 +35,7 @@ impl Progress {
         self.start
     }
 
-    /// Whether the batch that the next call begins with may hold nothing new: something of it was read, now or by the reader this one
-    /// continues, or lies before the first record that is wanted.
+    /// Whether the next call starts inside a batch, so that its first batch may contain no new record.
     pub fn begins_inside(&self) -> bool {
         match self.start {
             Start::After(_) => true,
@@ -45,12 +44,12 @@ impl Progress {
         }
     }
 
-    /// A call begins.
+    /// Records the start of a call.
     pub fn begin_call(&mut self) {
         self.at_head = true;
     }
 
-    /// Whether a record is to be delivered: it is new and lies between the ends of the read.
+    /// Whether a record is new and within the bounds.
     pub fn is_wanted(&self, id: &api::RecordId) -> bool {
         let place = |id: RecordId| (id.batch_id, id.batch_index);
         let id = place((*id).into());
@@ -62,19 +61,19 @@ impl Progress {
         is_new && self.until.is_none_or(|last| id <= place(last))
     }
 
-    /// Whether more than this record was read.
+    /// Whether a record after `id` has been read.
     pub fn is_behind(&self, id: &api::RecordId) -> bool {
         matches!(self.start, Start::After(last) if (id.batch_id, id.batch_index) < (last.batch_id, last.batch_index))
     }
 
-    /// Takes out of a batch what is not wanted; false when nothing is left. The first batch of a call also
-    /// shows whether what it had to begin with is still there, unless the server tells by itself.
+    /// Removes unwanted records from a batch, and returns false if none remains. Unless the server reports
+    /// gaps, also checks the first batch of a call for a gap.
     pub fn take(&mut self, batch: &mut api::ReceivedRecord, reports_gaps: bool, gaps: &Gaps) -> bool {
         let Some(first) = batch.record_ids.first().map(|id| id.batch_id) else { return false };
         if std::mem::take(&mut self.at_head) && !reports_gaps {
             let expected = match self.start {
                 Start::At(id) => Some(id),
-                // It need not be missing itself: it was read.
+                // The start batch was already read, so a gap begins after it.
                 Start::After(id) if first > id.batch_id => {
                     Some(RecordId { batch_id: id.batch_id.saturating_add(1), ..id })
                 }
@@ -88,9 +87,9 @@ impl Progress {
         !batch.record_ids.is_empty()
     }
 
-    /// A gap the server told of.
+    /// Records a gap that the server reported.
     pub fn gap(&mut self, kind: GapKind, first: u64, last: u64, gaps: &Gaps) {
-        // Whoever begins with the oldest record, or at a time, has not asked for what is older.
+        // A read from the oldest record or from a time did not ask for trimmed records.
         let unasked = kind == GapKind::Trimmed && matches!(self.start, Start::Earliest | Start::Time(_));
         let first = match self.start {
             Start::After(id) => first.max(id.batch_id.saturating_add(1)),
@@ -110,7 +109,7 @@ impl Progress {
         }
     }
 
-    /// Everything up to this record was delivered.
+    /// Marks all records up to and including `last` as delivered.
     pub fn advance(&mut self, last: RecordId) {
         self.start = Start::After(last);
     }

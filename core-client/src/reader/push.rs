@@ -1,4 +1,4 @@
-//! The call `PushQuery`: starts, reads, resumes and closes a query that the server runs for this client alone.
+//! The `PushQuery` call: starts, reads, resumes and closes a query that is private to this client.
 
 use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES, PROBE_INTERVAL};
 use super::connections::{Connections, ReadConnection};
@@ -26,10 +26,10 @@ use tokio::time::{Instant, sleep};
 use tonic::{Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// While the application does not read, the client would not notice a lost connection, and the server would let the query expire. So it
-/// renews the query at this interval.
+/// Interval between renewals while the application is not reading. The client cannot detect a lost connection
+/// then, and the server would let the query expire.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
-/// Errors name it so.
+/// The resource name in errors.
 const RESOURCE: &str = "push query";
 
 /// One push query on the server. Its resume token is a secret, so it has no `Debug`.
@@ -48,20 +48,21 @@ impl PushCalls {
     /// Starts the query. The token makes the call idempotent.
     ///
     /// # Errors
-    /// What the server finds wrong with the statement; `Unimplemented` from a cluster that has earlier nodes.
+    /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
+    /// release.
     pub async fn start(&self, select: &str) -> Result<()> {
         self.brief("query", PushQueryRequest { select: select.to_owned(), ..self.request() }).await
     }
 
-    /// Removes the query, if it is there.
+    /// Removes the query if it exists.
     ///
     /// # Errors
-    /// Those of a call.
+    /// The error of the call.
     pub async fn close(&self) -> Result<()> {
         self.brief("close query", PushQueryRequest { close: true, ..self.request() }).await
     }
 
-    /// Reads the rows over a connection of their own, and resumes when it is lost.
+    /// Reads the rows over a dedicated connection, and resumes after a lost connection.
     ///
     /// # Errors
     /// `Closed`.
@@ -85,7 +86,8 @@ impl PushCalls {
         PushQueryRequest { resume_token: self.resume_token.clone(), ..PushQueryRequest::default() }
     }
 
-    /// A call with one message, over a shared connection. The server has done what the message says when it answers with headers.
+    /// Makes a single-message call over a shared connection. Response headers confirm that the server has
+    /// applied it.
     async fn brief(&self, operation: &'static str, request: PushQueryRequest) -> Result<()> {
         let send = |contact: &NodeClient| self.call(contact, stream::iter([request.clone()]).boxed());
         // Statements may hold secrets, so errors and spans do not repeat them.
@@ -107,19 +109,19 @@ impl PushCalls {
     }
 }
 
-/// The rows of a push query, and how far they were received.
+/// The reader source for the rows of a push query.
 struct PushSource {
     calls: PushCalls,
     connections: Connections,
     queue: Arc<Prefetch>,
-    /// Stands for a shard id in the lookup that spreads readers over the nodes.
+    /// A stand-in shard id for the lookup that spreads readers across nodes.
     route: u64,
-    /// The last batch that is in the queue or was handed out. The server deletes the rows up to it.
+    /// The last batch that was buffered or delivered. The server deletes the rows up to it.
     received: watch::Sender<u64>,
 }
 
 impl PushSource {
-    /// The position to resume after, and then each new position.
+    /// Returns the request stream: the position to resume after, then each new position.
     fn requests(&self) -> BoxStream<'static, PushQueryRequest> {
         let mut received = self.received.subscribe();
         let first = PushQueryRequest { received: *received.borrow_and_update(), ..self.calls.request() };
@@ -131,7 +133,7 @@ impl PushSource {
         stream::iter([first]).chain(acknowledgements).boxed()
     }
 
-    /// Waits until the application has made room; false if it takes no more rows.
+    /// Waits for buffer space, renewing the query meanwhile. Returns false once the buffer is closed.
     async fn room(&self, line: &ReadConnection) -> bool {
         tokio::select! {
             biased;
@@ -172,7 +174,7 @@ impl Source for PushSource {
             Ok(line) => line,
             Err(error) => return Step::Lost(error),
         };
-        // The request stream of an earlier call ends with its sender.
+        // Replacing the sender ends the request stream of the previous call.
         let received = *self.received.borrow();
         self.received = watch::Sender::new(received);
         let mut incoming = Incoming::new(line.clone(), self.calls.call(&line.contact, self.requests()));

@@ -1,4 +1,4 @@
-//! Reading one shard, named by its id or as the only one of its stream.
+//! The reader source for one shard, selected by id or as the only shard of its stream.
 
 use super::bound::{Bounds, start_to_wire, to_wire};
 use super::connections::{Connections, ReadConnection};
@@ -18,28 +18,28 @@ use hstreamdb_proto::id_runs;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// A shard, and how far it was read.
+/// Reads one shard and tracks its progress.
 pub(super) struct ShardSource {
     pub connections: Arc<Connections>,
     pub queue: Arc<Prefetch>,
     pub lane: usize,
     pub stream: String,
     pub shard: u64,
-    /// The shard is asked for by the name of its stream, which has no other.
+    /// Whether the shard is requested by the name of its single-shard stream.
     pub by_name: bool,
-    /// The reader reads so many shards that they share calls.
+    /// Whether the reader has enough shards to multiplex its calls.
     pub is_one_of_many: bool,
     pub bounds: Bounds,
-    /// Batches still to deliver, if they were limited.
+    /// Remaining batches under `max_batches`, if it is set.
     pub left: Option<u64>,
     pub progress: Progress,
 }
 
-/// The answers to a call.
+/// The response stream of a call.
 enum Batches {
     ById(Incoming<ReadShardStreamResponse>),
     ByName(Incoming<ReadSingleShardStreamResponse>),
-    /// Together with those for other shards.
+    /// This shard's part of a multiplexed call.
     Shared(MultiplexedRead),
 }
 
@@ -62,8 +62,8 @@ impl Batches {
 }
 
 impl ShardSource {
-    /// Whether the shard is read in a call with others. Such a call passes over a shard whose end lies before its beginning, so a shard
-    /// for which that is an error has a call of its own.
+    /// Whether to use a multiplexed call. Such a call silently skips a shard whose end precedes its start, so
+    /// a shard for which that is an error needs its own call.
     fn shares_calls(&self, line: &ReadConnection) -> bool {
         let conflict_is_no_error = self.bounds.until.is_none() || self.bounds.frozen;
         self.is_one_of_many
@@ -75,10 +75,10 @@ impl ShardSource {
     fn call(&self, line: &Arc<ReadConnection>, is_shared: bool) -> Batches {
         let from = Some(start_to_wire(self.progress.start()));
         let until = self.bounds.until.map(to_wire);
-        // The batch read last comes once more, and so does what lies before the first record in its batch.
+        // Allow one extra batch if the first may contain only duplicates or skipped records.
         let again = u64::from(self.progress.begins_inside());
         let max_read_batches = self.left.map_or(0, |left| left.saturating_add(again));
-        // Only logged by servers.
+        // Servers use this id only for logging.
         let reader_id = format!("reader-{:016x}", rand::random::<u64>());
         let stream_name = self.stream.clone();
         let mut client = line.contact.client.clone();
@@ -98,8 +98,8 @@ impl ShardSource {
         Batches::ById(Incoming::new(line.clone(), call))
     }
 
-    /// Whether a batch is older than where reading begins: servers find the place for a time when the call comes, so what
-    /// is appended after a call for a time to come is not what was asked for.
+    /// Whether a batch predates the start time. Servers resolve the time when the call arrives, so a future
+    /// start time also yields records appended before it.
     fn is_too_old(&self, batch: &ReceivedBatch) -> bool {
         match self.progress.start() {
             Start::Time(ms) => batch.publish_time_ms() > 0 && batch.publish_time_ms() < ms,
@@ -107,7 +107,7 @@ impl ShardSource {
         }
     }
 
-    /// Delivers what is new; true when nothing more is wanted.
+    /// Buffers the new records of a batch. Returns true once `max_batches` is reached.
     fn deliver(&mut self, mut received: ReceivedRecord, reports_gaps: bool) -> Result<bool> {
         let gaps = &self.connections.gaps;
         if reports_gaps && let Some((kind, first, last)) = reported_gap(&received) {
@@ -165,7 +165,7 @@ impl Source for ShardSource {
                     batches = self.call(&line, false);
                     continue;
                 }
-                // Without an end it was the server that went away. (A limit was counted below.)
+                // An unbounded read ends only if the server goes away. `max_batches` is handled below.
                 Ok(None) => {
                     let error = Error::new(ErrorKind::Unavailable, "read")
                         .with_node(&line.node)
@@ -187,7 +187,8 @@ impl Source for ShardSource {
     }
 
     fn conflict_is_end(&self) -> bool {
-        // By name, a place that was good and is none any more is one of another stream of that name.
+        // When reading by name, a conflict at a previously valid position means that the stream was
+        // recreated.
         self.bounds.frozen && !(self.by_name && self.progress.start() != self.bounds.from)
     }
 

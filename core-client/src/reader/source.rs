@@ -1,4 +1,4 @@
-//! What the sources of a reader have in common: going on after a failure, and saying so when they end.
+//! The retry loop that drives a reader's sources and reports their end.
 
 use crate::cluster::Cluster;
 use crate::consumer::prefetch::Prefetch;
@@ -9,30 +9,31 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-/// Longest time without an answer before a reader gives up.
+/// Maximum time without progress before a reader fails.
 const MAX_OUTAGE: Duration = Duration::from_secs(60);
-/// Tries without progress at what does not look like a matter of time, such as an internal error.
+/// Maximum number of attempts without progress for errors that may not be transient, such as internal errors.
 const MAX_UNEXPECTED_ERRORS: u32 = 3;
-/// The class with which a lookup reports a cluster that has no node to offer, in a NOT_FOUND status.
+/// The error class, in a NOT_FOUND status, of a lookup in a cluster without available nodes.
 const NO_NODES: &str = "NodesNotFound";
 
 /// How one call of a source ended.
 pub(super) enum Step {
-    /// Everything asked for was delivered, or nobody takes it any more.
+    /// All requested records were delivered, or the buffer is closed.
     Done,
     /// The call failed or ended too early.
     Lost(Error),
 }
 
-/// One call after another until the source is done.
+/// A source of batches that can resume with a new call.
 pub(super) trait Source: Send {
-    /// Makes a call that continues behind what was delivered; sets `progress` when something was, or the call has worked for a while.
+    /// Makes a call that resumes after the last delivered record. Sets `progress` if it delivers records or
+    /// stays healthy for a while.
     fn read(&mut self, progress: &mut bool) -> impl Future<Output = Step> + Send;
-    /// Whether contradicting bounds mean that nothing is left to read.
+    /// Whether conflicting bounds mean that nothing is left to read.
     fn conflict_is_end(&self) -> bool;
-    /// What is read, for errors.
+    /// Returns the resource name for errors.
     fn resource(&self) -> String;
-    /// The stream, and the shard that is read.
+    /// Returns the stream and shard that are read.
     fn shard(&self) -> (&str, u64);
 }
 
@@ -81,14 +82,14 @@ async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// What an error says about trying again.
+/// Whether an error is worth retrying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RetryClass {
-    /// It stays as it is.
+    /// The error is permanent.
     Final,
-    /// It does not look like a matter of time, but may be one.
+    /// The error is unexpected, but may be transient.
     Odd,
-    /// It is a matter of time.
+    /// The error is transient.
     Transient,
 }
 

@@ -1,4 +1,4 @@
-//! One batch through its handler: tries, failures and what follows from them.
+//! Runs a handler on one batch, with retries and failure actions.
 
 use super::context::HandlerContext;
 use super::failure::{Failure, FailureAction, FailureReason};
@@ -17,25 +17,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Records handled one by one are acknowledged at once, unless others were this short a time ago: then together.
+/// Minimum interval between acknowledgements of individually handled records. Records in between are batched.
 const MIN_ACK_INTERVAL: Duration = Duration::from_millis(5);
-/// Pause before acknowledgements are tried again that the ledger had no room for.
+/// Delay before retrying acknowledgements when the pending-ack store is full.
 const ACKS_FULL_DELAY: Duration = Duration::from_millis(50);
 
-/// How a batch or record has ended.
+/// The outcome of handling a batch or record.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Handled, or to be passed over for good.
+    /// Acknowledge it: it was handled, or is discarded.
     Acknowledge,
-    /// Left unacknowledged.
+    /// Leave it unacknowledged.
     Leave,
     /// The consumer was stopped before the application's handler began.
     Unseen,
-    /// The consumer is to stop.
+    /// Stop the consumer.
     Stop(Error),
 }
 
-/// Tries batches and records. Cheap to clone.
+/// Runs handlers on batches and records. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Attempts {
     shared: Arc<ConsumerShared>,
@@ -47,7 +47,7 @@ impl Attempts {
         Attempts { shared: Arc::clone(shared), options: Arc::new(options.clone()) }
     }
 
-    /// The whole batch at once.
+    /// Passes the whole batch to the handler.
     pub async fn batch<H, F, E>(&self, mut handover: Handover, handler: &H) -> Outcome
     where
         H: Fn(ReceivedBatch, HandlerContext) -> F + Sync,
@@ -67,7 +67,7 @@ impl Attempts {
         verdict
     }
 
-    /// The records of a batch, one after the other.
+    /// Passes the records of a batch to the handler one at a time.
     pub async fn records<H, F, E>(&self, mut handover: Handover, handler: &H) -> Outcome
     where
         H: Fn(ReceivedRecord, HandlerContext) -> F + Sync,
@@ -114,7 +114,7 @@ impl Attempts {
                     return Outcome::Stop(error);
                 }
             }
-            // A suspect may kill the process, so the acknowledgements before it leave with the report of its start.
+            // A suspect may crash the process, so send earlier acknowledgements with its start report.
             if done.is_due() || batch.warning().is_some() {
                 self.acknowledge(&done.take()).await;
             }
@@ -123,7 +123,7 @@ impl Attempts {
         Outcome::Leave
     }
 
-    /// Handles a record, and acknowledges those before it in time should that take long.
+    /// Awaits `handled`, and acknowledges earlier records when they become due in the meantime.
     async fn with_timely_acks(
         &self,
         done: &mut UnackedRecords,
@@ -136,7 +136,7 @@ impl Attempts {
                 verdict = &mut handled => return verdict,
                 () = tokio::time::sleep_until(due) => {}
             }
-            // The handler must not wait for room in the ledger.
+            // Do not block the handler if the pending-ack store is full.
             match self.shared.ack(&done.ids) {
                 Err(error) if error.kind() == ErrorKind::Overloaded => done.taken = Some(Instant::now()),
                 Ok(()) | Err(_) => drop(done.take()),
@@ -145,7 +145,7 @@ impl Attempts {
         handled.await
     }
 
-    /// Calls the handler until it succeeds or nothing more is to be tried.
+    /// Calls the handler until it succeeds or no retry is left.
     async fn tries<F, E>(
         &self,
         ids: &[RecordId],
@@ -170,7 +170,7 @@ impl Attempts {
             };
             let result = {
                 let _working = self.shared.handlers.begin_work();
-                // The call itself is inside, since it may panic before there is a future.
+                // Call inside the future: the handler may panic before it returns one.
                 AssertUnwindSafe(scope.run(async { call(context).await })).catch_unwind().await
             };
             let is_declined = at_work.load(Ordering::Acquire);
@@ -193,7 +193,7 @@ impl Attempts {
         }
     }
 
-    /// A failure that trying again does not cure, unless the user's callback thinks otherwise.
+    /// Handles a permanent failure. It is retried only if the configured action says so.
     async fn give_up_on(&self, failure: Failure) -> Outcome {
         loop {
             let action = self.decide(&failure, || None);
@@ -216,14 +216,14 @@ impl Attempts {
         pause.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }
 
-    /// Does it; `None` to try again.
+    /// Applies a failure action. Returns `None` to retry.
     async fn follow(&self, failure: Failure, action: FailureAction) -> Option<Outcome> {
         let stopping = &self.shared.handlers.stopping;
         let error = &failure.error;
         match action {
             FailureAction::Retry(pause) => {
                 tracing::debug!(subscription = %self.shared.subscription, %error, ?pause, "handling is tried again");
-                // Always a turn for others, also without a pause.
+                // Always yield, even with a zero delay.
                 tokio::task::yield_now().await;
                 tokio::select! {
                     biased;
@@ -231,7 +231,6 @@ impl Attempts {
                     () = tokio::time::sleep(pause) => None,
                 }
             }
-            // A consumer that is stopping lets go of what it did not manage.
             FailureAction::Skip => {
                 tracing::warn!(subscription = %self.shared.subscription, %error, "left unacknowledged");
                 Some(Outcome::Leave)
@@ -244,8 +243,8 @@ impl Attempts {
         }
     }
 
-    /// Acknowledges, and waits while the ledger is full. Once the consumer is over there is nothing to be done: the
-    /// records will be delivered again.
+    /// Acknowledges `ids`, waiting while the pending-ack store is full. If the consumer has ended, the server
+    /// redelivers the records.
     async fn acknowledge(&self, ids: &[RecordId]) {
         while let Err(error) = self.shared.ack(ids) {
             if error.kind() != ErrorKind::Overloaded {
@@ -257,16 +256,16 @@ impl Attempts {
     }
 }
 
-/// Records handled and not acknowledged yet.
+/// Records that are handled but not yet acknowledged.
 #[derive(Default)]
 struct UnackedRecords {
     ids: Vec<RecordId>,
-    /// When others were acknowledged last.
+    /// When records were last acknowledged.
     taken: Option<Instant>,
 }
 
 impl UnackedRecords {
-    /// When these are to be acknowledged, if there are any.
+    /// Returns when the records are due to be acknowledged, if there are any.
     fn due(&self) -> Option<Instant> {
         let due = || self.taken.map_or_else(Instant::now, |taken| taken + MIN_ACK_INTERVAL);
         (!self.ids.is_empty()).then(due)

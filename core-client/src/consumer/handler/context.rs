@@ -1,10 +1,10 @@
-//! What a handler is told beside its batch.
+//! [`HandlerContext`]: the second argument of a handler.
 
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
 use crate::runtime::CancelToken;
 
-/// Goes with every call of a handler. Cheap to clone.
+/// The context of one handler call: stop signal, acknowledgements and attempt number. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct HandlerContext {
     pub(super) acker: Acker,
@@ -14,8 +14,10 @@ pub struct HandlerContext {
 }
 
 impl HandlerContext {
-    /// Resolves when the consumer is asked to stop: what can be left for the next consumer should be, by returning an
-    /// error. Handlers that go on are waited for as long as the timeout of the stop allows, then dropped.
+    /// Waits until the consumer is asked to stop.
+    ///
+    /// A handler should then return an error, which leaves its work to the next consumer. A handler that
+    /// keeps running is dropped when the stop times out.
     pub async fn stopping(&self) {
         self.stopping.cancelled().await;
     }
@@ -25,17 +27,20 @@ impl HandlerContext {
         self.stopping.is_cancelled()
     }
 
-    /// The token behind [`stopping`](Self::stopping), to be handed on.
+    /// Returns the token behind [`stopping`](Self::stopping), to pass to other tasks.
     pub fn cancel_token(&self) -> CancelToken {
         self.stopping.clone()
     }
 
-    /// Acknowledges before the handler returns, for handlers that work through a large batch; repeating it is harmless.
+    /// Returns a handle for acknowledging records before the handler returns, for example in a large batch.
+    /// Acknowledging a record twice is harmless.
     pub fn acker(&self) -> &Acker {
         &self.acker
     }
 
-    /// The how manyth try of this batch or record it is, from 1. Deliveries of the server are not counted, see
+    /// Returns the attempt number for this batch or record, starting at 1.
+    ///
+    /// Redeliveries by the server are not counted; see
     /// [`ReceivedBatch::is_redelivered`](crate::ReceivedBatch::is_redelivered).
     pub fn tries(&self) -> u32 {
         self.tries
@@ -46,8 +51,10 @@ impl HandlerContext {
         self.scope.admit()
     }
 
-    /// Runs calls as part of this handler, for a handler that works in another task. There `stop` of the consumer and `close` of the
-    /// client otherwise wait for the handler, since they know a handler by its task:
+    /// Runs `calls` as part of this handler, even in another task.
+    ///
+    /// The consumer's `stop` and the client's `close` recognise a handler by its task. Called from another
+    /// task without this scope, they wait for the handler to finish.
     ///
     /// ```no_run
     /// # use hstreamdb::{Consumer, HandlerContext};

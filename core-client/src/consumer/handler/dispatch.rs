@@ -1,7 +1,8 @@
-//! Which batch goes to a handler when.
+//! Schedules batches onto handlers.
 //!
-//! Batches wait in the consumer's buffer until a handler can take them: the oldest one whose shard is free. So a shard
-//! with a long backlog holds up no other. A record in its last attempt runs alone, so that a crash is certainly its own.
+//! Batches stay in the prefetch buffer until a handler is free. The oldest batch of an idle shard goes first,
+//! so one shard's backlog does not block the others. A record in its last attempt runs alone, so that a crash
+//! can be attributed to it.
 
 use super::Job;
 use super::attempt::Outcome;
@@ -16,25 +17,25 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Runs jobs until the consumer ends, is stopped, or one of them says so: that one's error is returned as `Some`.
+/// Runs jobs until the consumer ends or is stopped. If a job asks to stop, returns its error as `Some`.
 ///
 /// # Errors
-/// What ended the consumer.
+/// The error that ended the consumer.
 pub(super) async fn run(
     shared: &Arc<ConsumerShared>,
     options: &RunOptions,
     job: &Job,
 ) -> Result<Option<Error>> {
     let _run = shared.handlers.begin_run();
-    // Shards whose next batch has to wait; none without order.
+    // Shards with a running handler. Empty if `ordered` is off.
     let mut busy: HashSet<u64> = HashSet::new();
     let mut tasks: JoinSet<(u64, Outcome)> = JoinSet::new();
     let mut end: Option<Result<Option<Error>>> = None;
-    // Set when no caller of `stop` bounds how long handlers are waited for.
+    // Deadline for running handlers, set when no `stop` call provides one.
     let mut until: Option<Instant> = None;
-    // A last attempt that waits for the handlers at work.
+    // A last attempt that waits for the running handlers to finish.
     let mut parked: Option<Handover> = None;
-    // Until then no batch is taken, because a last attempt waits or runs.
+    // No batch is taken before this instant, because a last attempt is waiting or running.
     let mut isolated_until: Option<Instant> = None;
     let start = |tasks: &mut JoinSet<(u64, Outcome)>, handover: Handover| {
         let (shard, work) = (handover.batch().shard_id(), job(handover));
@@ -63,7 +64,7 @@ pub(super) async fn run(
         let mut ending = |new: Result<Option<Error>>| {
             shared.handlers.stopping.cancel();
             until = Some(Instant::now() + options.stop_timeout);
-            // The first reason counts.
+            // Keep the first reason.
             end.get_or_insert(new);
         };
         tokio::select! {
@@ -81,7 +82,7 @@ pub(super) async fn run(
                         ending(Ok(Some(error)));
                     }
                 }
-                // Handlers' panics are caught; only a runtime that ends does this.
+                // Handler panics are caught, so this means that the runtime is shutting down.
                 Err(_) => return end.unwrap_or(Ok(None)),
             },
             next = shared.next_batch_of(|shard| !busy.contains(&shard), options.concurrency), if pull => match next {

@@ -1,4 +1,4 @@
-//! A batch or record that could not be handled.
+//! Handler failures and the actions that follow them.
 
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
@@ -10,7 +10,7 @@ use std::fmt;
 use std::time::Duration;
 
 named_enum! {
-    /// Why it could not be handled.
+    /// The reason why a batch or record could not be handled.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     #[non_exhaustive]
     pub enum FailureReason {
@@ -20,28 +20,28 @@ named_enum! {
         Panic = "panic",
         /// The batch cannot be decoded.
         Unreadable = "unreadable",
-        /// The record holds another kind of payload than [`RunOptions::expect`](super::RunOptions::expect) says.
+        /// The record's payload kind differs from [`RunOptions::expect`](super::RunOptions::expect).
         UnexpectedKind = "unexpected_kind",
     }
 }
 
-/// What is done about it.
+/// The action to take after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FailureAction {
-    /// Leave it unacknowledged and go on: the server delivers it again after the ack timeout, until it goes to the
-    /// dead-letter stream where the subscription has one.
+    /// Leave it unacknowledged and continue. The server redelivers it after the ack timeout, and eventually
+    /// moves it to the dead-letter stream if the subscription has one.
     Skip,
-    /// Acknowledge it and go on: no consumer of the subscription sees it again.
+    /// Acknowledge it and continue. It is not delivered to the subscription again.
     Acknowledge,
     /// Stop the consumer; `run` returns the error.
     Stop,
-    /// Give it to the handler again after this pause. Stopping ends the pause and leaves it unacknowledged.
+    /// Call the handler again after this delay. A stop during the delay leaves it unacknowledged.
     Retry(Duration),
 }
 
 impl FailureAction {
-    /// `skip`, `acknowledge`, `stop` or `retry`.
+    /// Returns `skip`, `acknowledge`, `stop` or `retry`.
     pub fn name(self) -> &'static str {
         match self {
             FailureAction::Skip => "skip",
@@ -51,7 +51,7 @@ impl FailureAction {
         }
     }
 
-    /// The action of that name, except `retry`, which needs a pause.
+    /// Parses an action name. `retry` is not accepted, because it needs a delay.
     pub fn from_name(name: &str) -> Option<FailureAction> {
         [FailureAction::Skip, FailureAction::Acknowledge, FailureAction::Stop]
             .into_iter()
@@ -59,7 +59,7 @@ impl FailureAction {
     }
 }
 
-/// A failed try.
+/// A failed attempt to handle a batch or record.
 #[derive(Debug, Clone)]
 pub struct Failure {
     pub(super) reason: FailureReason,
@@ -69,22 +69,22 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Why.
+    /// Returns the reason for the failure.
     pub fn reason(&self) -> FailureReason {
         self.reason
     }
 
-    /// What happened; the handler's own error is its [`source`](StdError::source).
+    /// Returns the error. If the handler returned an error, that is its [`source`](StdError::source).
     pub fn error(&self) -> &Error {
         &self.error
     }
 
-    /// The record, or all records of the batch.
+    /// Returns the id of the record, or all ids of the batch.
     pub fn ids(&self) -> &[RecordId] {
         &self.ids
     }
 
-    /// How often it was tried.
+    /// Returns the number of attempts so far.
     pub fn tries(&self) -> u32 {
         self.tries
     }
@@ -132,7 +132,7 @@ impl Failure {
     }
 }
 
-/// `Closed`: that is what the consumer is when this error reaches the caller of `run`.
+/// The kind is `Closed`, because the consumer has stopped by the time `run` returns this error.
 fn failed(shared: &ConsumerShared, text: String) -> Error {
     shared.error(ErrorKind::Closed, "handle records").with_message(text)
 }
@@ -145,7 +145,7 @@ fn name_of(ids: &[RecordId]) -> String {
     }
 }
 
-/// What the handler returned, as the source of our error.
+/// Wraps the handler's error as the source of an [`Error`].
 #[derive(Debug)]
 struct HandlerError(Box<dyn StdError + Send + Sync>);
 

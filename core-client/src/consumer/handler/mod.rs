@@ -1,4 +1,4 @@
-//! Handlers: code of the user's that is given batches or records, with what is done when it fails.
+//! Runs application handlers on a consumer's batches or records, and deals with their failures.
 
 mod attempt;
 mod context;
@@ -23,25 +23,27 @@ use futures::future::BoxFuture;
 use std::error::Error as StdError;
 use std::sync::Arc;
 
-/// Handles one batch to the end, failures included.
+/// Handles one batch to completion, including failures.
 type Job = Arc<dyn Fn(Handover) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
 impl Consumer {
-    /// Gives every batch to `handler` and acknowledges it when the handler returns `Ok`. Ends when the consumer does.
+    /// Calls `handler` for every batch, and acknowledges the batch if it returns `Ok`. Runs until the
+    /// consumer ends.
     ///
-    /// What is done when a handler fails or panics, and how many run at a time, is said by [`RunOptions`]; here one at a
-    /// time, and a batch that failed is left unacknowledged, to come again. A batch that cannot be decoded reaches the handler, too: [`ReceivedBatch::decoded`]
-    /// fails then, and if the handler does, [`RunOptions::on_unreadable`] says what is done.
+    /// `run` uses the default [`RunOptions`]: one handler runs at a time, and a failed batch is left
+    /// unacknowledged for redelivery. A batch that cannot be decoded also reaches the handler, where
+    /// [`ReceivedBatch::decoded`] fails. If the handler then fails, [`RunOptions::on_unreadable`] applies.
     ///
-    /// Stopping the consumer waits for handlers at work, at most three quarters of its timeout; they can see it coming
-    /// through [`HandlerContext::stopping`]. Dropping this future aborts them where they wait; their batches stay
-    /// unacknowledged.
+    /// Stopping the consumer waits for running handlers; see [`stop`](Self::stop) for the time limit. They
+    /// can observe the stop through [`HandlerContext::stopping`]. Dropping this future aborts them at their
+    /// current await point and leaves their batches unacknowledged.
     ///
-    /// A handler may call [`stop`](Self::stop) or [`Client::close`](crate::Client::close): both return at once, no further handler is called, and the
-    /// consumer leaves when the handler has returned. Calls in a task that the handler has spawned wait for the handler, unless they are made in
+    /// A handler may call [`stop`](Self::stop) or [`Client::close`](crate::Client::close). Both return
+    /// immediately, no further handler starts, and the consumer detaches once the handler has returned. From
+    /// a task that the handler spawned, these calls wait for the handler unless they run in
     /// [`HandlerContext::scope`].
     ///
-    /// After a stop this future ends when the consumer has left, acknowledgements included.
+    /// After a stop, this future resolves once the consumer has sent its acknowledgements and detached.
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -61,8 +63,9 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// What ended the consumer (as [`next_batch`](Self::next_batch)); `Closed` with the handler's error as its source
-    /// when a failure stopped it, `Codec` when that was a batch nobody can decode; `FailedPrecondition` for a consumer that was started with a sink.
+    /// The error that ended the consumer, as for [`next_batch`](Self::next_batch). If a failure stopped the
+    /// consumer: `Closed` with the handler's error as its source, or `Codec` for an undecodable batch.
+    /// `FailedPrecondition` if the consumer was started with a sink.
     pub async fn run<H, F, E>(&self, handler: H) -> Result<()>
     where
         H: Fn(ReceivedBatch, HandlerContext) -> F + Send + Sync + 'static,
@@ -72,10 +75,10 @@ impl Consumer {
         self.run_with(RunOptions::default(), handler).await
     }
 
-    /// [`run`](Self::run) with options of its own.
+    /// Like [`run`](Self::run), but with the given options.
     ///
     /// # Errors
-    /// Those of [`run`](Self::run).
+    /// As for [`run`](Self::run).
     pub async fn run_with<H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
     where
         H: Fn(ReceivedBatch, HandlerContext) -> F + Send + Sync + 'static,
@@ -90,14 +93,15 @@ impl Consumer {
         .await
     }
 
-    /// Gives every record to `handler`, those of a batch one after the other, and acknowledges each when the handler
-    /// returns `Ok` for it. A batch that cannot be decoded is a failure of its own kind, see
-    /// [`RunOptions::on_unreadable`].
+    /// Calls `handler` for every record, and acknowledges the record if it returns `Ok`.
     ///
-    /// All of [`run`](Self::run) holds for records.
+    /// The records of a batch are handled sequentially. For a batch that cannot be decoded,
+    /// [`RunOptions::on_unreadable`] applies.
+    ///
+    /// In all other respects this behaves like [`run`](Self::run).
     ///
     /// # Errors
-    /// Those of [`run`](Self::run).
+    /// As for [`run`](Self::run).
     pub async fn run_records<H, F, E>(&self, handler: H) -> Result<()>
     where
         H: Fn(ReceivedRecord, HandlerContext) -> F + Send + Sync + 'static,
@@ -107,10 +111,10 @@ impl Consumer {
         self.run_records_with(RunOptions::default(), handler).await
     }
 
-    /// [`run_records`](Self::run_records) with options of its own.
+    /// Like [`run_records`](Self::run_records), but with the given options.
     ///
     /// # Errors
-    /// Those of [`run`](Self::run).
+    /// As for [`run`](Self::run).
     pub async fn run_records_with<H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
     where
         H: Fn(ReceivedRecord, HandlerContext) -> F + Send + Sync + 'static,
@@ -139,11 +143,11 @@ impl Consumer {
         let attempts = Attempts::new(shared, &options);
         let job: Job = Arc::new(move |batch| handle(attempts.clone(), batch));
         let ended = with_timers(&self.0.runtime, dispatch::run(shared, &options, &job)).await;
-        // The program may end after this.
+        // The program may exit as soon as `run` returns, so finish the stop first.
         shared.left_if_stopping().await;
         shared.handlers.calls_completed().await;
         let Some(failure) = ended? else { return Ok(()) };
-        // What has been acknowledged so far is handed in.
+        // Send the acknowledgements made so far.
         self.stop(options.stop_timeout).await?;
         Err(failure)
     }

@@ -1,4 +1,4 @@
-//! How handlers are run.
+//! [`RunOptions`]: concurrency, retries and failure actions for handlers.
 
 use super::failure::{Failure, FailureAction, FailureReason};
 use crate::consumer::MAX_WAIT;
@@ -10,11 +10,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Decides what is done about each failed try.
+/// A callback that chooses the action for each failed attempt.
 pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 
-/// How [`Consumer::run`](crate::Consumer::run) runs handlers. Defaults: one at a time, no retries, a failure is skipped
-/// (delivered again after the ack timeout), a batch that nobody can decode is acknowledged with a warning and an event.
+/// Options for [`Consumer::run_with`](crate::Consumer::run_with).
+///
+/// By default, one handler runs at a time, without retries. A failed batch is skipped, and redelivered after
+/// the ack timeout. An undecodable batch is acknowledged, with a warning and an event.
 #[derive(Clone)]
 #[must_use = "options do nothing until they are given to a run"]
 pub struct RunOptions {
@@ -48,15 +50,16 @@ impl Default for RunOptions {
 }
 
 impl RunOptions {
-    /// The defaults.
+    /// Creates the default options.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets an option by its name in the table of options (scope `Handler`).
+    /// Sets a handler option by its name in the options table.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, and for a value out of range.
+    /// `InvalidArgument` if the name is unknown or the value is out of range. The message lists the known
+    /// names.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Handler, name, value)?;
         match setting.name() {
@@ -80,50 +83,55 @@ impl RunOptions {
         Ok(self)
     }
 
-    /// Handlers at work at the same time; at least 1, default 1. While one of them has nothing to do because all batches
-    /// that wait are of busy shards, the consumer receives up to so many times `prefetch_batches` ahead.
+    /// Sets the maximum number of concurrent handlers. At least 1; default 1.
+    ///
+    /// If a handler is idle because all buffered batches belong to busy shards, the consumer prefetches up to
+    /// `handlers` times `prefetch_batches`.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.concurrency = handlers.max(1);
         self
     }
 
-    /// Whether a batch waits for those before it on its shard; default true.
+    /// Sets whether the batches of a shard are handled in order, one at a time. Default: true.
     pub fn ordered(mut self, ordered: bool) -> Self {
         self.ordered = ordered;
         self
     }
 
-    /// How often a batch or record is given to the handler again after an error or a panic, before
-    /// [`on_error`](Self::on_error) counts; default 0.
+    /// Sets how often a batch or record is retried after an error or panic before
+    /// [`on_error`](Self::on_error) applies. Default: 0.
     pub fn retries(mut self, retries: u32) -> Self {
         self.retries = retries.min(u32::MAX - 2);
         self
     }
 
-    /// Longest pause before the first retry, and before any; it doubles with each. Default 100 ms and 5 s.
+    /// Sets the retry back-off. The maximum delay starts at `base` and doubles with each retry, up to `max`.
+    /// Default: 100 ms and 5 s.
     pub fn retry_pauses(mut self, base: Duration, max: Duration) -> Self {
-        // Far beyond any use, but it can be doubled.
+        // Cap the delays so that doubling cannot overflow.
         (self.retry_base, self.retry_max) = (base.min(MAX_WAIT), max.max(base).min(MAX_WAIT));
         self
     }
 
-    /// What is done when the handler failed or panicked and no retry is left, or a record is of another kind than
-    /// expected; default [`FailureAction::Skip`]. `Retry` here retries without an end.
+    /// Sets the action for a handler that fails or panics with no retry left, and for a record of an
+    /// unexpected kind. Default: [`FailureAction::Skip`]. `Retry` retries indefinitely.
     pub fn on_error(mut self, action: FailureAction) -> Self {
         self.on_error = action;
         self
     }
 
-    /// What is done with a batch that cannot be decoded (for [`run`](crate::Consumer::run): when the handler has failed on
-    /// it); default [`FailureAction::Acknowledge`]: it is of no
-    /// use to any consumer, and left open it would hold the checkpoint and its part of the window for ever. Its records
-    /// stay in the stream, and the event names them.
+    /// Sets the action for a batch that cannot be decoded. With [`run`](crate::Consumer::run), it applies
+    /// once the handler has failed on that batch.
+    ///
+    /// The default is [`FailureAction::Acknowledge`]. No consumer can read the batch, and leaving it
+    /// unacknowledged would block the checkpoint and occupy part of the ack window indefinitely. Its records
+    /// stay in the stream, and the event identifies them.
     pub fn on_unreadable(mut self, action: FailureAction) -> Self {
         self.on_unreadable = action;
         self
     }
 
-    /// What these settings do about a failure for which no retry is left.
+    /// Returns the configured action for a failure with no retry left.
     pub fn last_action(&self, reason: FailureReason) -> FailureAction {
         match reason {
             FailureReason::Unreadable => self.on_unreadable,
@@ -131,28 +139,30 @@ impl RunOptions {
         }
     }
 
-    /// Decides about every failed try in place of the settings above. Must not block; a panic in it counts as
-    /// [`FailureAction::Stop`].
+    /// Sets a callback that chooses the action for every failed attempt. It overrides `retries`, `on_error`
+    /// and `on_unreadable`.
+    ///
+    /// The callback must not block. A panic in it counts as [`FailureAction::Stop`].
     pub fn on_failure(mut self, decide: impl Fn(&Failure) -> FailureAction + Send + Sync + 'static) -> Self {
         self.on_failure = Some(Arc::new(decide));
         self
     }
 
-    /// The only kind of payload that `run_records` gives to the handler; a record of another kind is a failure. Default:
-    /// the handler sees every kind.
+    /// Restricts `run_records_with` to one payload kind; a record of another kind is a failure. By default
+    /// the handler receives every kind.
     pub fn expect(mut self, kind: PayloadKind) -> Self {
         self.expect = Some(kind);
         self
     }
 
-    /// How long stopping after a failure, and waiting for handlers after the consumer has ended by itself, may take;
-    /// default 30 s.
+    /// Sets the timeout for stopping after a failure, and for running handlers after the consumer has ended
+    /// by itself. Default: 30 s.
     pub fn stop_timeout(mut self, timeout: Duration) -> Self {
         self.stop_timeout = timeout.min(MAX_WAIT);
         self
     }
 
-    /// The pauses between the tries of one batch or record.
+    /// Returns the back-off delays for one batch or record.
     pub(super) fn pauses(&self) -> impl Iterator<Item = Duration> + Send + use<> {
         let policy =
             RetryPolicy { max_attempts: self.retries + 1, base: self.retry_base, max: self.retry_max };

@@ -1,5 +1,7 @@
-//! Calls that a handler makes. `stop` of its consumer and `close` of its client wait for handlers, so in a handler they would wait
-//! for their own caller.
+//! Detects calls that are made from inside a handler.
+//!
+//! The consumer's `stop` and the client's `close` wait for handlers, so they would deadlock when a handler
+//! calls them.
 
 use crate::consumer::shared::ConsumerShared;
 use crate::runtime::spawn_on;
@@ -17,17 +19,18 @@ tokio::task_local! {
 #[derive(Debug, Clone)]
 pub(super) struct HandlerScope {
     consumer: Weak<ConsumerShared>,
-    /// Upgrades while the handler is at work. Set if the call is declined, see [`HandlerScope::admit`].
+    /// Alive while the handler runs. Set to true if [`HandlerScope::admit`] declines the call.
     at_work: Weak<AtomicBool>,
 }
 
 impl HandlerScope {
-    /// Of a handler of this consumer, which is at work until `at_work` is dropped.
+    /// Creates the scope of a handler call that lasts until `at_work` is dropped.
     pub fn new(consumer: &Arc<ConsumerShared>, at_work: &Arc<AtomicBool>) -> Self {
         HandlerScope { consumer: Arc::downgrade(consumer), at_work: Arc::downgrade(at_work) }
     }
 
-    /// Whether the application's handler may begin. After a stop it may not, and the call counts as not made.
+    /// Whether the application's handler may start. After a stop it may not, and the call is marked as
+    /// declined.
     pub fn admit(&self) -> bool {
         let is_stopped = self.consumer.upgrade().is_none_or(|shared| shared.handlers.is_stop_requested());
         if is_stopped && let Some(declined) = self.at_work.upgrade() {
@@ -42,7 +45,7 @@ impl HandlerScope {
     }
 }
 
-/// Whether a handler of this consumer is the caller.
+/// Whether the caller is a running handler of this consumer.
 pub(in crate::consumer) fn is_called_by_handler_of(consumer: &Arc<ConsumerShared>) -> bool {
     let is_caller = |handler: &HandlerScope| {
         handler.at_work.strong_count() > 0 && std::ptr::eq(handler.consumer.as_ptr(), Arc::as_ptr(consumer))
@@ -50,10 +53,10 @@ pub(in crate::consumer) fn is_called_by_handler_of(consumer: &Arc<ConsumerShared
     HANDLER.try_with(is_caller).unwrap_or(false)
 }
 
-/// Completes a call of the current handler in the background. `run` returns after that.
+/// Completes a call of the current handler in the background. `run` waits for it.
 pub(in crate::consumer) fn spawn_for_handler(call: BoxFuture<'static, ()>) {
     let consumer = HANDLER.try_with(|handler| handler.consumer.upgrade()).ok().flatten();
-    // Made here: a task that never runs drops it, too.
+    // Create the guard here, so that it is dropped even if the task never runs.
     let counted = consumer.map(|shared| (shared.handlers.begin_call(), shared));
     spawn_on(&Handle::current(), async move {
         let _counted = counted;

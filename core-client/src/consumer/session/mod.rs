@@ -1,4 +1,4 @@
-//! One attachment of a consumer to its subscription: batches in, acknowledgements out.
+//! One `StreamingFetch` session of a consumer: receives batches and sends acknowledgements.
 
 mod reporting;
 
@@ -28,33 +28,33 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status, Streaming};
 
-/// Ids in one message: 1,000 take some 25 KB.
+/// Maximum number of ids per message. 1,000 ids take about 25 KB.
 const MAX_IDS_PER_MESSAGE: usize = 1000;
-/// The same where a run of ids takes no more room than two.
+/// Maximum number of ids per message with run encoding, where a run takes at most two entries.
 const MAX_SHORT_IDS_PER_MESSAGE: usize = 20_000;
-/// While acknowledgements leave as they come: the least time between two messages, in which they gather.
+/// Minimum interval between acknowledgement messages when `ack_max_age` is zero.
 const MIN_ACK_MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
-/// How often the committed checkpoints are asked for while acknowledgements are unconfirmed.
+/// Interval between checkpoint requests while acknowledgements are unconfirmed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
-/// The same when the ledger is more than half full.
+/// That interval while the pending-ack store is more than half full.
 const CHECKPOINT_INTERVAL_FULL: Duration = Duration::from_secs(1);
-/// How long a session that is being left says nothing until what it has not delivered again is taken as known to the
-/// server.
+/// Idle time after which a closing session expects no more redeliveries, and assumes that the server has the
+/// remaining acknowledgements.
 const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a session that is being left says nothing until its connection is looked at, at most. What it has not handed in
-/// needs another one while there is time.
+/// Maximum idle time before a closing session probes its connection. A broken connection must be found early
+/// enough to send the acknowledgements over a new one.
 const MAX_CLOSING_PROBE_DELAY: Duration = Duration::from_secs(1);
-/// How long the end of a call may take to arrive after its request side was seen to be gone.
+/// Maximum wait for the final status of a call after its request stream has closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a session ended.
 #[derive(Debug)]
 pub(super) enum End {
-    /// By request; the server has read every acknowledgement.
+    /// Stopped, and the server has read every acknowledgement.
     Left,
-    /// By request, but the time was up before the server answered.
+    /// Stopped, but the server did not respond in time.
     TimedOut,
-    /// By the server or the network.
+    /// Ended by the server or the network.
     Lost(Error),
 }
 
@@ -71,7 +71,7 @@ enum Arrival {
 }
 
 impl Incoming {
-    /// Cancel-safe: what was not returned is still there.
+    /// Waits for the next event of the call. Cancel safe.
     async fn next(&mut self) -> Result<Arrival, Status> {
         match self {
             Incoming::Opening(call) => {
@@ -91,33 +91,33 @@ pub(super) struct Session {
     pub requests: mpsc::Sender<StreamingFetchRequest>,
     pub incoming: Incoming,
     pub cluster: Cluster,
-    /// The server tells by itself which checkpoints are durable.
+    /// Whether the server pushes durable checkpoints.
     pub confirms: bool,
-    /// The server and this client tell each other ids in short.
+    /// Whether record ids are run-encoded in both directions.
     pub short_ids: bool,
-    /// The server takes delivery reports.
+    /// Whether the server supports delivery reports.
     pub takes_reports: bool,
-    /// When the next delivery reports leave.
+    /// When the next delivery reports are due.
     pub reports_due: Option<Instant>,
-    /// Set once a batch has come: the connection is a working one.
+    /// Set once a batch has arrived, which marks the session as healthy.
     pub delivered: bool,
-    /// How long the server has said nothing.
+    /// Schedules probes while the server is idle.
     pub idle_probe: IdleProbe,
-    /// Counted as attached; taken back when the session ends.
+    /// Counts the session in the gauge of attached sessions.
     pub attached: Option<Attached>,
-    /// What has to be looked at before an acknowledgement may go out.
+    /// Must pass before any acknowledgement is sent.
     pub incarnation_check: IncarnationCheck,
     /// When the call was made.
     pub began: Instant,
     /// Batches that the server may send ahead.
     pub credit: Credit,
-    /// When acknowledgements left last.
+    /// When acknowledgements were last sent.
     pub acked_at: Option<Instant>,
-    /// The consumer counts as one without a session until this one is attached.
+    /// Counts the consumer as disconnected until this session is attached.
     pub without: Option<SessionOutageGuard>,
 }
 
-/// One attached session in the gauge.
+/// Decrements the gauge of attached sessions on drop.
 pub(super) struct Attached(Cluster);
 
 impl Drop for Attached {
@@ -127,7 +127,7 @@ impl Drop for Attached {
 }
 
 impl Session {
-    /// Runs until the session ends one way or another.
+    /// Runs until the session ends.
     pub async fn run(&mut self) -> End {
         let mut due: Option<Instant> = None;
         let mut asked_at = Instant::now();
@@ -153,30 +153,31 @@ impl Session {
                     || due.is_some_and(|due| due <= now)
                     || update_threshold.is_some_and(|batches| self.shared.prefetch.vacancies(0) >= batches));
             let interval = if fill > 50 { CHECKPOINT_INTERVAL_FULL } else { CHECKPOINT_INTERVAL };
-            // What the server tells by itself waits behind batches while there is no room for those.
+            // Pushed checkpoints queue behind batches while the buffer is full, so poll if the store fills
+            // up.
             let ask =
                 unconfirmed > 0 && question.is_none() && !incarnation_check && (!self.confirms || fill > 50);
             let ask_at = ask.then_some(asked_at + interval);
             let probe_at =
                 if question.is_none() && !incarnation_check { self.idle_probe.due() } else { None };
             let check_at = if question.is_none() { self.incarnation_check.due() } else { None };
-            // The call is made also while nothing of it may be taken in: because it is not known which subscription it is, or
-            // because the application has not yet taken what came before. Acknowledgements need it.
+            // Poll an opening call even if no batch can be accepted yet, because of the incarnation check or
+            // a full buffer. Acknowledgements need the call to be open.
             let opening = matches!(self.incoming, Incoming::Opening(_));
             let room = opening || (!incarnation_check && self.may_read());
             let report_at = self.next_report(now);
             let report_now = report_at.is_some_and(|at| at <= now);
             let shared = Arc::clone(&self.shared);
-            // Dropped with this turn: our side ends when the last sender is gone.
+            // Dropped after this iteration: the request stream ends only when its last sender is dropped.
             let requests = self.requests.clone();
             tokio::select! {
-                // Control and acknowledgements first: a flood of batches must not hold them up.
+                // Control and acknowledgements come first, so that a flood of batches cannot delay them.
                 biased;
                 _ = self.control.changed() => {}
                 () = sleep_until(give_up_at) => return End::TimedOut,
                 permit = requests.reserve(), if send_now || report_now => match permit {
                     Ok(permit) if report_now => _ = self.send_reports(permit),
-                    // A message does not hold all of them; those that are left are as late.
+                    // Acknowledgements that did not fit in the message are due immediately.
                     Ok(permit) => due = self.send_acks(permit, Vec::new()).then_some(now),
                     Err(_) => return self.drain_responses().await,
                 },
@@ -222,14 +223,14 @@ impl Session {
         }
     }
 
-    /// When acknowledgements are to leave of which the first is there now.
+    /// Returns when to send acknowledgements, given that the first is pending at `now`.
     fn acks_due(&self, now: Instant) -> Instant {
         let age = self.shared.settings.ack_max_age;
         let apart = self.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
         apart.map_or(now + age, |apart| apart.max(now))
     }
 
-    /// Publishes a flush that has come to its end; what is left to send, what is unconfirmed, how full it is.
+    /// Publishes a completed flush. Returns the unsent count, the unconfirmed count and the fill percentage.
     fn settle(&self) -> (u64, u64, usize) {
         let ack_state = self.shared.ack_state();
         let pending_acks = &ack_state.pending_acks;
@@ -242,31 +243,31 @@ impl Session {
         state
     }
 
-    /// Takes in what the owner said, or that it did not; what it says about the session, if that is its end.
+    /// Handles the result of a probe. Returns an error if the session is lost.
     fn note_answer(&mut self, answer: Result<ProbeResponse>) -> Option<Error> {
         let now = Instant::now();
         match answer {
             Ok(ProbeResponse::Subscription(answer)) => note_subscription(&self.shared, &answer),
-            // It says nothing about this session.
+            // An echo says nothing about this session.
             Ok(ProbeResponse::Alive) => return None,
             Ok(ProbeResponse::Attached(true) | ProbeResponse::PassesOn) => {}
             Ok(ProbeResponse::Attached(false)) if self.incarnation_check.not_yet(now) => return None,
-            // A busy server may still be about to take it.
+            // A busy server may still accept the session.
             Ok(ProbeResponse::Attached(false)) if now < self.began + self.owner.timeout => {}
-            // Nothing will ever come of this session.
+            // The server does not know this session.
             Ok(ProbeResponse::Attached(false)) => {
                 return Some(self.lost("the server does not list the consumer any more"));
             }
             Err(error) if error.kind() == ErrorKind::Timeout => {
                 return self.idle_probe.unanswered(now).then_some(error);
             }
-            // The connection broke, or its node fell silent and another one is there.
+            // The connection broke, or the node is unresponsive and another node is available.
             Err(error) if error.is_transport() => return Some(error),
-            // The owner has moved; or the subscription is gone, which the next try learns from who should know.
+            // The owner has changed or the subscription is gone. The next attempt finds out which.
             Err(error) if matches!(error.kind(), ErrorKind::Routing | ErrorKind::NotFound) => {
                 return Some(self.lost("the node does not own the subscription any more").with_source(error));
             }
-            // It does not know the call, or not now. It is there.
+            // The node is alive, but does not support the call or cannot serve it now.
             Err(_) => {}
         }
         self.incarnation_check.answered(now);
@@ -301,7 +302,7 @@ impl Session {
         self.shared.reports.session_began(self.takes_reports);
     }
 
-    /// The owner: the node that was called, unless that one passes the call on and says to whom.
+    /// Returns the owner: the called node, or the node that it forwards to.
     fn served_by(&self, keys: &MetadataMap) -> NodeAddress {
         let told = keys.get(SUBSCRIPTION_OWNER).and_then(|value| value.to_str().ok()?.parse().ok());
         told.map_or_else(
@@ -310,14 +311,14 @@ impl Session {
         )
     }
 
-    /// Names each record of a batch that came with its ids in short.
+    /// Expands run-encoded ids to one id per record.
     fn expand_id_runs(&self, received: &mut ReceivedRecord) {
         if self.short_ids {
             received.record_ids = id_runs::expanded(std::mem::take(&mut received.record_ids));
         }
     }
 
-    /// Takes in a message that only tells durable checkpoints; false if it is not one.
+    /// Applies a message that carries only durable checkpoints. Returns false for any other message.
     fn note_confirmation(&self, received: &ReceivedRecord) -> bool {
         let is_one = self.confirms && received.record.is_none();
         if is_one {
@@ -362,7 +363,7 @@ impl Session {
             metrics.consumer_redelivered_acked_records.add(acked);
             self.shared.event(ConsumerEvent::Redelivered { records, acked });
         }
-        // One that still waits here to be taken need not wait twice.
+        // Do not queue a batch that is still buffered.
         let waiting = again && self.shared.prefetch.renew(0, batch.ids());
         if !waiting && !matches!(delivery, Delivery::Known(_)) {
             let shared: Arc<dyn DecodeWatch> = Arc::clone(&self.shared) as Arc<dyn DecodeWatch>;
@@ -371,11 +372,11 @@ impl Session {
         }
     }
 
-    /// The batch of a message. What it holds is looked at when the application asks for it.
+    /// Extracts the batch from a message. Decoding is deferred until the application accesses the records.
     fn unpack(&self, received: ReceivedRecord) -> Option<ReceivedBatch> {
         let (ids, has_content) = (received.record_ids.len(), received.record.is_some());
         if ids == 0 {
-            // Neither shown nor acknowledged; no server should send it.
+            // A batch without ids can be neither delivered nor acknowledged. No server should send one.
             if has_content {
                 let error = self.shared.error(ErrorKind::Codec, "consume");
                 let text = "the server sent a batch without record ids; it cannot be acknowledged";
@@ -393,15 +394,16 @@ impl Session {
         ReceivedBatch::from_wire(received, self.cluster.decoded_limit()).ok()
     }
 
-    /// Waits for handlers, sends what is acknowledged, closes our side and waits for the server to close its.
+    /// Waits for handlers, sends the acknowledgements, closes the request stream and waits for the server to
+    /// end the call.
     async fn leave(&mut self, deadlines: Deadlines) -> End {
         self.shared.set_state(ConsumerState::Stopping);
         let shared = Arc::clone(&self.shared);
         let mut silent =
             self.owner.until_unresponsive(shared.settings.probe_interval.min(MAX_CLOSING_PROBE_DELAY));
-        // An earlier deadline may still come.
+        // A later stop request may shorten the deadlines.
         let mut deadlines = deadlines;
-        // Records of earlier sessions may be on their way to us, to be acknowledged once more.
+        // Records from earlier sessions may be redelivered and need to be acknowledged again.
         let mut awaited = Some(Instant::now() + REDELIVERY_TIMEOUT);
         loop {
             if let Control::Stop(now) = *self.control.borrow_and_update() {
@@ -416,13 +418,13 @@ impl Session {
                 }
                 let overdue = awaited.is_none_or(|until| until <= Instant::now());
                 if settled && !unsent && overdue {
-                    // From here on nothing could be sent any more.
+                    // Later acknowledgements could not be sent.
                     ack_state.closed = true;
                     break;
                 }
                 unsent
             };
-            // Dropped with this turn: our side ends when the last sender is gone.
+            // Dropped after this iteration: the request stream ends only when its last sender is dropped.
             let requests = self.requests.clone();
             tokio::select! {
                 biased;
@@ -436,7 +438,7 @@ impl Session {
                 },
                 () = shared.handlers.settle(deadlines.handlers), if !settled => {}
                 () = shared.acks.notified(), if !unsent => {}
-                // What is read now is thrown away; others may have it while our handlers finish.
+                // Batches read now are discarded, so do not read until the handlers have finished.
                 () = sleep_until(awaited), if settled && !unsent => {}
                 arrival = self.incoming.next(), if settled => match self.discard(arrival) {
                     Ok(true) => awaited = awaited.map(|_| Instant::now() + REDELIVERY_TIMEOUT),
@@ -447,9 +449,10 @@ impl Session {
             }
         }
         self.settle();
-        // The call may not have been answered yet; who announces incarnations understands it, too.
+        // The response headers may not have arrived yet. A server that reports incarnations also understands
+        // the last message.
         let understands = self.confirms || shared.ack_state().identity.incarnation.is_some();
-        // The server returns all records that are not reported by the end as unseen.
+        // The server treats all records that are unreported at the end as undelivered.
         let mut has_reports = self.takes_reports && shared.reports.urgency() != Urgency::None;
         while has_reports {
             let requests = self.requests.clone();
@@ -461,11 +464,11 @@ impl Session {
             }
         }
         if understands {
-            // So that what is left goes to others at once.
+            // The last message lets the server reassign the remaining records immediately.
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
-                // If the call is over already, how it ended is read below.
+                // If the call has already ended, its status is read below.
                 permit = self.requests.reserve() => if let Ok(permit) = permit {
                     permit.send(last_message(&shared));
                 },
@@ -484,7 +487,7 @@ impl Session {
                         return End::Left;
                     }
                     Err(status) => return End::Lost(self.error(&status)),
-                    // Batches already on their way to us; they stay unacknowledged.
+                    // Batches that were already in flight stay unacknowledged.
                     Ok(Arrival::Opened(_) | Arrival::Message(_)) => {}
                 },
                 error = &mut silent => return End::Lost(error),
@@ -492,8 +495,8 @@ impl Session {
         }
     }
 
-    /// Hands the next acknowledgements to the connection, says how many batches may come, and adds `directives`. Whether
-    /// acknowledgements are left.
+    /// Sends the next acknowledgements, a credit update and `directives`. Returns whether acknowledgements
+    /// remain.
     fn send_acks(
         &mut self,
         permit: mpsc::Permit<'_, StreamingFetchRequest>,
@@ -514,7 +517,7 @@ impl Session {
         }
         message.ack_ids.extend(self.credit.raise(self.shared.prefetch.vacancies(0)));
         message.ack_ids.extend(directives);
-        // An empty one would say that no acknowledgement follows.
+        // An empty message would signal the end of the acknowledgements.
         if message.ack_ids.is_empty() {
             return false;
         }
@@ -526,8 +529,8 @@ impl Session {
         all_up_to.is_none()
     }
 
-    /// Looks at a batch that will not be delivered: an acknowledgement in it may need to be sent again. Whether such ones may
-    /// follow it in its shard.
+    /// Discards a batch, but requeues any acknowledgements for it. Returns whether more acknowledged records
+    /// of its shard may be redelivered.
     fn discard(&mut self, arrival: Result<Arrival, Status>) -> Result<bool, End> {
         match arrival {
             Ok(Arrival::Opened(keys)) => {
@@ -554,8 +557,8 @@ impl Session {
         }
     }
 
-    /// The request side is gone, so the call is over: takes what has arrived and learns why. The peer can send
-    /// nothing more, so this is bounded by what HTTP/2 had let in.
+    /// Reads the remaining responses after the request stream has closed, to get the final status. The peer
+    /// can send nothing more, so the HTTP/2 window bounds the amount.
     async fn drain_responses(&mut self) -> End {
         let listen = async {
             loop {
@@ -588,12 +591,12 @@ impl Session {
         Error::from_status("consume", status)
             .with_resource(&*self.shared.subscription)
             .with_node(&self.owner.address)
-            // Consuming changes nothing by itself.
+            // Consuming has no side effects.
             .with_may_have_been_applied(false)
     }
 }
 
-/// Takes in which subscription there is now, and what its committed checkpoints cover.
+/// Records the subscription's ack timeout, identity and committed checkpoints.
 pub(super) fn note_subscription(shared: &ConsumerShared, answer: &Response<GetSubscriptionResponse>) {
     let incarnation = Identity::incarnation_in(answer.metadata());
     let answer = answer.get_ref();
@@ -605,15 +608,15 @@ pub(super) fn note_subscription(shared: &ConsumerShared, answer: &Response<GetSu
     shared.note_identity(Identity { created: time.map(|time| (time.seconds, time.nanos)), incarnation });
     let mut ack_state = shared.ack_state();
     for offset in &answer.offsets {
-        // 0 stands for nothing committed.
+        // 0 means that nothing is committed.
         if offset.batch_id != 0 {
             ack_state.pending_acks.checkpoint(offset.shard_id, offset.batch_id);
         }
     }
 }
 
-/// The message that attaches a consumer. With it go acknowledgements, so that their records do not come again, if the server refuses
-/// the call should they be for another subscription.
+/// Builds the message that attaches the consumer. It carries pending acknowledgements to prevent
+/// redeliveries, but only if the server checks the incarnation.
 pub(super) fn first_message(shared: &ConsumerShared) -> StreamingFetchRequest {
     let ids = {
         let mut ack_state = shared.ack_state();
@@ -624,7 +627,7 @@ pub(super) fn first_message(shared: &ConsumerShared) -> StreamingFetchRequest {
     ack_message(shared, &ids)
 }
 
-/// A message without acknowledgements behind the first one says that none will follow.
+/// Builds an empty message. After the first message, that signals the end of the acknowledgements.
 fn last_message(shared: &ConsumerShared) -> StreamingFetchRequest {
     ack_message(shared, &[])
 }

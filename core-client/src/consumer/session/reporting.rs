@@ -1,4 +1,4 @@
-//! The session's part in delivery reports: sends them, and takes the directives of the server.
+//! Sends delivery reports and applies the server's directives.
 
 use super::{Session, ack_message};
 use crate::consumer::reports::Urgency;
@@ -26,8 +26,8 @@ impl Session {
         self.reports_due.into_iter().chain(next_check).min()
     }
 
-    /// Whether the next message may be read. Directives must get through to a consumer whose buffer is full; the server's credit limits
-    /// the batches in front of them.
+    /// Whether the next message may be read. Directives must reach a consumer whose buffer is full; the batch
+    /// credit limits the batches ahead of them.
     pub(super) fn may_read(&self) -> bool {
         let (prefetch, reports) = (&self.shared.prefetch, &self.shared.reports);
         if self.takes_reports && self.credit.is_kept {
@@ -37,7 +37,7 @@ impl Session {
         }
     }
 
-    /// Hands the next reports to the connection, except those about acknowledged records. Whether some are left.
+    /// Sends the next reports, omitting those for acknowledged records. Returns whether reports remain.
     pub(super) fn send_reports(&mut self, permit: mpsc::Permit<'_, StreamingFetchRequest>) -> bool {
         let (mut reports, more) = self.shared.reports.take();
         if !more {
@@ -55,7 +55,8 @@ impl Session {
             group.iter().filter_map(|(_, run)| *run).for_each(|run| id_runs::push(&mut entries, run));
         }
         if reports.iter().any(|(directive, _)| matches!(directive, Directive::Receipt(_))) {
-            // The next record may kill the process; the records before it must not be blamed.
+            // The next record may crash the process. Acknowledge the earlier ones so that they are not
+            // blamed.
             self.send_acks(permit, entries);
         } else if !entries.is_empty() {
             permit.send(StreamingFetchRequest { ack_ids: entries, ..ack_message(&self.shared, &[]) });
@@ -63,7 +64,8 @@ impl Session {
         more
     }
 
-    /// Removes the directives from a message and applies them. Returns the one about the message's batch, if there is one.
+    /// Removes the directives from a message and applies them. Returns the directive for the message's batch,
+    /// if any.
     pub(super) fn take_directives(&self, received: &mut ReceivedRecord) -> Option<Directive> {
         if !self.takes_reports {
             return None;

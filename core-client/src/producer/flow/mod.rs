@@ -1,4 +1,4 @@
-//! Flow control: how many records and bytes may wait for their acknowledgement, and the queue of appends that wait for room.
+//! Flow control: limits unacknowledged records and bytes, and queues appends that wait for capacity.
 
 mod posts;
 
@@ -22,8 +22,7 @@ use tokio::{
     task::coop::{consume_budget, has_budget_remaining},
 };
 
-/// Gives appends room in the order of their calls. Those that find none wait in one queue, whether a caller awaits them or the producer
-/// keeps their records.
+/// Grants capacity to appends in call order. Awaited appends and posted records share one queue.
 pub(super) struct FlowControl {
     max_records: usize,
     max_bytes: usize,
@@ -36,10 +35,10 @@ struct Queue {
     stage: Stage,
     free_records: usize,
     free_bytes: usize,
-    /// Appends by their numbers. The first one gets room when there is enough, the next one after that has left.
+    /// Waiting appends by number. Only the first can be granted capacity; the next follows once it has left.
     appends: BTreeMap<u64, Append>,
     next: u64,
-    /// Number of the next append that is put before those that wait.
+    /// Next number for an append that is inserted at the front.
     next_ahead: u64,
     posted: PostedRecords,
 }
@@ -47,30 +46,30 @@ struct Queue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Open,
-    /// New appends are refused, those that wait go on.
+    /// New appends are rejected; waiting appends continue.
     Ending,
-    /// Appends that wait fail, too.
+    /// Waiting appends fail too.
     Closed,
 }
 
 /// An append in the queue.
 #[derive(Default)]
 struct Append {
-    /// What it needs, or was given and has not fetched yet.
+    /// Records requested, or granted and not yet collected.
     records: usize,
     bytes: usize,
     has_room: bool,
-    /// Of the task that waits for the room.
+    /// Wakes the task that waits for the capacity.
     waker: Option<Waker>,
-    /// Its records, if the producer keeps them.
+    /// The records, if they were posted.
     post: Option<Box<WaitingPost>>,
 }
 
-/// Where the numbers of appends that wait begin. Those below belong to appends that go before them.
+/// First number for waiting appends. Lower numbers are for appends inserted at the front.
 const FIRST_WAITER_ID: u64 = 1 << 63;
 
 impl Queue {
-    /// Takes room for an append that need not wait.
+    /// Takes capacity if the append does not have to wait.
     fn take(&mut self, records: usize, bytes: usize) -> Result<bool> {
         if self.stage != Stage::Open {
             return Err(closed());
@@ -99,7 +98,7 @@ impl Queue {
         Some(append)
     }
 
-    /// Gives the first append its room, if there is enough, and tells who waits for that.
+    /// Grants capacity to the first append if enough is free, and returns its waker.
     fn admit_first(&mut self) -> Option<Waker> {
         let mut first = self.appends.first_entry()?;
         let append = first.get_mut();
@@ -113,7 +112,7 @@ impl Queue {
     }
 }
 
-/// Room taken by records. Travels with them and is given back on drop.
+/// Capacity held by records. It moves with the records and is released on drop.
 #[derive(Debug)]
 pub(super) struct Permit {
     flow: Arc<FlowControl>,
@@ -121,8 +120,8 @@ pub(super) struct Permit {
     records: usize,
 }
 
-/// The place of an append in the queue. Later appends stay behind it until it is dropped, so it is held until the records are handed
-/// over.
+/// An append's position in the queue. It blocks later appends until dropped, so hold it until the records are
+/// in the intake.
 #[derive(Debug)]
 pub(super) struct QueueSlot {
     flow: Arc<FlowControl>,
@@ -152,12 +151,12 @@ impl FlowControl {
         Arc::new(FlowControl { max_records, max_bytes, queue: Mutex::new(queue), posts_left: Notify::new() })
     }
 
-    /// Short critical sections only. May be taken under the lock of the intake, never the other way round.
+    /// Keep critical sections short. Lock order: the intake first, then this lock.
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock()
     }
 
-    /// Changes the queue, and wakes the append that has room after that.
+    /// Modifies the queue, then wakes the first append if it now has capacity.
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = self.lock();
         let changed = change(&mut queue);
@@ -169,10 +168,12 @@ impl FlowControl {
         changed
     }
 
-    /// Waits for room. Its place is taken with the first poll; dropping the future gives it back. An append that had to wait has a turn.
+    /// Waits for capacity. The append joins the queue on the first poll and leaves it if the future is
+    /// dropped. An append that had to wait also gets a [`QueueSlot`].
     ///
     /// # Errors
-    /// `InvalidArgument` when there can never be room, `Closed` after [`end`](Self::end) and [`close`](Self::close).
+    /// `InvalidArgument` if the request exceeds the limits; `Closed` after [`end`](Self::end) or
+    /// [`close`](Self::close).
     pub async fn acquire(
         self: &Arc<Self>,
         records: usize,
@@ -190,16 +191,16 @@ impl FlowControl {
             return Ok((Some(turn), permit));
         }
         let permit = Permit { flow: self.clone(), bytes, records };
-        // tokio makes a task pause that has run for long.
+        // tokio's cooperative scheduling may yield here, so keep the position in the queue.
         let turn = (!has_budget_remaining()).then(|| self.slot_at_front());
         consume_budget().await;
         Ok((turn, permit))
     }
 
-    /// Takes room if there is some and no append waits for it.
+    /// Takes capacity if enough is free and no append is waiting.
     ///
     /// # Errors
-    /// `Overloaded` when there is no room now, otherwise as [`acquire`](Self::acquire).
+    /// `Overloaded` if no capacity is available; otherwise as for [`acquire`](Self::acquire).
     pub fn try_acquire(self: &Arc<Self>, records: usize, bytes: usize) -> Result<Permit> {
         self.check(records, bytes)?;
         let mut queue = self.lock();
@@ -216,7 +217,8 @@ impl FlowControl {
         })
     }
 
-    /// A place before all appends that wait, for one that has room and waits for something else.
+    /// Returns a slot at the front of the queue, for an append that has capacity but waits for something
+    /// else.
     pub fn slot_at_front(self: &Arc<Self>) -> QueueSlot {
         let mut queue = self.lock();
         let number = queue.next_ahead;
@@ -225,10 +227,10 @@ impl FlowControl {
         QueueSlot { flow: self.clone(), number }
     }
 
-    /// Waits until the append of this number has room.
+    /// Waits until append `number` is granted capacity.
     ///
     /// # Errors
-    /// `Closed` after [`close`](Self::close), and when it is not in the queue any more.
+    /// `Closed` after [`close`](Self::close), or if the append has left the queue.
     async fn room(self: &Arc<Self>, number: u64) -> Result<Permit> {
         poll_fn(|context| {
             let mut queue = self.lock();
@@ -250,15 +252,15 @@ impl FlowControl {
         .await
     }
 
-    /// Whether an append waits for room.
+    /// Whether an append is waiting for capacity.
     pub fn is_wanted(&self) -> bool {
         self.lock().appends.last_key_value().is_some_and(|(_, append)| !append.has_room)
     }
 
-    /// Checks that there can be so much room.
+    /// Checks that the request fits within the limits.
     ///
     /// # Errors
-    /// `InvalidArgument` when there never can.
+    /// `InvalidArgument` if it does not.
     pub fn check(&self, records: usize, bytes: usize) -> Result<()> {
         for (what, wanted, limit) in
             [("records", records, self.max_records), ("bytes", bytes, self.max_bytes)]
@@ -273,7 +275,7 @@ impl FlowControl {
         Ok(())
     }
 
-    /// The error of an append that finds no room.
+    /// Returns the error for an append that finds no capacity.
     pub fn full(&self) -> Error {
         let (records, bytes) = self.held();
         Error::new(ErrorKind::Overloaded, "append").with_message(format!(
@@ -282,19 +284,19 @@ impl FlowControl {
         ))
     }
 
-    /// Records and bytes that hold room now.
+    /// Returns the records and bytes that currently hold capacity.
     pub fn held(&self) -> (usize, usize) {
         let queue = self.lock();
         (self.max_records - queue.free_records, self.max_bytes - queue.free_bytes)
     }
 
-    /// Refuses every append that comes from now on; those that wait go on.
+    /// Rejects new appends. Waiting appends continue.
     pub fn end(&self) {
         let mut queue = self.lock();
         queue.stage = queue.stage.max(Stage::Ending);
     }
 
-    /// Fails every append that waits, and those that come later.
+    /// Fails all waiting and future appends.
     pub fn close(&self) {
         let waiting: Vec<Waker> = {
             let mut queue = self.lock();
@@ -316,14 +318,14 @@ impl fmt::Debug for FlowControl {
 }
 
 impl Permit {
-    /// Cuts off a part for some of the records.
+    /// Splits off a permit for some of the records.
     pub fn split(&mut self, records: usize, bytes: usize) -> Permit {
         let mut part = Permit { flow: self.flow.clone(), bytes: 0, records: 0 };
         part.absorb(self, records, bytes);
         part
     }
 
-    /// Gives everything back at once.
+    /// Releases all capacity.
     pub fn release(&mut self) {
         let (records, bytes) = (mem::take(&mut self.records), mem::take(&mut self.bytes));
         if records > 0 || bytes > 0 {

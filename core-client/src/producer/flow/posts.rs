@@ -1,4 +1,4 @@
-//! Posted records in the queue.
+//! Flow-control queue operations for posted records.
 
 use super::{Append, FlowControl, Permit, Queue, QueueSlot, Stage};
 use crate::{
@@ -11,18 +11,18 @@ use crate::{
 use std::{ops::Range, sync::Arc, task::Waker};
 use tokio::time::{Instant, sleep_until};
 
-/// Records that may wait, and calls. Only a program that does not await its appends makes more.
+/// Maximum number of queued records or calls. Only a program that never awaits its appends reaches it.
 const MAX_RECORDS: usize = 1_000_000;
-/// The same in bytes, as flow control counts them. When nothing waits, a single call may have more.
+/// Maximum number of queued bytes. A single call may exceed it if the queue is empty.
 const MAX_BYTES: usize = 256 << 20;
 
-/// What is posted and waits for room.
+/// Totals of the posted records that wait for capacity.
 #[derive(Debug, Default)]
 pub(super) struct PostedRecords {
     parts: usize,
     records: usize,
     bytes: usize,
-    /// Whether a task hands them over.
+    /// Whether a post worker is running.
     is_served: bool,
 }
 
@@ -34,7 +34,7 @@ pub(in crate::producer) struct FirstPost {
 }
 
 impl Queue {
-    /// Takes the records of a post out; the post keeps its place.
+    /// Removes the records from a post, which keeps its position in the queue.
     fn take_part(&mut self, number: u64) -> Option<Part> {
         let part = self.appends.get_mut(&number)?.post.as_mut()?.part.take()?;
         self.posted.parts -= 1;
@@ -45,16 +45,16 @@ impl Queue {
 }
 
 impl FlowControl {
-    /// Records and bytes that are posted and wait for room.
+    /// Returns the posted records and bytes that wait for capacity.
     pub fn posted(&self) -> (usize, usize) {
         let queue = self.lock();
         (queue.posted.records, queue.posted.bytes)
     }
 
-    /// Queues the parts of a call. Also says whether a task has to be started that hands them over.
+    /// Queues the parts of a call. The flag is true if the caller must start a post worker.
     ///
     /// # Errors
-    /// `Overloaded` when too much waits, `Closed`; with the parts.
+    /// `Overloaded` if the queue is full, or `Closed`. The parts are returned with the error.
     pub fn push(
         &self,
         parts: Vec<Part>,
@@ -89,7 +89,7 @@ impl FlowControl {
         })
     }
 
-    /// The post that is handed over next. After `None` the task that asks is to end.
+    /// Returns the next post to hand over. On `None`, the post worker must exit.
     pub fn first_post(&self) -> Option<FirstPost> {
         let mut queue = self.lock();
         let first = queue.appends.iter().find_map(|(number, append)| {
@@ -100,10 +100,10 @@ impl FlowControl {
         first
     }
 
-    /// Waits for room for a post.
+    /// Waits for capacity for a post.
     ///
     /// # Errors
-    /// `Overloaded` after its deadline; `Closed`, also when it was taken back.
+    /// `Overloaded` after the post's deadline; `Closed` after a close or if the post was cancelled.
     pub async fn room_for(self: &Arc<Self>, post: &FirstPost) -> Result<Permit> {
         let deadline = post.deadline.unwrap_or_else(Instant::now);
         tokio::select! {
@@ -113,13 +113,13 @@ impl FlowControl {
         }
     }
 
-    /// Takes a post out to hand it over, unless it was taken back.
+    /// Takes the records of a post for handover, unless it was cancelled.
     pub fn take_post(self: &Arc<Self>, post: &FirstPost) -> Option<(Part, QueueSlot)> {
         let part = self.lock().take_part(post.number)?;
         Some((part, QueueSlot { flow: self.clone(), number: post.number }))
     }
 
-    /// Takes back the posts of these numbers that are not being handed over, and tells their tickets why.
+    /// Cancels the posts in `numbers` that are not being handed over, and fails their tickets with `error`.
     pub fn take_back(&self, numbers: Range<u64>, error: &Error) -> Vec<Refusal> {
         let removed = self.change(|queue| {
             let posts = queue.appends.range(numbers).filter(|(_, append)| append.post.is_some());
@@ -140,17 +140,17 @@ impl FlowControl {
         removed.into_iter().filter_map(refuse).collect()
     }
 
-    /// The same for all of them when the task that handed them over is gone.
+    /// Cancels all posts after the post worker has been dropped.
     pub fn give_up_posts(&self, error: &Error) -> Vec<Refusal> {
         self.lock().posted.is_served = false;
         self.take_back(0..u64::MAX, error)
     }
 
-    /// Resolves when everything that is posted and waits now was handed over or refused.
+    /// Waits until all currently queued posts are handed over or rejected.
     pub async fn posts_passed(&self) {
         let end = self.lock().next;
         loop {
-            // What leaves from here on is noticed.
+            // Register before checking, so that no notification is missed.
             let left = self.posts_left.notified();
             if !self.lock().appends.range(..end).any(|(_, append)| append.post.is_some()) {
                 return;

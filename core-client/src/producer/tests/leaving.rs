@@ -1,4 +1,4 @@
-//! When batches leave that are not full.
+//! Tests of when partly filled batches are sent.
 
 use super::model::{Faults, Model, producer};
 use crate::{

@@ -1,4 +1,4 @@
-//! The pipelines against a model of a server.
+//! Tests of the pipelines against a model server.
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 

@@ -1,5 +1,5 @@
-//! The pipelines against a model of a server that keeps the protocol of `hstreamdb_proto::metadata`, behind a
-//! network that loses requests and answers, and delivers some of them late.
+//! A model server that implements the protocol of `hstreamdb_proto::metadata`, behind a network that drops
+//! and delays requests and responses.
 
 use super::super::{
     Producer,

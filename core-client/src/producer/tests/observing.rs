@@ -1,4 +1,4 @@
-//! What an application is told: batches, flushes, reports.
+//! Tests of batch callbacks, flush results and close reports.
 
 use super::model::{Faults, Model, producer, small_batches};
 use crate::{

@@ -1,4 +1,4 @@
-//! Appends that no caller waits for.
+//! Tests of non-blocking appends.
 
 use super::{
     CallOutcome, check,

@@ -1,4 +1,4 @@
-//! Keys and shards: what a producer does when its list of shards is old.
+//! Tests of key routing with a stale shard map.
 
 use super::model::{Faults, Model, producer, producer_with_map, shard_map, small_batches};
 use crate::{

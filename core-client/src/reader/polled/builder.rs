@@ -1,4 +1,4 @@
-//! Settings of a polled reader, and opening it.
+//! [`PolledReaderBuilder`]: configures and opens a polled reader.
 
 use super::session::{Session, Spec};
 use super::{PolledReader, calls::OrphanedReaders};
@@ -15,10 +15,10 @@ use crate::spelling::advice;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest wait of one poll; a longer wait is made of several, so that a dead connection is noticed in time.
+/// Maximum wait of one poll. Longer waits use several polls, so that a dead connection is detected in time.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(30);
 
-/// Builds a [`PolledReader`]; made by [`Client::polled_reader`].
+/// Configures and opens a [`PolledReader`]. Returned by [`Client::polled_reader`].
 #[derive(Debug, Clone)]
 #[must_use = "a reader does nothing before it is opened"]
 pub struct PolledReaderBuilder {
@@ -28,7 +28,7 @@ pub struct PolledReaderBuilder {
     options: PolledReaderOptions,
 }
 
-/// What can be set.
+/// The options of a polled reader.
 #[derive(Debug, Clone)]
 pub struct PolledReaderOptions {
     from: ReadFrom,
@@ -67,7 +67,7 @@ impl PolledReaderOptions {
 }
 
 impl Client {
-    /// A reader of one shard that the server keeps and that is polled.
+    /// Returns a builder for a [`PolledReader`], a server-side reader of one shard.
     pub fn polled_reader(&self, stream: &str, shard: u64) -> PolledReaderBuilder {
         PolledReaderBuilder {
             client: self.clone(),
@@ -79,46 +79,48 @@ impl Client {
 }
 
 impl PolledReaderBuilder {
-    /// Sets an option by its name in the table of options (scope `Reader`): `from`, `timeout_ms`, `reader_id`.
+    /// Sets a reader option by name: `from`, `timeout_ms` or `reader_id`.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown name, with the known ones, for one that only other readers take, and for a value
-    /// out of range.
+    /// `InvalidArgument` for any other name, or if the value is out of range.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         self.options = self.options.set(name, value)?;
         Ok(self)
     }
 
-    /// All options at once.
+    /// Replaces all options.
     pub(crate) fn options(mut self, options: PolledReaderOptions) -> Self {
         self.options = options;
         self
     }
 
-    /// Where to start; default [`Offset::Earliest`]. See [`ReaderBuilder::from`](crate::ReaderBuilder::from).
+    /// Sets the start. Default: [`Offset::Earliest`]. See
+    /// [`ReaderBuilder::from`](crate::ReaderBuilder::from).
     pub fn from(mut self, from: impl Into<ReadFrom>) -> Self {
         self.options.from = from.into();
         self
     }
 
-    /// How long a read waits when nothing is there; zero, the default, answers at once.
+    /// Sets how long a read waits for records. With zero, the default, it returns immediately.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout;
         self
     }
 
-    /// The id the server is to know the reader by; default `reader-` and 16 random hexadecimal digits. Where the reader has
-    /// to be created anew, 16 random digits are appended to it.
+    /// Sets the reader's id on the server. Default: `reader-` followed by 16 random hexadecimal digits.
+    ///
+    /// If the reader has to be recreated, 16 random digits are appended to the id.
     pub fn reader_id(mut self, id: impl Into<String>) -> Self {
         self.options.reader_id = Some(id.into());
         self
     }
 
-    /// Creates the reader on the server. What "latest" means is fixed here.
+    /// Creates the reader on the server, and resolves [`Offset::Latest`] to a fixed position.
     ///
     /// # Errors
-    /// `AlreadyExists` for a reader id that is taken, `NotFound` for an unknown shard, `InvalidArgument` for a bad id, for a
-    /// record id of another shard and for a position of other shards; `Unavailable`, `Timeout`, `Closed`.
+    /// `AlreadyExists` if the reader id is in use. `NotFound` if the shard does not exist. `InvalidArgument`
+    /// for an invalid id, or for a record id or position of other shards. Also `Unavailable`, `Timeout` and
+    /// `Closed`.
     pub async fn open(self) -> Result<PolledReader> {
         self.opening().await
     }
@@ -130,21 +132,23 @@ impl PolledReaderBuilder {
 
     async fn open_inner(self) -> Result<PolledReader> {
         let from = self.start().await?;
-        // As many polls as it takes, each as long as the others.
+        // Split the timeout into polls of equal length.
         let polls = self.options.timeout.as_millis().div_ceil(MAX_POLL_WAIT.as_millis()).max(1);
         let wait = self.options.timeout / u32::try_from(polls).unwrap_or(u32::MAX);
         let session = self.session(from, wait);
-        // What goes wrong from here on, dropping this future included, deletes what was created.
+        // From here on, an error or a dropped future deletes the server-side reader.
         let reader = PolledReader::new(self.client.cluster, session)?;
         SideEffects::none_of(async { reader.0.session.lock().await.open().await }).await?;
         Ok(reader)
     }
 
-    /// Creates the reader on the server and leaves it there, for whoever knows its id, in whatever process: it is read with
-    /// [`Client::read_shard_reader`] and deleted with [`Client::delete_shard_reader`]. Returns the id.
+    /// Creates a reader that stays on the server, and returns its id.
+    ///
+    /// Any process can read it with [`Client::read_shard_reader`] and delete it with
+    /// [`Client::delete_shard_reader`].
     ///
     /// # Errors
-    /// Those of [`open`](Self::open); `OutcomeUnknown` when a reader of the id that was given may be there now.
+    /// As for [`open`](Self::open); `OutcomeUnknown` if a reader with the given id may have been created.
     pub async fn create(self) -> Result<String> {
         let creating = async {
             let from = self.start().await?;
@@ -153,7 +157,7 @@ impl PolledReaderBuilder {
         self.client.cluster.on_client_runtime(creating).await
     }
 
-    /// Where "from" is now.
+    /// Resolves the `from` option.
     async fn start(&self) -> Result<Start> {
         if let Some(offset) = self.options.from.offset() {
             offset.check()?;

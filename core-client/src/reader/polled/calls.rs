@@ -1,4 +1,4 @@
-//! The calls about readers that a server keeps.
+//! The calls that create, poll, list and delete server-side readers.
 
 use crate::cluster::{Cluster, NodeAddress, SilencePolicy, Target, unary};
 use crate::error::{Error, ErrorKind, Result};
@@ -14,11 +14,12 @@ use hstreamdb_proto::metadata::EXACT_START;
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 
-/// The class that says that there is no reader of this id, in a FAILED_PRECONDITION status.
+/// The error class, in a FAILED_PRECONDITION status, for an unknown reader id.
 const NO_READER: &str = "EmptyShardReader";
-/// Owners asked one after another while the reader moves.
+/// Maximum number of owners to try while the reader moves between nodes.
 const MAX_OWNER_ATTEMPTS: u32 = 3;
-/// Ids kept for deletion. More can only come together while a server takes creations and refuses deletions.
+/// Maximum number of ids kept for deletion. Only a server that accepts creations but fails deletions causes
+/// more.
 const MAX_ORPHANS: usize = 100;
 
 /// Whether the error says that the server has no such reader.
@@ -26,7 +27,8 @@ pub(crate) fn is_gone(error: &Error) -> bool {
     error.kind() == ErrorKind::FailedPrecondition && error.message() == NO_READER
 }
 
-/// Creates a reader; `repeatable` where an id that exists already can only be our own.
+/// Creates a reader. Set `repeatable` if an existing reader with this id can only come from an earlier
+/// attempt.
 pub(super) async fn create(
     cluster: &Cluster,
     request: &CreateShardReaderRequest,
@@ -46,18 +48,19 @@ pub(super) async fn create(
     }
 }
 
-/// The node a reader lives on: elsewhere it would begin anew, and could not be deleted.
+/// Looks up the node that owns a reader. On any other node, the reader would restart and could not be
+/// deleted.
 pub(super) async fn owner(cluster: &Cluster, id: &str) -> Result<NodeAddress> {
     let request = LookupShardReaderRequest { reader_id: id.to_owned() };
     let answer =
         unary!(cluster, lookup_shard_reader(request), Operation::read("look up shard reader"), Some(id));
     let owner = cluster.address_of(answer.await?.server_node.as_ref())?;
-    // A lone node that this client reaches under another address only.
+    // A single node may be reachable only under another address.
     let forwarding_node = if cluster.has_other(&owner) { None } else { cluster.forwarding_node(&owner) };
     Ok(forwarding_node.unwrap_or(owner))
 }
 
-/// One poll, tried once: it moves the reader.
+/// Polls once. A poll advances the reader, so it is never retried.
 pub(super) async fn poll(
     cluster: &Cluster,
     node: &NodeAddress,
@@ -85,14 +88,14 @@ pub(super) async fn poll(
     if error.is_transport() {
         cluster.mark_suspect(node, &error);
     }
-    // Wherever the server's reader is now, what was not delivered is read again.
+    // The session rereads undelivered records, wherever the server-side reader is now.
     Err(error.with_node(node).with_may_have_been_applied(false))
 }
 
-/// One poll of a reader of which only the id is known, at its owner.
+/// Polls a reader by id, at its owner.
 ///
 /// # Errors
-/// `NotFound` when there is none. What may have moved the reader says so.
+/// `NotFound` if the reader does not exist. `may_have_been_applied` is true if the reader may have advanced.
 pub(crate) async fn read(
     cluster: &Cluster,
     id: &str,
@@ -111,7 +114,7 @@ pub(crate) async fn read(
         if !error.is_transport() {
             SideEffects::fail();
         }
-        // It has moved to another node, and did not answer.
+        // The reader has moved to another node and was not advanced.
         if error.kind() == ErrorKind::Routing && asked < MAX_OWNER_ATTEMPTS {
             continue;
         }
@@ -121,7 +124,7 @@ pub(crate) async fn read(
     }
 }
 
-/// Ids of all readers that the cluster keeps.
+/// Lists the ids of all server-side readers.
 pub(crate) async fn list(cluster: &Cluster) -> Result<Vec<String>> {
     let answer = unary!(
         cluster,
@@ -137,7 +140,7 @@ pub(crate) async fn list(cluster: &Cluster) -> Result<Vec<String>> {
 /// Deletes a reader at its owner.
 ///
 /// # Errors
-/// `NotFound` when there was none.
+/// `NotFound` if the reader does not exist.
 pub(crate) async fn delete(cluster: &Cluster, id: &str) -> Result<()> {
     let operation = Operation::repeatable("delete shard reader");
     let request = DeleteShardReaderRequest { reader_id: id.to_owned() };
@@ -148,7 +151,7 @@ pub(crate) async fn delete(cluster: &Cluster, id: &str) -> Result<()> {
         asked += 1;
         let owner = match owner(cluster, id).await {
             Ok(owner) => owner,
-            // What the deletion failed with says more, and that it may be done.
+            // Prefer the deletion's error, which says whether it may have been applied.
             Err(error) => return Err(last.unwrap_or(error)),
         };
         let deleted =
@@ -157,7 +160,7 @@ pub(crate) async fn delete(cluster: &Cluster, id: &str) -> Result<()> {
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
-        // An earlier try may have done it, and its answer been lost.
+        // An earlier attempt may have deleted the reader and lost its response.
         if is_gone(&error) && (unclear || error.tries() > 1) {
             return Ok(());
         }
@@ -171,7 +174,7 @@ pub(crate) async fn delete(cluster: &Cluster, id: &str) -> Result<()> {
     }
 }
 
-/// Readers that may be on the server because of us, the newest last.
+/// The server-side readers that this client may have created, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct OrphanedReaders(Mutex<Vec<String>>);
 
@@ -204,13 +207,13 @@ impl OrphanedReaders {
         self.0.lock().clone()
     }
 
-    /// All but the one in use.
+    /// Returns all ids except `in_use`.
     pub fn abandoned(&self, in_use: &str) -> Vec<String> {
         self.0.lock().iter().filter(|id| *id != in_use).cloned().collect()
     }
 }
 
-/// Deletes these; what cannot be deleted now stays in `remains`.
+/// Deletes these readers. Ids whose deletion fails stay in `orphans`.
 pub(super) async fn delete_these(cluster: &Cluster, orphans: &OrphanedReaders, ids: &[String]) -> Result<()> {
     let deletions = ids.iter().map(|id| async move {
         match delete(cluster, id).await {
@@ -223,7 +226,7 @@ pub(super) async fn delete_these(cluster: &Cluster, orphans: &OrphanedReaders, i
     join_all(deletions).await.into_iter().collect()
 }
 
-/// Deletes all that remains, within the time.
+/// Deletes all readers in `orphans` within `timeout`.
 pub(super) async fn delete_all(
     cluster: Cluster,
     orphans: std::sync::Arc<OrphanedReaders>,

@@ -1,9 +1,8 @@
-//! Readers that the server keeps and that are polled.
+//! Polled readers, whose position is kept on the server.
 //!
-//! A poll moves the reader on the server before its answer arrives. A lost answer would therefore be a hole, and a server
-//! that starts again, or another node that takes over, may have forgotten how far the reader was. So whenever it is not
-//! certain where the server's reader is, it is given up and another one is created behind the last record that was
-//! delivered here; heads of batches that were delivered already are dropped.
+//! A poll advances the server-side reader before its response arrives, so a lost response would skip records.
+//! A restart or failover may also lose the position. Whenever the position is uncertain, the client abandons
+//! the reader, creates a new one after the last delivered record, and drops any duplicates.
 
 mod builder;
 pub(crate) mod calls;
@@ -27,13 +26,14 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// A reader of one shard that the server keeps. Cheap to clone; clones take turns.
+/// Reads one shard by polling a server-side reader. Cheap to clone; reads through clones run one at a time.
 ///
-/// Each [`read`](Self::read) is one question with one answer, at the application's pace, with nothing read ahead. For
-/// everything else [`Client::shard_reader`](crate::Client::shard_reader) is faster and leaves nothing on the server.
+/// Each [`read`](Self::read) is one request and one response, without prefetching. Unless you need that,
+/// prefer [`Client::shard_reader`](crate::Client::shard_reader), which is faster and keeps no state on the
+/// server.
 ///
-/// [`close`](Self::close) deletes the reader on the server. Dropping the last clone does that in the background, for at
-/// most the request timeout; a process that is killed leaves it there, see
+/// [`close`](Self::close) deletes the reader on the server. Dropping the last clone does so in the
+/// background, within the request timeout. A killed process leaves the reader behind; see
 /// [`Client::list_shard_readers`](crate::Client::list_shard_readers).
 #[derive(Clone)]
 pub struct PolledReader(Arc<Inner>);
@@ -56,16 +56,18 @@ impl fmt::Debug for PolledReader {
 }
 
 impl PolledReader {
-    /// Up to `max_batches` batches that follow what was delivered last; none when nothing came within the poll wait (`timeout_ms`).
-    /// One answer holds what its server puts into it, which may be fewer although there are more.
+    /// Reads up to `max_batches` further batches. The result is empty if none arrives within `timeout_ms`.
+    /// The server may return fewer batches even if more are available.
     ///
-    /// What is missing is passed over, counted and told, see [`gaps`](Self::gaps). Dropping the future loses nothing; the
-    /// next read then creates the reader anew, which costs a call or two.
+    /// Missing records are skipped and reported as [`gaps`](Self::gaps).
+    ///
+    /// This method is cancel safe. After a cancellation, the next read recreates the server-side reader,
+    /// which costs one or two calls.
     ///
     /// # Errors
-    /// `InvalidArgument` for 0 batches, `NotFound` when the shard is gone (or, code 905, its log is not in the server's
-    /// configuration), `Unavailable` and `Timeout` after as many tries as other calls get, `Closed`. The reader goes on
-    /// where it was when it is read again.
+    /// `InvalidArgument` if `max_batches` is 0. `NotFound` if the shard no longer exists or, with code 905,
+    /// its log is not in the server's configuration. `Unavailable` or `Timeout` once the client's retries are
+    /// used up. `Closed` after a close. An error does not change the position.
     pub async fn read(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
         if max_batches == 0 {
             return Err(self
@@ -89,37 +91,38 @@ impl PolledReader {
             () = self.0.cluster.closed() => {
                 Err(self.error(ErrorKind::Closed).with_message("the client is closed"))
             }
-            // What it creates on the server on the way is deleted again.
+            // Readers that this creates are deleted later, so they do not count as side effects.
             result = SideEffects::none_of(async { self.0.session.lock().await.read(max_batches).await }) => result,
         }
     }
 
-    /// Where this reader is: behind every batch it has delivered. Other readers can go on from there, too.
+    /// Returns the position after all batches returned so far. Any kind of reader can resume from it.
     pub fn position(&self) -> StreamPosition {
         self.0.place.position()
     }
 
-    /// The id the server knows the reader by now; another one whenever it had to be created anew. `None` while it has
-    /// none.
+    /// Returns the reader's current id on the server, or `None` if it has none. The id changes whenever the
+    /// reader is recreated.
     pub fn reader_id(&self) -> Option<String> {
         self.0.orphans.newest()
     }
 
-    /// What was missing so far and was passed over, as [`Reader::gaps`](crate::Reader::gaps).
+    /// Returns the most recent gaps, like [`Reader::gaps`](crate::Reader::gaps).
     pub fn gaps(&self) -> Vec<ReadGap> {
         self.0.gaps.newest()
     }
 
-    /// How many gaps there were so far.
+    /// Returns the total number of gaps so far.
     pub fn gap_count(&self) -> u64 {
         self.0.gaps.count()
     }
 
-    /// Ends the reader, and a read under way as `Closed`, and deletes it on the server. Takes at most the request timeout.
-    /// Idempotent; after an error it can be called again.
+    /// Closes the reader and deletes it on the server, within the request timeout.
+    ///
+    /// A read in progress fails with `Closed`. Idempotent; it can be called again after an error.
     ///
     /// # Errors
-    /// When it could not be deleted: the text names the id that is left on the server.
+    /// Fails if the reader could not be deleted. The error names the id that remains on the server.
     pub async fn close(&self) -> Result<()> {
         self.closing().await
     }

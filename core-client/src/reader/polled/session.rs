@@ -1,4 +1,4 @@
-//! The reader on the server, as far as it is known where it is.
+//! Tracks the server-side reader, and recreates it whenever its position is uncertain.
 
 use super::calls::{self, OrphanedReaders};
 use crate::cluster::{Cluster, NodeAddress};
@@ -16,14 +16,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-/// Gaps passed over within one read; then the application has its turn.
+/// Maximum number of gaps that one read skips before it returns to the application.
 const MAX_GAPS_PER_READ: u32 = 16;
-/// Readers that are created one after another until the owner of one is a node that answers.
+/// Maximum number of readers to create in search of one whose owner is responsive.
 const MAX_CREATE_ATTEMPTS: u32 = 8;
-/// How long one read takes answers that hold nothing new. A reader that was set back far gets this far in it.
+/// Maximum time that one read spends skipping duplicates from a reader that was rewound.
 const MAX_DUPLICATE_SKIP_TIME: Duration = Duration::from_secs(60);
 
-/// What is read, and how.
+/// The shard to read, and the timeouts.
 #[derive(Debug, Clone)]
 pub(super) struct Spec {
     pub stream: String,
@@ -34,7 +34,7 @@ pub(super) struct Spec {
     pub wait: Duration,
 }
 
-/// Where the reader is, readable while a read is under way.
+/// The reader's position, readable while a read is in progress.
 #[derive(Debug)]
 pub(super) struct SharedPosition(Mutex<StreamPosition>);
 
@@ -48,7 +48,7 @@ impl SharedPosition {
     }
 }
 
-/// A reader on the server of which it is certain that its next batch is the one behind what was delivered.
+/// A server-side reader that is known to be positioned after the last delivered batch.
 #[derive(Debug)]
 struct OnServer {
     id: String,
@@ -64,28 +64,27 @@ pub(super) struct Session {
     pub gaps: Arc<Gaps>,
     pub orphans: Arc<OrphanedReaders>,
     progress: Progress,
-    /// Taken out before every poll and put back after an answer: whatever happens in between, a dropped future included,
-    /// leaves none.
+    /// Taken before each poll and restored after the response, so an error or a dropped future leaves `None`.
     on_server: Option<OnServer>,
-    /// The id the application wants.
+    /// The id that the application chose.
     name: Option<String>,
-    /// The id of a creation whose outcome is open. Generated, so a reader of this id is ours.
+    /// The id of an unconfirmed creation. It is random, so a reader with this id belongs to this session.
     creating: Option<String>,
-    /// Most batches in one answer, halved when one was too large to be received.
+    /// Maximum number of batches per response. Halved after a response that was too large.
     most: u32,
 }
 
-/// What becomes of a failed poll.
+/// The action after a failed poll.
 enum PollAction {
-    /// It told of a gap; the reader is behind it.
+    /// Report the gap and continue; the reader is past it.
     Gap(GapKind),
-    /// The same, but only once.
+    /// Report a gap of unknown kind and continue, but only once per read.
     OddGap,
-    /// Another reader is created.
+    /// Recreate the reader.
     Anew,
-    /// Another reader is created, and asked for less.
+    /// Recreate the reader and request fewer batches.
     Smaller,
-    /// The application is told.
+    /// Return the error.
     Final,
 }
 
@@ -100,7 +99,7 @@ fn poll_action(error: &Error) -> PollAction {
     } else if calls::is_gone(error) {
         PollAction::Anew
     } else if error.kind() == ErrorKind::Overloaded && !error.is_retryable() {
-        // Too large for our side to take; the server has moved on all the same.
+        // The response exceeded the client's receive limit, but the server has advanced anyway.
         PollAction::Smaller
     } else {
         match RetryClass::of(error) {
@@ -110,7 +109,7 @@ fn poll_action(error: &Error) -> PollAction {
     }
 }
 
-/// An id that no other reader has.
+/// Generates a unique reader id.
 fn new_id(name: Option<&str>) -> String {
     let number: u64 = rand::random();
     match name {
@@ -150,7 +149,7 @@ impl Session {
         format!("stream {:?} shard {}", self.spec.stream, self.spec.shard)
     }
 
-    /// Creates the first reader. An id the application gave must be free.
+    /// Creates the first reader. An id chosen by the application must not be in use.
     pub async fn open(&mut self) -> Result<()> {
         if let Some(name) = self.name.clone() {
             let request = self.request(&name);
@@ -161,7 +160,7 @@ impl Session {
                     self.on_server = Some(OnServer { id: name, node });
                     return Ok(());
                 }
-                // It may be there now, and nobody can say whether it is ours; it is left alone.
+                // A reader with this id may exist but belong to another client, so do not use or delete it.
                 Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
                     tracing::warn!(id = name, %error, "the id may be taken by our own lost try; another one is used");
                 }
@@ -172,10 +171,12 @@ impl Session {
         Ok(())
     }
 
-    /// Creates a reader for others and gives its id. One that the application gave must be free.
+    /// Creates a reader that outlives this session, and returns its id. An id chosen by the application must
+    /// not be in use.
     pub async fn create_for_others(&self) -> Result<String> {
         let id = self.name.clone().unwrap_or_else(|| new_id(None));
-        // Only the server can leave out what lies before the first record in its batch.
+        // Such a reader has no client-side state, so the server must skip the earlier records of the first
+        // batch.
         let first = match self.progress.start() {
             Start::At(first) => Some(first),
             Start::After(last) => Some(RecordId { batch_index: last.batch_index.saturating_add(1), ..last }),
@@ -199,10 +200,10 @@ impl Session {
         }
     }
 
-    /// Another reader, behind what was delivered, and at a node that answers if there is one.
+    /// Creates a reader after the last delivered record, on a responsive node if possible.
     async fn create(&mut self) -> Result<OnServer> {
         let mut reader = self.create_one().await?;
-        // The cluster may not have noticed yet that a node is gone; it gives others to other ids.
+        // The cluster may not have detected a failed node yet. A different id may map to a different node.
         for _ in 0..MAX_CREATE_ATTEMPTS {
             if !(self.cluster.is_suspect(&reader.node) && self.cluster.has_other(&reader.node)) {
                 break;
@@ -224,7 +225,7 @@ impl Session {
         Ok(OnServer { id, node })
     }
 
-    /// Deletes in the background what was given up: the cluster answers again.
+    /// Deletes abandoned readers in the background, now that the cluster responds again.
     fn sweep(&self, in_use: &str) {
         let ids = self.orphans.abandoned(in_use);
         if ids.is_empty() {
@@ -233,7 +234,7 @@ impl Session {
         let (cluster, orphans) = (self.cluster.clone(), self.orphans.clone());
         let limit = self.cluster.request_timeout();
         self.cluster.background().spawn(async move {
-            // What is left is tried again when the reader is closed.
+            // Failed deletions are retried on close.
             let _ = tokio::time::timeout(limit, calls::delete_these(&cluster, &orphans, &ids)).await;
         });
     }
@@ -261,7 +262,7 @@ impl Session {
         loop {
             let reader = match self.on_server.take() {
                 Some(reader) => reader,
-                // Tried as often as other calls are.
+                // `create` has already retried.
                 None => self.create().await.map_err(|error| error.with_resource(self.resource()))?,
             };
             tracing::Span::current().record("node", tracing::field::display(&reader.node));
@@ -278,7 +279,7 @@ impl Session {
                 Ok(received) => {
                     let end = received.last().and_then(|batch| batch.record_ids.last()).copied();
                     let (batches, is_whole) = self.take(received)?;
-                    // One that was set back, perhaps by much, is replaced, but only once: the next one would be, too.
+                    // Replace a rewound reader, but only once: its replacement may be rewound too.
                     let is_behind =
                         batches.is_empty() && end.is_some_and(|end| self.progress.is_behind(&end));
                     if is_whole && (was_replaced || !is_behind) {
@@ -296,7 +297,7 @@ impl Session {
                     continue;
                 }
                 Err(error) => {
-                    // It said so itself, and is behind the gap.
+                    // The server reported the gap and moved the reader past it.
                     if matches!(poll_action(&error), PollAction::Gap(_) | PollAction::OddGap) {
                         self.on_server = Some(reader);
                     }
@@ -343,7 +344,8 @@ impl Session {
         self.gaps.report(ReadGap { shard_id: self.spec.shard, kind, batches: None });
     }
 
-    /// What is new in an answer, and whether that is all of it: behind a batch that makes no sense it is asked for again.
+    /// Returns the new batches of a response, and whether it was used completely. The rest, from a malformed
+    /// batch on, must be reread.
     fn take(&mut self, received: Vec<ReceivedRecord>) -> Result<(Vec<ReceivedBatch>, bool)> {
         let mut batches = Vec::with_capacity(received.len());
         let mut is_whole = true;
@@ -353,7 +355,7 @@ impl Session {
             }
             let batch = match ReceivedBatch::from_wire(received, self.cluster.decoded_limit()) {
                 Ok(batch) => batch,
-                // What came before it is handed out first.
+                // Deliver the preceding batches first.
                 Err(_) if !batches.is_empty() => {
                     is_whole = false;
                     break;
@@ -370,7 +372,7 @@ impl Session {
                 self.progress.advance(*last);
             }
         }
-        // All of it is handed out from here on, without a wait.
+        // No await follows, so all these batches reach the application.
         if let Some(last) = batches.last().and_then(|batch| batch.ids().last()) {
             self.place.advance(*last);
         }
