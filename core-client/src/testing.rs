@@ -106,7 +106,7 @@ impl ServerBuilder {
         let command = command.args(self.args);
         let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut process = process.map_err(|error| {
-            let advice = format!("name the program with {BINARY} or put it on the PATH");
+            let advice = format!("set {BINARY} to the server's path, or put the server on the PATH");
             Error::new(error.kind(), format!("cannot start {}: {error}; {advice}", binary.display()))
         })?;
         let (input, output) =

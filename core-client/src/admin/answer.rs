@@ -37,7 +37,7 @@ impl FromStr for AdminAnswer {
     fn from_str(text: &str) -> Result<Self, Error> {
         serde_json::from_str(text).map_err(|error| {
             Error::new(ErrorKind::Codec, "read admin answer")
-                .with_message(format!("the text is no answer of a command: {error}"))
+                .with_message(format!("the text is not an admin command response: {error}"))
         })
     }
 }

@@ -25,13 +25,13 @@ pub(super) fn check(operation: &'static str, code: ErrorCode, name: &str) -> Res
 fn fault(name: &str) -> Option<String> {
     // Stop counting at the limit, because the name may be very long.
     if !(1..=MAX_LENGTH).contains(&name.chars().take(MAX_LENGTH + 1).count()) {
-        return Some(format!("a name has 1 to {MAX_LENGTH} characters"));
+        return Some(format!("a name must have 1 to {MAX_LENGTH} characters"));
     }
     if !name.starts_with(char::is_alphabetic) {
-        return Some("a name begins with a letter".to_owned());
+        return Some("a name must begin with a letter".to_owned());
     }
     let illegal = name.chars().find(|c| !(c.is_alphanumeric() || matches!(c, '-' | '_')))?;
-    Some(format!("{illegal:?} cannot be in a name: letters, digits, '-' and '_' can"))
+    Some(format!("{illegal:?} is not allowed in a name; use letters, digits, '-' and '_'"))
 }
 
 #[cfg(test)]

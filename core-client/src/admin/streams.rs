@@ -68,7 +68,7 @@ impl StreamOptions {
             "replication_factor" => self.replication_factor = Some(setting.integer()?),
             "backlog_duration_secs" => self.backlog_duration_secs = setting.integer()?,
             "shard_count" => self.shard_count = setting.integer()?,
-            _ => return Err(setting.refuse("it is in the table but not wired")),
+            _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
     }
@@ -157,7 +157,7 @@ impl ShardInfo {
                 let shown: String = text.chars().take(60).collect();
                 Error::new(ErrorKind::Codec, "list shards")
                     .with_resource(shard.stream_name.clone())
-                    .with_message(format!("{shown:?} is no bound of a key range"))
+                    .with_message(format!("{shown:?} is not a valid key range bound"))
             })
         };
         Ok(ShardInfo {
@@ -226,7 +226,7 @@ impl Client {
         response.stream.map(StreamInfo::from).ok_or_else(|| {
             Error::new(ErrorKind::Internal, "get stream")
                 .with_resource(name)
-                .with_message("the answer holds no stream")
+                .with_message("the response contains no stream")
         })
     }
 
@@ -298,7 +298,7 @@ impl Client {
         shards.into_iter().find(|shard| (shard.start..=shard.end).contains(&hash)).ok_or_else(|| {
             Error::new(ErrorKind::Routing, "find shard for key")
                 .with_resource(stream)
-                .with_message("no shard takes the key")
+                .with_message("no shard covers the key")
                 .with_retryable(false)
         })
     }

@@ -139,7 +139,7 @@ impl SubscriptionOptions {
             "dead_letter_stream" => {
                 self.dead_letter_stream = Some(setting.text()?).filter(|name| !name.is_empty());
             }
-            _ => return Err(setting.refuse("it is in the table but not wired")),
+            _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
     }
@@ -330,7 +330,7 @@ impl Client {
         let subscription = response.subscription.ok_or_else(|| {
             Error::new(ErrorKind::Internal, "get subscription")
                 .with_resource(id)
-                .with_message("the answer holds no subscription")
+                .with_message("the response contains no subscription")
         })?;
         let checkpoints = response.offsets.iter().map(|offset| (offset.shard_id, offset.batch_id)).collect();
         Ok((subscription.into(), checkpoints))

@@ -83,7 +83,7 @@ impl Client {
             Offset::Record(id) => {
                 return Err(Error::new(ErrorKind::InvalidArgument, "trim")
                     .with_resource(resource)
-                    .with_message(format!("record id {id} is of another shard")));
+                    .with_message(format!("record id {id} belongs to another shard")));
             }
             Offset::Earliest | Offset::Latest => {}
         }

@@ -134,7 +134,7 @@ impl Client {
         match self.parse_sql(sql).await.map_err(|error| error.with_operation(operation.name))? {
             ParsedSql::ViewSelect { view } => Ok(view),
             ParsedSql::Unknown => Err(Error::new(ErrorKind::InvalidArgument, operation.name)
-                .with_message("the statement is no select from a view")),
+                .with_message("the statement is not a SELECT from a view")),
         }
     }
 

@@ -206,7 +206,7 @@ impl Argument for Vec<Duration> {
             };
             let seconds = seconds.ok_or_else(|| name.expected("a number of seconds", &value))?;
             Duration::try_from_secs_f64(seconds)
-                .map_err(|_| name.refuse(&format!("{seconds} is no time span in seconds")))
+                .map_err(|_| name.refuse(&format!("{seconds} is not a valid duration in seconds")))
         };
         each(value).into_iter().map(span).collect()
     }
@@ -248,7 +248,7 @@ macro_rules! named {
                 let text = String::from_value(value, name)?;
                 <$type>::from_name(&text.to_ascii_lowercase()).ok_or_else(|| {
                     let known = $words.join(", ");
-                    name.refuse(&format!("{text:?} is no {}; one of {known} is expected", $what))
+                    name.refuse(&format!("{text:?} is not a {}; one of {known} is expected", $what))
                 })
             }
         })*
@@ -267,8 +267,7 @@ impl Argument for Vec<Stat> {
     fn from_value(value: Value, name: Name) -> Result<Self> {
         let stat = |value| {
             let text = String::from_value(value, name)?;
-            Stat::from_name(&text)
-                .ok_or_else(|| name.refuse(&format!("{text:?} is no statistic of the table of statistics")))
+            Stat::from_name(&text).ok_or_else(|| name.refuse(&format!("{text:?} is not a known statistic")))
         };
         each(value).into_iter().map(stat).collect()
     }
@@ -334,7 +333,7 @@ impl Fields {
     fn end(self) -> Result<()> {
         match self.given.first() {
             None => Ok(()),
-            Some((unknown, _)) => Err(self.of.refuse(&format!("{unknown:?} is no field of it"))),
+            Some((unknown, _)) => Err(self.of.refuse(&format!("{unknown:?} is not a known field"))),
         }
     }
 }

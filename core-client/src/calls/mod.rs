@@ -235,14 +235,14 @@ calls! {
     Streams {
         /// Creates a stream and returns it.
         create_stream(name: String; options: StreamOptions) -> StreamInfo,
-        [AlreadyExists, InvalidArgument "for a name or number that the server refuses", OutcomeUnknown],
+        [AlreadyExists, InvalidArgument "if the server rejects the name or an option", OutcomeUnknown],
         |client| client.create_stream(&name, options);
 
         /// Deletes a stream and its records. With `force`, the stream is deleted even if it has subscriptions: each
         /// one delivers its remaining records and then ends, which frees its name. With `ignore_missing`, the call
         /// succeeds if the stream does not exist.
         delete_stream(name: String; force: bool = false, ignore_missing: bool = false) -> (),
-        [NotFound, FailedPrecondition "when it has subscriptions and `force` is not set", OutcomeUnknown],
+        [NotFound, FailedPrecondition "if the stream has subscriptions and `force` is not set", OutcomeUnknown],
         |client| client.delete_stream(&name, DeleteStreamOptions { force, ignore_missing });
 
         /// Returns the settings of a stream.
@@ -270,7 +270,7 @@ calls! {
 
         /// Returns the shard that stores the records with the given key.
         shard_for_key(stream: String, key: String) -> ShardInfo,
-        [NotFound, Routing "when no shard takes the key"],
+        [NotFound, Routing "if no shard covers the key"],
         |client| client.shard_for_key(&stream, &key);
 
         /// Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
@@ -281,19 +281,19 @@ calls! {
         /// Deletes the records that were appended before a given time, in all shards. `latest` deletes all records.
         /// Records that are appended during the call are kept.
         trim_stream(stream: String, before: Offset) -> (),
-        [NotFound, InvalidArgument "for a record id, which `trim_shard` takes"],
+        [NotFound, InvalidArgument "for a record id; use `trim_shard` instead"],
         |client| client.trim_stream(&stream, before);
 
         /// Deletes the records of one shard before a given time, like `trim_stream`, or before a given record. The
         /// whole batch that contains that record is kept.
         trim_shard(stream: String, shard_id: u64, before: Offset) -> (),
-        [NotFound, InvalidArgument "for a record of another shard or beyond the newest one"],
+        [NotFound, InvalidArgument "if the record is in another shard or beyond the newest record"],
         |client| client.trim_shard(&stream, shard_id, before);
 
         /// Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that earliest id
         /// for each shard.
         trim_shards(stream: String, ids: Vec<RecordId>) -> Vec<RecordId>,
-        [NotFound, InvalidArgument "for a record of another stream or beyond the newest one"],
+        [NotFound, InvalidArgument "if a record is in another stream or beyond the newest record"],
         |client| async { Ok(client.trim_shards(&stream, &ids).await?.into_iter().map(|(_, id)| id).collect()) };
     }
 
@@ -301,15 +301,15 @@ calls! {
         /// Creates a subscription to a stream and returns it.
         create_subscription(subscription: String, stream: String; options: SubscriptionOptions) -> SubscriptionInfo,
         [
-            AlreadyExists, FailedPrecondition "when the stream does not exist", InvalidArgument,
-            NotFound "when the dead-letter stream does not exist",
-            Unimplemented "when the server does not have what the options ask for", OutcomeUnknown
+            AlreadyExists, FailedPrecondition "if the stream does not exist", InvalidArgument,
+            NotFound "if the dead-letter stream does not exist",
+            Unimplemented "if the server does not support one of the options", OutcomeUnknown
         ],
         |client| client.create_subscription(&subscription, &stream, options);
 
         /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
         delete_subscription(subscription: String; force: bool = false) -> (),
-        [NotFound, FailedPrecondition "when consumers are attached and `force` is not set", OutcomeUnknown],
+        [NotFound, FailedPrecondition "if consumers are attached and `force` is not set", OutcomeUnknown],
         |client| client.delete_subscription(&subscription, force);
 
         /// Returns the settings and the position of a subscription.
@@ -346,7 +346,7 @@ calls! {
         /// Creates a polled reader on the server and returns its id. Any client that knows the id can read from it.
         /// Delete it with `delete_shard_reader`.
         create_shard_reader(stream: String, shard_id: u64; options: PolledReaderOptions) -> String,
-        [AlreadyExists "for an id that is taken", NotFound "for an unknown shard", InvalidArgument, OutcomeUnknown],
+        [AlreadyExists "if the id is in use", NotFound "if the shard does not exist", InvalidArgument, OutcomeUnknown],
         |client| client.polled_reader(&stream, shard_id).options(options).create();
 
         /// Lists the ids of all polled readers. If a program is killed, its reader remains until it is deleted.
@@ -365,7 +365,7 @@ calls! {
         /// SELECT …`. The query processes the records that are appended from now on, until it is terminated.
         /// `namespace` is a prefix for the names in the statement.
         create_query(name: String, sql: String; namespace: Option<String>) -> QueryInfo,
-        [AlreadyExists, InvalidArgument "for a name or statement that the server refuses", Unimplemented, OutcomeUnknown],
+        [AlreadyExists, InvalidArgument "if the server rejects the name or the statement", Unimplemented, OutcomeUnknown],
         |client| async {
             match namespace {
                 Some(namespace) => client.create_query_with_namespace(&name, &sql, &namespace).await,
@@ -407,13 +407,13 @@ calls! {
         /// without schema support encode SQL numbers and times as single-field objects, such as `{"$numberLong":
         /// "22"}`.
         execute_query(sql: String) -> Vec<Row>,
-        [InvalidArgument "for a statement that the server refuses", Internal "when it fails while it runs", Unimplemented, OutcomeUnknown],
+        [InvalidArgument "if the server rejects the statement", Internal "if execution fails", Unimplemented, OutcomeUnknown],
         |client| client.execute_query(&sql);
 
         /// Returns the name of the view that a statement selects from. Returns no value if this client version does
         /// not know the kind of statement.
         parse_sql(sql: String) -> Option<String>,
-        [InvalidArgument "for a statement that is no select from a view", Unimplemented],
+        [InvalidArgument "if the statement is not a `SELECT` from a view", Unimplemented],
         |client| async {
             Ok(match client.parse_sql(&sql).await? {
                 ParsedSql::ViewSelect { view } => Some(view),
@@ -436,15 +436,15 @@ calls! {
         /// Deletes a view and its query. Terminate the query first. With `ignore_missing`, the call succeeds if the
         /// view does not exist.
         delete_view(view: String; ignore_missing: bool = false) -> (),
-        [NotFound, FailedPrecondition "when its query has not been terminated", Unimplemented, OutcomeUnknown],
+        [NotFound, FailedPrecondition "if the view's query has not been terminated", Unimplemented, OutcomeUnknown],
         |client| client.delete_view(&view, ignore_missing);
 
         /// Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for the
         /// names in the statement.
         execute_view_query(sql: String; namespace: Option<String>) -> Vec<Row>,
         [
-            InvalidArgument "for a statement that is no select from a view",
-            NotFound "when there is no such view or its query does not run", Internal "when it fails while it runs",
+            InvalidArgument "if the statement is not a `SELECT` from a view",
+            NotFound "if the view does not exist or its query is not running", Internal "if execution fails",
             Unimplemented
         ],
         |client| async {
@@ -459,17 +459,17 @@ calls! {
         /// Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister it
         /// before you change it.
         register_schema(schema: Schema) -> (),
-        [Unimplemented "where the server was built without schemas"],
+        [Unimplemented "if the server was built without schema support"],
         |client| client.register_schema(&schema);
 
         /// Returns the schema of a stream.
         get_schema(owner: String) -> Schema,
-        [NotFound, Unimplemented "where the server was built without schemas"],
+        [NotFound, Unimplemented "if the server was built without schema support"],
         |client| client.get_schema(&owner);
 
         /// Deletes the schema of a stream. The call succeeds if the stream has no schema.
         unregister_schema(owner: String) -> (),
-        [Unimplemented "where the server was built without schemas"],
+        [Unimplemented "if the server was built without schema support"],
         |client| client.unregister_schema(&owner);
     }
 
@@ -480,9 +480,9 @@ calls! {
         /// timeout is set.
         create_connector(name: String, kind: ConnectorKind, target: String, config: JsonText) -> ConnectorInfo,
         [
-            AlreadyExists, InvalidArgument "for the name or the kind",
-            FailedPrecondition "when the program refuses the configuration, with what it says in `extra`",
-            Unimplemented "for a system that the server has no program for", OutcomeUnknown
+            AlreadyExists, InvalidArgument "if the name or the kind is invalid",
+            FailedPrecondition "if the program rejects the configuration; `extra` has the reason",
+            Unimplemented "if the server has no program for the target", OutcomeUnknown
         ],
         |client| client.create_connector(&name, kind, &target, &config.0);
 
@@ -499,7 +499,7 @@ calls! {
         /// Returns the JSON schema of the configuration for a target system, as text. The same time limits apply as
         /// for `create_connector`.
         connector_spec(kind: ConnectorKind, target: String) -> String,
-        [Unimplemented "for a system that the server has no program for"],
+        [Unimplemented "if the server has no program for the target"],
         |client| client.connector_spec(kind, &target);
 
         /// Returns `count` lines of a connector's log as text, starting at line `begin`. Lines are numbered from 1.
@@ -510,7 +510,7 @@ calls! {
         /// Changes the configuration of a connector and restarts it. The fields of `config` replace the existing
         /// fields of the same name. The same time limits apply as for `create_connector`.
         alter_connector_config(name: String, config: JsonText) -> (),
-        [NotFound, FailedPrecondition "when the program refuses the configuration", Unimplemented, OutcomeUnknown],
+        [NotFound, FailedPrecondition "if the program rejects the configuration", Unimplemented, OutcomeUnknown],
         |client| client.alter_connector_config(&name, &config.0);
 
         /// Pauses a connector. `resume_connector` continues from the position where it stopped.
@@ -575,7 +575,7 @@ calls! {
         /// text. The command runs on `node`, or on any node by default. The client does not retry it if the outcome
         /// is unknown.
         admin_command(command: String; node: Option<NodeAddress>) -> String,
-        [Internal "with the usage for a command that does not exist", OutcomeUnknown],
+        [Internal "with the usage text if the command is unknown", OutcomeUnknown],
         |client| async {
             match node {
                 Some(node) => client.admin_command_at(&node, &command).await,
@@ -589,32 +589,32 @@ calls! {
         /// the calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual statistics
         /// are part of the result.
         get_stats(node: NodeAddress, stats: Vec<Stat>) -> NodeStats,
-        [InvalidArgument "for an unknown statistic"],
+        [InvalidArgument "if a statistic is unknown"],
         |client| client.get_stats(&node, &stats);
 
         /// Returns statistics summed over all nodes. The result lists the nodes that did not respond; the totals
         /// exclude them.
         get_stats_all_nodes(stats: Vec<Stat>) -> ClusterStats,
-        [InvalidArgument "for an unknown statistic"],
+        [InvalidArgument "if a statistic is unknown"],
         |client| client.get_stats_all_nodes(&stats);
 
         /// Returns a per-second rate of a stream on one node, averaged over each of `intervals`. An interval is
         /// given in seconds, up to 600, and ends now. Returns no value if the node has no statistics for the stream.
         stream_time_series(node: NodeAddress, rate: StreamRate, stream: String, intervals: Vec<Duration>)
             -> Option<Vec<f64>>,
-        [InvalidArgument "for an unknown rate or an interval that is too long"],
+        [InvalidArgument "if the rate is unknown or an interval is too long"],
         |client| client.stream_time_series(&node, rate, &stream, &intervals);
 
         /// Like `stream_time_series`, for every stream that the node has statistics for.
         stream_time_series_all(node: NodeAddress, rate: StreamRate, intervals: Vec<Duration>)
             -> BTreeMap<String, Vec<f64>>,
-        [InvalidArgument "for an unknown rate or an interval that is too long"],
+        [InvalidArgument "if the rate is unknown or an interval is too long"],
         |client| client.stream_time_series_all(&node, rate, &intervals);
 
         /// Returns a rate of every stream, summed over all nodes. See `stream_time_series` for `rate` and
         /// `intervals`.
         stream_time_series_all_nodes(rate: StreamRate, intervals: Vec<Duration>) -> ClusterRates,
-        [InvalidArgument "for an unknown rate or an interval that is too long"],
+        [InvalidArgument "if the rate is unknown or an interval is too long"],
         |client| client.stream_time_series_all_nodes(rate, &intervals);
     }
 }

@@ -217,7 +217,7 @@ impl<S> fmt::Debug for CancelSafe<S> {
 
 /// A result of [`CancelSafe::next`] that is in transit to the caller. If it is dropped before it has
 /// [arrived](Self::arrived), the next call returns it again.
-#[must_use = "dropped, it goes to the next caller"]
+#[must_use = "if dropped, the result goes to the next caller"]
 pub struct PendingDelivery {
     given: Option<PullResult>,
     comes_again: bool,

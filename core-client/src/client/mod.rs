@@ -254,7 +254,7 @@ impl ClientBuilder {
             Some(path) => self.set(option, path),
             None => Err(crate::Error::new(crate::ErrorKind::InvalidArgument, "set client option")
                 .with_resource(option)
-                .with_message("the path is not Unicode; give the text of the file instead")),
+                .with_message("the path is not Unicode; pass the contents of the file instead")),
         }
     }
 

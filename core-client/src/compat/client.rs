@@ -242,8 +242,7 @@ impl Client {
         if settings.tls.is_none() || settings.tls == self.tls {
             return Ok(());
         }
-        Err(Error::new(ErrorKind::InvalidArgument, operation).with_message(
-            "connections are shared, so TLS is set where the client is made; leave it out here",
-        ))
+        Err(Error::new(ErrorKind::InvalidArgument, operation)
+            .with_message("connections are shared, so TLS is configured on the client; omit it here"))
     }
 }

@@ -84,7 +84,7 @@ async fn next(
                     Ok(records) => *ready = Some((records.into(), handover)),
                     // Leave it unacknowledged, because another client may be able to decode it.
                     Err(error) => {
-                        tracing::error!(%error, "a batch cannot be decoded and is passed over");
+                        tracing::error!(%error, "skipping a batch that cannot be decoded");
                         handover.begin(batch.len()).await;
                     }
                 }

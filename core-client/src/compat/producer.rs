@@ -39,10 +39,10 @@ impl Producer {
                 stream = self.producer.stream(),
                 failed = report.failed,
                 unresolved = report.unresolved,
-                "records were not stored; their results say why"
+                "some records were not stored; see their append results"
             ),
             Err(error) => {
-                tracing::warn!(stream = self.producer.stream(), %error, "the producer did not end in order")
+                tracing::warn!(stream = self.producer.stream(), %error, "the producer did not close cleanly")
             }
         }
     }

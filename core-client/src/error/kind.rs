@@ -65,13 +65,13 @@ kinds! {
         /// No node could serve the call.
         Unavailable = 1, "unavailable", "unavailable", "No node could serve the call.";
         /// The call reached a node that does not own the resource, even after a new owner lookup.
-        Routing = 2, "routing", "no owner found", "The call reached a node that does not own the resource, also after a new lookup.";
+        Routing = 2, "routing", "no owner found", "The call reached a node that does not own the resource, even after a new lookup.";
         /// The stream, shard, subscription or other resource does not exist.
         NotFound = 3, "not_found", "not found", "The resource does not exist.";
         /// A resource with that name already exists.
-        AlreadyExists = 4, "already_exists", "already exists", "A resource of that name exists already.";
+        AlreadyExists = 4, "already_exists", "already exists", "A resource with that name already exists.";
         /// The input is invalid. Retrying with the same input cannot succeed.
-        InvalidArgument = 5, "invalid_argument", "invalid argument", "The input was refused; repeating it unchanged cannot succeed.";
+        InvalidArgument = 5, "invalid_argument", "invalid argument", "The input is invalid; a retry with the same input cannot succeed.";
         /// The state of the resource does not allow the call.
         FailedPrecondition = 6, "failed_precondition", "not possible in this state", "The state of the resource does not allow the call.";
         /// Credentials are missing or wrong.
@@ -82,9 +82,9 @@ kinds! {
         Timeout = 9, "timeout", "timed out", "The deadline passed.";
         /// The connection was lost or the deadline passed after a call with side effects was sent. The call may have
         /// been applied.
-        OutcomeUnknown = 10, "outcome_unknown", "outcome unknown", "The answer was lost after the call was sent: it may have been applied.";
+        OutcomeUnknown = 10, "outcome_unknown", "outcome unknown", "The response was lost after the request was sent, so the call may have been applied.";
         /// A limit was reached: flow control, a queue or a server quota.
-        Overloaded = 11, "overloaded", "overloaded", "A limit was reached: flow control, a queue, or a quota of the server.";
+        Overloaded = 11, "overloaded", "overloaded", "A limit was reached: flow control, a queue or a server quota.";
         /// The client, producer, consumer or reader was closed.
         Closed = 12, "closed", "closed", "The client, producer, consumer or reader was closed.";
         /// The caller cancelled the call.
@@ -92,9 +92,9 @@ kinds! {
         /// Bytes could not be decoded or encoded.
         Codec = 14, "codec", "cannot decode or encode", "Bytes could not be decoded or encoded.";
         /// The server does not support the call, or was built without it.
-        Unimplemented = 15, "unimplemented", "not offered by the server", "The server does not offer the call.";
+        Unimplemented = 15, "unimplemented", "not offered by the server", "The server does not support the call.";
         /// The server failed or sent an invalid response.
-        Internal = 16, "internal", "internal error", "The server failed, or answered something that cannot be.";
+        Internal = 16, "internal", "internal error", "The server failed or sent an invalid response.";
     }
 }
 

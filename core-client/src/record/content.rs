@@ -254,14 +254,14 @@ impl Field {
     fn part(self) -> Result<Part, &'static str> {
         match self {
             Field::Part(part) => Ok(part),
-            _ => Err("a field of another type is expected"),
+            _ => Err("a field has the wrong wire type"),
         }
     }
 
     fn number(self) -> Result<u64, &'static str> {
         match self {
             Field::Number(number) => Ok(number),
-            _ => Err("a field of another type is expected"),
+            _ => Err("a field has the wrong wire type"),
         }
     }
 
@@ -269,7 +269,7 @@ impl Field {
         let part = self.part()?;
         match std::str::from_utf8(bytes.get(part.range()).unwrap_or_default()) {
             Ok(_) => Ok(part),
-            Err(_) => Err("a text is not UTF-8"),
+            Err(_) => Err("a string is not UTF-8"),
         }
     }
 }
@@ -334,8 +334,8 @@ mod tests {
     fn what_is_wrong_is_told_with_the_record() {
         let cases: [(&[u8], &str); 4] = [
             (&[0x12, 9], "record 0: a field ends beyond its message"),
-            (&[0x0a, 3, 0x1a, 1, 0xff], "record 0: a text is not UTF-8"),
-            (&[0x10, 1], "record 0: a field of another type is expected"),
+            (&[0x0a, 3, 0x1a, 1, 0xff], "record 0: a string is not UTF-8"),
+            (&[0x10, 1], "record 0: a field has the wrong wire type"),
             (&[0xff], "record 0: no field key"),
         ];
         for (record, reason) in cases {

@@ -93,7 +93,9 @@ impl HRecord {
         let fields = Struct::decode(payload.clone())
             .map_err(|error| codec(format!("the payload is not a protobuf Struct: {error}")))?;
         if !structure::is_finite(&fields) {
-            return Err(codec("a number in the payload is NaN or infinite, which JSON cannot say".into()));
+            return Err(codec(
+                "a number in the payload is NaN or infinite, which JSON cannot represent".into(),
+            ));
         }
         Ok(HRecord { fields })
     }

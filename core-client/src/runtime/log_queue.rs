@@ -118,7 +118,7 @@ impl LogQueue {
     pub fn install(&self) -> Result<()> {
         tracing::subscriber::set_global_default(Receiver(self.clone())).map_err(|error| {
             Error::new(ErrorKind::FailedPrecondition, "receive log lines")
-                .with_message("the process has a receiver of log lines already")
+                .with_message("the process already has a global tracing subscriber")
                 .with_source(error)
         })
     }

@@ -157,7 +157,7 @@ impl Runtime {
                 let guarded = std::future::poll_fn(|context| {
                     catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))).unwrap_or_else(|_| {
                         std::task::Poll::Ready(Err(Error::new(ErrorKind::Internal, "run call")
-                            .with_message("the call panicked; this is a defect of the client")))
+                            .with_message("the call panicked; this is a bug in the client")))
                     })
                 });
                 tokio::select! {

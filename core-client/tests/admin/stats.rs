@@ -1,4 +1,4 @@
-//! Statistics of one node and of all.
+//! Tests of node and cluster statistics.
 
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
@@ -101,7 +101,7 @@ async fn numbers_of_all_nodes_are_added_up_and_who_is_missing_is_named() {
     assert_eq!((stats.totals[0].values["s"], stats.nodes.len(), stats.failures.len()), (3, 1, 1));
     assert_eq!(stats.failures[0].node.port(), published.ports[1]);
     let text = stats.failures[0].error.to_string();
-    assert!(text.contains("not running but dead"), "{text}");
+    assert!(text.contains("not running; the cluster reports it as dead"), "{text}");
 
     // A node that does not answer is told as well, and when none does, so is that.
     published.state().dead.clear();

@@ -32,7 +32,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     if encoding != UTF_8 {
         return encoding
             .decode_without_bom_handling_and_without_replacement(text)
-            .ok_or_else(|| format!("it begins as {} and is damaged", encoding.name()));
+            .ok_or_else(|| format!("it starts as {} but has invalid bytes", encoding.name()));
     }
     std::str::from_utf8(text).map(Cow::Borrowed).map_err(|error| {
         if text.starts_with(b"\x1f\x8b") {

@@ -44,7 +44,7 @@ fn parse_ago(text: &str, now_ms: i64) -> Option<Result<i64, String>> {
     }
     let ago = duration::parse(back).and_then(|back| {
         let ms = i64::try_from(back.as_millis()).ok().and_then(|back| now_ms.checked_sub(back));
-        ms.ok_or_else(|| format!("{} is before all times", quoted(text)))
+        ms.ok_or_else(|| format!("{} is too far in the past", quoted(text)))
     });
     Some(ago)
 }
@@ -70,7 +70,7 @@ pub fn parse_absolute(text: &str, zone: Zone) -> Option<Result<i64, String>> {
     let ms = text.parse::<f64>().ok()?.floor();
     if ms.abs() >= i64::MAX as f64 {
         let text = quoted(text);
-        return Some(Err(format!("{text} is outside of all times; milliseconds since 1970 are expected")));
+        return Some(Err(format!("{text} is out of range; milliseconds since 1970 are expected")));
     }
     Some(check(ms as i64).map(|()| ms as i64))
 }
@@ -132,7 +132,7 @@ fn parse_in<Z: TimeZone>(text: &str, zone: &Z) -> Result<i64, String> {
         .find_map(|skipped| {
             first(zone.offset_from_local_datetime(&naive.checked_add_signed(skipped)?), naive + skipped)
         })
-        .ok_or_else(|| wrong("the clock skips it"))
+        .ok_or_else(|| wrong("this local time does not exist"))
 }
 
 /// Resolves an ambiguous local time to the earlier instant. Zones list the two in either order; the earlier one has
@@ -206,7 +206,7 @@ mod tests {
         for text in ["-10x", "-10 parsecs", "-99999999999999999999999999d"] {
             assert!(parse_ago(text, NOON).unwrap().is_err(), "{text}");
         }
-        assert!(parse_ago("-500000000y", i64::MIN).unwrap().unwrap_err().contains("before all times"));
+        assert!(parse_ago("-500000000y", i64::MIN).unwrap().unwrap_err().contains("too far in the past"));
     }
 
     #[test]

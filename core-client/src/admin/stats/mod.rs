@@ -197,7 +197,7 @@ impl Client {
         }
         match failures.into_iter() {
             mut failures if answers.is_empty() => Err(failures.next().map_or_else(
-                || Error::new(ErrorKind::Unavailable, operation).with_message("the cluster names no node"),
+                || Error::new(ErrorKind::Unavailable, operation).with_message("the cluster reports no nodes"),
                 |failure| failure.error,
             )),
             failures => Ok((answers, failures.collect())),
@@ -208,7 +208,7 @@ impl Client {
 fn not_running(operation: &'static str, node: &NodeAddress, state: NodeState) -> Error {
     Error::new(ErrorKind::Unavailable, operation)
         .with_node(node)
-        .with_message(format!("the cluster says that the node is not running but {}", state.name()))
+        .with_message(format!("the node is not running; the cluster reports it as {}", state.name()))
         .with_may_have_been_applied(false)
 }
 
@@ -244,7 +244,9 @@ fn sort(node: &NodeAddress, asked: &[Stat], answer: api::GetStatsResponse) -> No
             None => sorted.refusals.push(StatRefusal {
                 node: node.clone(),
                 stat,
-                message: errors.remove(&stat).unwrap_or_else(|| "the node passed over it".to_owned()),
+                message: errors
+                    .remove(&stat)
+                    .unwrap_or_else(|| "the node did not report this statistic".to_owned()),
             }),
         }
     }

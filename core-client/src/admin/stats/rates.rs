@@ -154,13 +154,13 @@ fn to_wire(intervals: &[Duration]) -> Result<api::StatsIntervalVals> {
     let invalid =
         |message: String| Error::new(ErrorKind::InvalidArgument, "get time series").with_message(message);
     if intervals.is_empty() {
-        return Err(invalid("name at least one interval".to_owned()));
+        return Err(invalid("at least one interval is required".to_owned()));
     }
     let millis = |interval: &Duration| {
         i32::try_from(interval.as_millis())
             .ok()
             .filter(|ms| *ms > 0)
-            .ok_or_else(|| invalid(format!("an interval of {interval:?} is not possible")))
+            .ok_or_else(|| invalid(format!("an interval of {interval:?} is out of range")))
     };
     Ok(api::StatsIntervalVals { intervals: intervals.iter().map(millis).collect::<Result<_>>()? })
 }
@@ -176,7 +176,7 @@ fn check_intervals(
         return Ok(stats.vals);
     }
     Err(Error::new(ErrorKind::Codec, "get time series").with_resource(stream).with_node(node).with_message(
-        format!("{} intervals were asked for and {} rates came back", intervals.len(), stats.vals.len()),
+        format!("requested {} intervals, but the node returned {} rates", intervals.len(), stats.vals.len()),
     ))
 }
 
