@@ -16,6 +16,23 @@ use tonic::{Request, metadata::MetadataValue};
 
 /// Options for [`Client::create_stream`]. The defaults are the server's replication factor, one day of retention and
 /// one shard.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// use hstreamdb::StreamOptions;
+///
+/// let options = StreamOptions::new().shard_count(4).backlog_duration_secs(7 * 86_400);
+/// let stream = client.create_stream("orders", options).await?;
+/// assert_eq!(stream.shard_count, 4);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
 pub struct StreamOptions {
@@ -76,6 +93,23 @@ impl StreamOptions {
 
 /// Options for [`Client::delete_stream`]. By default, the call fails if the stream has subscriptions or does not
 /// exist.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::DeleteStreamOptions;
+///
+/// client.delete_stream("orders", DeleteStreamOptions::new().force(true).ignore_missing(true)).await?;
+/// assert!(!client.stream_exists("orders").await?);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[must_use]
 pub struct DeleteStreamOptions {

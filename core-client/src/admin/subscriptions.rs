@@ -35,6 +35,24 @@ named_enum! {
 ///
 /// By default a subscription starts after the latest record, has an ack timeout of 600 s, allows 10,000
 /// unacknowledged records and does not limit redeliveries.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::{StartFrom, SubscriptionOptions};
+///
+/// let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(60);
+/// let subscription = client.create_subscription("billing", "orders", options).await?;
+/// assert_eq!(subscription.ack_timeout_secs, 60);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct SubscriptionOptions {

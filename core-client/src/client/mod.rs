@@ -21,13 +21,22 @@ use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 /// that runtime. Producers, consumers and readers end with the runtime that created them, unless the client has its
 /// own threads by then.
 ///
-/// ```no_run
-/// # async fn example() -> hstreamdb::Result<()> {
-/// use hstreamdb::{Client, StreamOptions};
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let url = node.url();
+/// use hstreamdb::{Client, Record, StreamOptions};
 /// use std::time::Duration;
 ///
-/// let client = Client::connect("hstream://127.0.0.1:6570").await?;
+/// // `url` is an address such as "hstream://127.0.0.1:6570".
+/// let client = Client::connect(&url).await?;
 /// client.create_stream("orders", StreamOptions::new().shard_count(3)).await?;
+/// let id = client.append("orders", Record::raw("2 apples")).await?;
+/// println!("stored as {id}");
 /// client.close(Duration::from_secs(30)).await?;
 /// # Ok(())
 /// # }
@@ -145,6 +154,30 @@ impl Client {
 /// - node discovery every 30 s
 /// - messages of up to 32 MiB
 /// - one connection per node, without HTTP/2 pings
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let url = node.url();
+/// use hstreamdb::Client;
+/// use std::time::Duration;
+///
+/// let client = Client::builder()
+///     .url(url)
+///     .request_timeout(Duration::from_secs(10))?
+///     .retry_max_attempts(3)?
+///     .connect()
+///     .await?;
+/// assert_eq!(client.echo("hello").await?, "hello");
+/// # Ok(())
+/// # }
+/// ```
+///
+/// With mutual TLS and a mapped address:
 ///
 /// ```no_run
 /// # async fn example() -> hstreamdb::Result<()> {

@@ -28,9 +28,19 @@ impl Client {
     /// Those of [`Producer::append`](crate::Producer::append) and of its receipt; `NotFound` when the stream does not
     /// exist.
     ///
-    /// ```no_run
-    /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
-    /// let id = client.append("orders", hstreamdb::Record::raw("one more").with_key("customer-7")).await?;
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> hstreamdb::Result<()> {
+    /// # use hstream_server::node::{Node, NodeConfig};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+    /// # let node = Node::start(config).await.unwrap();
+    /// # let client = hstreamdb::Client::connect(&node.url()).await?;
+    /// # client.create_stream("orders", Default::default()).await?;
+    /// use hstreamdb::Record;
+    ///
+    /// let id = client.append("orders", Record::raw("one more").with_key("customer-7")).await?;
+    /// println!("stored as {id}");
     /// # Ok(())
     /// # }
     /// ```

@@ -59,6 +59,26 @@ macro_rules! kinds {
 
 kinds! {
     /// The category of an [`Error`](super::Error). Names, class names and numbers are stable across releases.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> hstreamdb::Result<()> {
+    /// # use hstream_server::node::{Node, NodeConfig};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+    /// # let node = Node::start(config).await.unwrap();
+    /// # let client = hstreamdb::Client::connect(&node.url()).await?;
+    /// # client.create_stream("orders", Default::default()).await?;
+    /// use hstreamdb::{ErrorKind, StreamOptions};
+    ///
+    /// match client.create_stream("orders", StreamOptions::new()).await {
+    ///     Ok(_) => println!("created"),
+    ///     Err(error) if error.kind() == ErrorKind::AlreadyExists => println!("already there"),
+    ///     Err(error) => return Err(error),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[non_exhaustive]
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum ErrorKind {

@@ -85,6 +85,26 @@ impl Records for [RecordView<'_>] {
 ///
 /// The batch stores all payloads in one buffer and all keys in another. Pushing a record copies its bytes, and a
 /// record without attributes needs no allocation of its own.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::RecordBatch;
+///
+/// let mut batch = RecordBatch::default();
+/// batch.push("customer-7", b"2 apples");
+/// batch.push("customer-9", b"1 pear");
+/// let ids = client.append_batch("orders", batch).await?.into_result()?;
+/// assert_eq!(ids.len(), 2);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Default)]
 pub struct RecordBatch {
     payloads: Vec<u8>,

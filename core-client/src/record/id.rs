@@ -7,6 +7,16 @@ use std::{fmt, str::FromStr};
 /// The identity and position of a stored record.
 ///
 /// Ids are ordered within a shard. The text form is `<shard>-<batch>-<index>`.
+///
+/// ```
+/// use hstreamdb::RecordId;
+///
+/// let id: RecordId = "7-42-0".parse()?;
+/// assert_eq!((id.shard_id, id.batch_id, id.batch_index), (7, 42, 0));
+/// assert!(id < RecordId { batch_index: 1, ..id });
+/// assert_eq!(id.to_string(), "7-42-0");
+/// # Ok::<(), hstreamdb::Error>(())
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct RecordId {
     /// The shard that stores the record.

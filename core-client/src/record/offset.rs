@@ -9,6 +9,16 @@ use std::{
 };
 
 /// A position where reading starts or ends.
+///
+/// ```
+/// use hstreamdb::Offset;
+/// use std::time::{Duration, SystemTime};
+///
+/// let an_hour_ago = Offset::from(SystemTime::now() - Duration::from_secs(3600));
+/// assert!(matches!(an_hour_ago, Offset::Timestamp(_)));
+/// assert_eq!("earliest".parse::<Offset>()?, Offset::Earliest);
+/// # Ok::<(), hstreamdb::Error>(())
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Offset {
     /// The oldest record that is still stored.

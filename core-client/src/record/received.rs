@@ -13,6 +13,29 @@ use std::{
 /// A batch of records from a consumer or a reader.
 ///
 /// Cloning is cheap, and clones share the decoded records.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("2 apples")).await?;
+/// use hstreamdb::Offset;
+///
+/// let reader = client.stream_reader("orders").until(Offset::Latest).open().await?;
+/// while let Some(batch) = reader.next_batch().await? {
+///     println!("{} records from shard {}", batch.len(), batch.shard_id());
+///     for record in batch.records()? {
+///         println!("{}: {} bytes", record.id, record.payload.len());
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct ReceivedBatch(Arc<Inner>);
 
@@ -39,6 +62,30 @@ pub(crate) trait DecodeWatch: Send + Sync {
 /// A record from a [`ReceivedBatch`].
 ///
 /// The payload is a slice of the batch's buffer, so keeping it keeps the whole buffer in memory.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::Record;
+///
+/// let order = Record::hrecord_json(r#"{"item": "apples"}"#)?.with_key("customer-7").with_attribute("via", "web");
+/// client.append("orders", order).await?;
+///
+/// let reader = client.stream_reader("orders").open().await?;
+/// let batch = reader.next_batch().await?.expect("the stream has a record");
+/// let records = batch.records()?;
+/// assert_eq!(records[0].key, "customer-7");
+/// assert_eq!(records[0].attribute("via"), Some("web"));
+/// assert_eq!(records[0].to_json()?, r#"{"item":"apples"}"#);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReceivedRecord {
     /// The record's identity and position. Use it to acknowledge the record.
