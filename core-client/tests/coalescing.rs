@@ -1,4 +1,4 @@
-//! Small batches that travel together: seen from outside they are appended as if each had gone alone.
+//! Tests that coalesced batches behave like batches sent in separate calls.
 
 use crate::{
     members::{Member, Script},

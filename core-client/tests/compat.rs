@@ -1,4 +1,5 @@
-//! The published Rust API over this client: a program written for it runs, and what was wrong underneath is not.
+//! Tests of the compatibility layer: programs for the upstream Rust API run, without the upstream client's
+//! defects.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_server::{

@@ -1,4 +1,4 @@
-//! Finding a cluster, staying with it when nodes fail, and leaving it.
+//! Tests of connecting to a cluster, surviving node failures and closing the client.
 
 use crate::node_under_test::{TestNode, soon};
 use crate::relay::{Network, Relay};

@@ -1,4 +1,4 @@
-//! The examples do what they say, against a real node.
+//! Runs the example programs against a real node.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_server::{

@@ -1,4 +1,4 @@
-//! Time limits that callers in other languages set for one call: its error names what it was about and what kept it.
+//! Tests of the per-call time limits that bindings set. A timeout error names the resource and the cause.
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 

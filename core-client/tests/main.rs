@@ -1,7 +1,7 @@
-//! The client against real nodes, seen from outside.
+//! Integration tests of the client against real nodes.
 //!
-//! One program, as each links the client and the whole server. `cluster` and `histories` are programs of their own: the first
-//! runs one cluster at a time, the second starts itself as a server.
+//! The tests form one binary, because each binary links the client and the whole server. `cluster` and
+//! `histories` are separate: the first runs one cluster at a time, and the second starts itself as a server.
 
 mod lossy_proxy;
 mod members;

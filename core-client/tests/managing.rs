@@ -1,4 +1,4 @@
-//! Streams, subscriptions, lookups and the cluster, against a real node.
+//! Tests of stream, subscription, lookup and cluster calls against a real node.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::{Fault, RpcProxy};

@@ -1,4 +1,4 @@
-//! Announced addresses that lead to another cluster, or nowhere, from where the client stands.
+//! Tests of advertised addresses that are unreachable or lead to another cluster.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_server::{

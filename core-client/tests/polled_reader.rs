@@ -1,4 +1,4 @@
-//! Polled readers against a real node.
+//! Tests of polled readers against a real node.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually};

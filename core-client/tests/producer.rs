@@ -1,4 +1,4 @@
-//! Producers against a real node, partly through a proxy that loses answers.
+//! Tests of producers against a real node, some through a proxy that drops responses.
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 

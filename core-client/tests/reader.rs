@@ -1,4 +1,4 @@
-//! Readers against a real node.
+//! Tests of readers against a real node.
 
 use crate::members::{Member, Script};
 use crate::node_under_test::{TestNode, soon};

@@ -1,4 +1,4 @@
-//! Readers of many shards, which share calls: seen from outside each shard is read as by a call of its own.
+//! Tests that multiplexed reads of many shards behave like one call per shard.
 
 use crate::{
     members::{Member, Script},

@@ -1,5 +1,5 @@
-//! Whatever is stored, whatever part of it is asked for and whatever goes wrong in between: what is read is what was
-//! stored there, once and in order.
+//! Tests that readers return the requested records exactly once and in order, for any contents, bounds and
+//! faults.
 
 use crate::node_under_test::{TestNode, soon};
 use futures::future::BoxFuture;

@@ -1,4 +1,4 @@
-//! A client that is used by several runtimes, or by none.
+//! Tests of a client that is used from several runtimes, or outside any runtime.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use futures::{executor::block_on, future::try_join_all};

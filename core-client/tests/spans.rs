@@ -1,5 +1,7 @@
-//! Spans, in a process of their own: a test beside them that has no subscriber can make `tracing` take a span for one
-//! that nobody wants. So each test here begins by listening.
+//! Tests of tracing spans.
+//!
+//! They need their own process: a concurrent test without a subscriber can make `tracing` cache a span as
+//! disabled. Each test therefore installs a subscriber first.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually};

@@ -1,4 +1,4 @@
-//! The servers that `hstreamdb::testing` starts for tests of users.
+//! Tests of the servers that `hstreamdb::testing` starts.
 
 use hstreamdb::{Client, ErrorKind, testing::Server};
 use std::{path::Path, process::Command, time::Duration};

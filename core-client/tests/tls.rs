@@ -1,4 +1,4 @@
-//! TLS against a real node.
+//! Tests of TLS against a real node.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_server::{

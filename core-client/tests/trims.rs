@@ -1,4 +1,4 @@
-//! Trims against a real node, also one that knows the published protocol only.
+//! Tests of trimming against a real node, including one limited to the upstream protocol.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::{Fault, RpcProxy};

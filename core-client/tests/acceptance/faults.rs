@@ -1,4 +1,4 @@
-//! Everything ends, whatever the network does and however long.
+//! Tests that every operation terminates under prolonged network faults.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{Ending, Flow, Link, Way, eventually};

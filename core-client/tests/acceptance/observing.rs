@@ -1,4 +1,4 @@
-//! Points 16 and 20: ids, counters and how the client names itself.
+//! Points 16 and 20: record ids, metrics and the user agent.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually};

@@ -1,4 +1,4 @@
-//! Point 21: readers resume behind what they delivered, whatever happened in between.
+//! Point 21: readers resume after the last delivered record following any failure.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::{Fault, Flow, Link, RpcProxy, Way, eventually};

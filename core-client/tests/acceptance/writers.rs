@@ -1,4 +1,4 @@
-//! Batches as the published clients write them, put together byte by byte from the formats' rules.
+//! Builds batches byte by byte, in the formats that the upstream clients write.
 
 use hstreamdb_proto::api::{BatchedRecord, CompressionType};
 

@@ -1,4 +1,4 @@
-//! No rpc of the service is forgotten: each one that its description lists is called by some method of the client.
+//! Checks that the client has a method for every rpc in the service definition.
 
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};

@@ -1,5 +1,5 @@
-//! Calls that manage queries, views, schemas, connectors and statistics, against nodes that answer as published servers do
-//! and against our own.
+//! Tests of the management calls for queries, views, schemas, connectors and statistics, against mock
+//! upstream nodes and `hstream-server`.
 
 mod published;
 

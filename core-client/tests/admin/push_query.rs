@@ -1,4 +1,5 @@
-//! Push queries against a published node whose streams are real. The test fills the result streams in place of the queries.
+//! Tests of push queries against a mock upstream node with real streams. The tests write the result streams
+//! themselves.
 
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};

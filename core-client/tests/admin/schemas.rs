@@ -1,3 +1,5 @@
+//! Tests of the schema management calls.
+
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstreamdb::{Column, ErrorKind, Schema};

@@ -1,4 +1,5 @@
-//! The client says at once what a server does not have. Release 0.6 has no queries and views, and no release has schemas.
+//! Tests that unsupported calls fail immediately. Release 0.6 has no queries or views, and no release has
+//! schemas.
 
 use crate::node_under_test::{TestNode, soon};
 use hstreamdb::{ConnectorKind, Error, ErrorKind, Result, Schema};

@@ -1,3 +1,5 @@
+//! Tests of the view management calls.
+
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstreamdb::{ErrorKind, TaskState, bindings::plain_row};

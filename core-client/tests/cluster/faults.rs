@@ -1,4 +1,4 @@
-//! One kind of fault at a time.
+//! Cluster tests with one kind of fault at a time.
 
 use super::{alone, load::Load};
 use futures::future::join_all;

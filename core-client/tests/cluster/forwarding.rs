@@ -1,4 +1,4 @@
-//! Consumers at a node that does not own their subscription.
+//! Tests of consumers on a node that does not own their subscription.
 
 use super::alone;
 use hstream_server::local_cluster::TestCluster;

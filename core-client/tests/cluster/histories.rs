@@ -1,4 +1,4 @@
-//! Faults by chance, one upon the other.
+//! Cluster tests with random, overlapping faults.
 
 use super::{alone, load::Load};
 use hstream_server::local_cluster::{NodeStatus, TestCluster};

@@ -1,4 +1,4 @@
-//! Everything that a client can have open, at work.
+//! The workload of the cluster tests, which keeps every kind of client handle busy.
 
 use hstream_server::local_cluster::TestCluster;
 use hstream_testkit::history::{Event, History, Id, Outcome, Promise, payload, record_of};

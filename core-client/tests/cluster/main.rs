@@ -1,5 +1,6 @@
-//! A client on a cluster of real nodes that are killed, paused, cut off, stopped and started again: it keeps appending,
-//! consuming and reading, and what it was told stays true.
+//! Tests of a client on a real cluster whose nodes are killed, paused, partitioned, stopped and restarted.
+//!
+//! The client must keep appending, consuming and reading, and every result that it received must remain true.
 
 mod faults;
 mod forwarding;

@@ -1,4 +1,4 @@
-//! Only records that the application has got count as attempts.
+//! Tests that only records passed to the application count as delivery attempts.
 
 use super::{GRACE, TestNode, receive, soon};
 use hstream_testkit::eventually;

@@ -1,4 +1,4 @@
-//! Handlers that stop their consumer or close the client.
+//! Tests of handlers that stop their consumer or close the client.
 
 use super::{GRACE, TestNode, receive, soon};
 use hstreamdb::{Client, Consumer, HandlerContext, Result};

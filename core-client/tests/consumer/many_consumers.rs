@@ -1,4 +1,4 @@
-//! Very many consumers and calls of one client in the same moment, against a server process.
+//! Tests of one client with many concurrent consumers and calls, against a server process.
 
 use super::{GRACE, soon};
 use futures::future::{join_all, try_join_all};

@@ -1,4 +1,4 @@
-//! Consumers against a real node.
+//! Tests of consumers against a real node.
 
 mod attempts;
 mod from_handlers;

@@ -1,4 +1,4 @@
-//! Work that is shared: among the handlers of one consumer, and among consumers.
+//! Tests of work distribution among the handlers of one consumer, and among consumers.
 
 use super::{GRACE, TestNode, receive, soon};
 use hstream_testkit::eventually;

@@ -1,4 +1,4 @@
-//! Consumers that acknowledge when they please, leave and come back.
+//! The consumers of a round, which acknowledge at random times, stop and restart.
 
 use super::{
     plan::{Plan, SubscriptionPlan},

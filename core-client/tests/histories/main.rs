@@ -1,11 +1,13 @@
-//! Whole histories: producers, consumers and readers at work while connections, replies, disks and servers fail by a
-//! schedule drawn from a seed. Afterwards everything that happened is held against the delivery contract
+//! History tests: producers, consumers and readers run while connections, responses, disks and servers fail
+//! on a seeded schedule. The recorded history is then checked against the delivery contract
 //! (`hstream_testkit::history`).
 //!
-//! `HSTREAM_HISTORY_ROUNDS=100` runs that many rounds of each test from a random seed instead of a few fixed ones. A
-//! failure prints its seed and schedule; `HSTREAM_HISTORY_SEED=<seed>` runs that schedule again. `HSTREAM_HISTORY_DUMP=<file>`
-//! writes the events of a failed round as lines of JSON; `RUST_LOG=hstreamdb=debug` shows what clients and servers say. Schedules are repeated exactly, what happens in between is up to
-//! the machine, so a rare failure may need several rounds of its seed.
+//! `HSTREAM_HISTORY_ROUNDS=100` runs that many rounds of each test from a random seed, instead of a few fixed
+//! seeds. A failure prints its seed and schedule, and `HSTREAM_HISTORY_SEED=<seed>` reruns that schedule.
+//! Only the schedule is deterministic, so a rare failure may need several rounds of its seed.
+//!
+//! `HSTREAM_HISTORY_DUMP=<file>` writes the events of a failed round as JSON lines.
+//! `RUST_LOG=hstreamdb=debug` shows the client and server logs.
 
 mod consuming;
 mod plan;

@@ -1,4 +1,4 @@
-//! What a round does, drawn from its seed.
+//! The workload and fault schedule of a round, generated from its seed.
 
 use hstream_testkit::{Ending, Way};
 use hstreamdb::{Compression, WhenFull};

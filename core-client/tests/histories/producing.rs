@@ -1,4 +1,4 @@
-//! Callers that append in every way there is, and note what they were told.
+//! The producers of a round, which use every append method and record the results.
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 

@@ -1,4 +1,4 @@
-//! Readers: one that follows the stream all the time, others that read what there is.
+//! The readers of a round: one tails the stream, and the others read its current contents.
 
 use super::producing::id;
 use hstream_testkit::history::{Event, History, Id, record_of};

@@ -1,4 +1,4 @@
-//! One round from its seed to its verdict.
+//! Runs one round from its seed and checks the history.
 
 use super::{
     consuming::{Consuming, Phase, Restarts},

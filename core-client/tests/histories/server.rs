@@ -1,4 +1,4 @@
-//! The server of a round: real in both cases, and killed in both.
+//! The server of a round, which can be killed and restarted.
 
 use super::plan::ServerKind;
 use hstream_server::{

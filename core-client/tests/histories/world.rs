@@ -1,4 +1,4 @@
-//! Everything between the clients and the disk of one round.
+//! The environment of a round: the network, server and disk that faults are injected into.
 
 use super::{
     plan::{LinkFault, Plan, ServerFault, Step},

@@ -1,4 +1,4 @@
-//! Appends while a node falls silent.
+//! Tests of appends to a node that falls silent.
 
 use super::{LONG, World};
 use crate::{members::Script, node_under_test::soon};

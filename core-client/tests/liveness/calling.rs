@@ -1,4 +1,4 @@
-//! Calls while a node falls silent.
+//! Tests of unary calls to a node that falls silent.
 
 use super::World;
 use crate::node_under_test::soon;

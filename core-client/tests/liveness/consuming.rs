@@ -1,4 +1,4 @@
-//! Consumers whose node falls silent.
+//! Tests of consumers whose node falls silent.
 
 use super::World;
 use crate::node_under_test::{WAIT_TIMEOUT, soon};

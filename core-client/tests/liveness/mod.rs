@@ -1,5 +1,6 @@
-//! Nodes that fall silent: no reset, no end, no answer. Every deadline here is longer than a test may take, so what goes
-//! on does so because the silence was noticed.
+//! Tests with nodes that stop responding without closing their connections.
+//!
+//! All deadlines exceed the test timeout, so a test passes only if the client detects the silence.
 
 mod appending;
 mod calling;

@@ -1,4 +1,4 @@
-//! Readers whose node falls silent.
+//! Tests of readers whose node falls silent.
 
 use super::World;
 use crate::node_under_test::soon;

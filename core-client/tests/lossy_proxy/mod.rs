@@ -1,4 +1,4 @@
-//! A TCP proxy that breaks connections after a request was forwarded and before its answer is.
+//! A TCP proxy that breaks a connection after forwarding a request and before forwarding its response.
 
 use std::{
     net::SocketAddr,

@@ -1,5 +1,7 @@
-//! Real nodes that are told to be one cluster. A gateway in front of each answers by a script who is in the cluster and who
-//! owns what; everything else is the node's. A relay in front of the gateway is the network.
+//! A simulated cluster of standalone real nodes.
+//!
+//! A gateway in front of each node scripts the membership and ownership responses, and forwards all other
+//! calls. A relay in front of the gateway simulates the network.
 #![allow(dead_code)]
 
 use crate::relay::Relay;

@@ -1,4 +1,4 @@
-//! A real node inside the test, on its own directory, and the raw wire to fill it.
+//! An in-process node with its own data directory, and a raw gRPC client for filling it.
 #![allow(dead_code)]
 
 use hstream_server::{

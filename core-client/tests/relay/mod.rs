@@ -1,4 +1,4 @@
-//! A TCP relay that breaks connections in every way a network does, and reads along in HTTP/2 frames.
+//! A TCP relay that injects network faults and inspects HTTP/2 frames.
 #![allow(dead_code)]
 
 use hstream_testkit::{Port, eventually};

@@ -1,4 +1,4 @@
-//! A peer that speaks HTTP/2 by hand: it answers what it is told to, or half of it, and sees how calls end.
+//! A minimal HTTP/2 peer that sends scripted or partial responses and observes how calls end.
 #![allow(dead_code)]
 
 use bytes::{BufMut as _, Bytes, BytesMut};

@@ -1,4 +1,4 @@
-//! Point 12, where nodes are: names, both families of addresses, rewritten ones.
+//! Point 12, node addresses: host names, IPv4 and IPv6, and host mapping.
 
 use crate::node_under_test::{WAIT_TIMEOUT, soon};
 use crate::relay::{Network, Relay};

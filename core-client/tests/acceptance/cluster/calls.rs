@@ -1,4 +1,4 @@
-//! Point 7: every call ends by its deadline, and one that is given up is given up on the wire.
+//! Point 7: every call ends by its deadline, and an abandoned call is cancelled on the wire.
 
 use crate::{
     node_under_test::{TestNode, WAIT_TIMEOUT, soon},

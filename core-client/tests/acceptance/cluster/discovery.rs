@@ -1,4 +1,4 @@
-//! Point 12, who is there: the list of nodes, suspicion and how it ends, and that nobody waits for a dead node.
+//! Point 12, discovery: the node list, suspect nodes and their recovery, and failover from dead nodes.
 
 use crate::members::{Member, Script};
 use crate::node_under_test::{WAIT_TIMEOUT, soon};

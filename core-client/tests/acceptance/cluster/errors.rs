@@ -1,4 +1,4 @@
-//! Point 10: what a server answers becomes an error that tells what to do.
+//! Point 10: server responses become actionable errors.
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::RpcProxy;

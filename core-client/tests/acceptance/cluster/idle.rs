@@ -1,4 +1,4 @@
-//! Point 11: an idle connection is left in peace, and large answers pass.
+//! Point 11: idle connections stay open without traffic, and large responses are accepted.
 
 use crate::{
     node_under_test::{TestNode, WAIT_TIMEOUT, soon},

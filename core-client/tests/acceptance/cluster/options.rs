@@ -1,4 +1,4 @@
-//! Point 22: an option that is none is refused with those that are, wherever options are given.
+//! Point 22: every builder rejects an unknown option and lists the known ones.
 
 use crate::node_under_test::TestNode;
 use hstreamdb::{

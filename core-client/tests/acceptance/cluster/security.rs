@@ -1,4 +1,5 @@
-//! Point 12, who may: TLS, client certificates and tokens on every connection, those to nodes found later, too.
+//! Point 12, security: TLS, client certificates and tokens apply to all connections, including those to
+//! discovered nodes.
 
 use crate::members::{Member, MemberOptions, Script};
 use crate::node_under_test::soon;

@@ -1,4 +1,4 @@
-//! Point 18: the application's pace reaches the server, by pull, by stream and by credits.
+//! Point 18: backpressure reaches the server with pull, stream and credit-based delivery.
 
 use super::*;
 use futures::StreamExt as _;

@@ -1,4 +1,4 @@
-//! Point 17: what happens when a handler fails, and to records nobody expected.
+//! Point 17: handler failures and unexpected records.
 
 use super::*;
 use hstreamdb::{

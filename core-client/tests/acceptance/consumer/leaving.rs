@@ -1,4 +1,5 @@
-//! Point 4: stopping ends delivery, waits for handlers, hands acknowledgements in and awaits the server's end.
+//! Point 4: a stop ends delivery, waits for handlers, sends acknowledgements and waits for the server to end
+//! the call.
 
 use super::*;
 use hstreamdb::{ConsumerState, ReceivedBatch};

@@ -1,4 +1,4 @@
-//! Point 6: a consumer comes back from everything that is not final.
+//! Point 6: a consumer reconnects after every transient failure.
 
 use super::*;
 use hstreamdb::{ConsumerState, ErrorKind};

@@ -1,4 +1,4 @@
-//! Points 9, 14 and 15: limits of batches, and what is written into them.
+//! Points 9, 14 and 15: batch limits and batch contents.
 
 use super::super::writers::{self, Written};
 use super::*;

@@ -1,4 +1,4 @@
-//! Connectors.
+//! The connector calls of the mock upstream nodes.
 
 use super::state::{Answer, State, refuse};
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};

@@ -1,7 +1,7 @@
-//! Nodes that answer as published servers do where our own server has nothing: queries, views, schemas and connectors.
+//! Mock nodes that implement the upstream server's calls for queries, views, schemas and connectors.
 //!
-//! They keep what they are sent, check who owns it, and refuse in the published words. Calls about streams,
-//! subscriptions and records go on to a real node, if there is one.
+//! They store what they receive, check ownership and return the upstream error messages. Calls for streams,
+//! subscriptions and records are forwarded to a real node, if there is one.
 
 mod connectors;
 mod sql;

@@ -1,4 +1,4 @@
-//! Queries, views and schemas.
+//! The query, view and schema calls of the mock upstream nodes.
 
 use super::state::{Answer, State, refuse};
 use hstreamdb_proto::api::{self, ErrorCode, QueryType, ResourceType, TaskStatusPb};

@@ -1,4 +1,4 @@
-//! What the nodes share: who owns what, what was called, what is stored.
+//! The state shared by the mock nodes: owners, recorded calls and stored resources.
 
 use hstreamdb_proto::{
     api::{self, ErrorCode, ResourceType},
