@@ -1,4 +1,4 @@
-//! All connectors of the store in memory, whichever node owns them.
+//! The in-memory mirror of all connectors in the cluster.
 
 use super::definition::{DEFINITIONS, Definition};
 use super::programs::{NodePrograms, PROGRAMS};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// Prefix of all statuses.
 pub(super) const STATUSES: &str = "io/status/";
-/// Prefixes that it follows.
+/// The key prefixes that the catalog mirrors.
 pub(super) const PREFIXES: [&str; 3] = [DEFINITIONS, STATUSES, PROGRAMS];
 
 /// Key of a connector's status.
@@ -17,7 +17,7 @@ pub(super) fn status_key(name: &str) -> String {
     format!("{STATUSES}{name}")
 }
 
-/// Definitions and statuses by the name of their connector, and which nodes can run them.
+/// Definitions and statuses by connector name, and the programs of each node.
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
     definitions: BTreeMap<String, Arc<Definition>>,
@@ -28,7 +28,7 @@ pub(super) struct Catalog {
 impl Mirror for Catalog {
     type Error = StoreError;
 
-    /// A definition that this release cannot read must not keep the node from all others.
+    /// Skips a definition that this release cannot read, so that the other connectors still run.
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         if let Some(name) = key.strip_prefix(STATUSES) {
             match value {
@@ -64,7 +64,7 @@ impl TaskCatalog for Catalog {
 }
 
 impl Catalog {
-    /// One definition, also if its connector is being deleted.
+    /// Returns a definition, even if its connector is being deleted.
     pub fn definition(&self, name: &str) -> Option<&Arc<Definition>> {
         self.definitions.get(name)
     }
@@ -74,12 +74,12 @@ impl Catalog {
         self.definitions.values()
     }
 
-    /// Which nodes have which programs.
+    /// Returns the programs of each node.
     pub fn node_programs(&self) -> &NodePrograms {
         &self.node_programs
     }
 
-    /// What the owner of a connector has written last.
+    /// Returns the status that the connector's owner stored last.
     pub fn status(&self, name: &str) -> Option<&Arc<Status>> {
         self.statuses.get(name)
     }

@@ -1,4 +1,4 @@
-//! What earlier processes and deleted connectors have left, on the disk and in the store.
+//! Removes the files and keys that earlier processes and deleted connectors left behind.
 
 use super::catalog::STATUSES;
 use super::context::ConnectorContext;
@@ -10,19 +10,20 @@ use hstream_streams::error::Result;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// The folders of tasks and commands that are there before this process makes any. Other files may be there, too.
+/// Lists the task and scratch directories in `tasks`, ignoring other files. Call it before this
+/// process creates any.
 pub(super) async fn left(tasks: PathBuf) -> Vec<String> {
     let names = tokio::task::spawn_blocking(move || {
         let entries = std::fs::read_dir(tasks)?;
         entries.map(|entry| Ok(entry?.file_name())).collect::<std::io::Result<Vec<_>>>()
     });
-    // Without the folder nothing is left.
+    // A missing directory has nothing to clean up.
     let Ok(Ok(names)) = names.await else { return Vec::new() };
     let ours = |name: &String| name.starts_with(SCRATCH_PREFIX) || is_task(name);
     names.into_iter().filter_map(|name| name.into_string().ok()).filter(ours).collect()
 }
 
-/// Ends what connectors of an earlier process have left running, and removes folders of tasks that are gone.
+/// Kills the orphans of an earlier server process, and removes the directories of deleted tasks.
 pub(super) async fn sweep(context: &ConnectorContext, left: Vec<String>) {
     let known: BTreeSet<String> = {
         let catalog = context.catalog.read();
@@ -39,9 +40,10 @@ pub(super) async fn sweep(context: &ConnectorContext, left: Vec<String>) {
     }
 }
 
-/// Removes what connectors have left in the store that do not exist any more.
+/// Removes the checkpoints and statuses of connectors that no longer exist.
 pub(super) async fn clean(context: &ConnectorContext) -> Result<()> {
-    // Before the definitions: a definition is written before anything else of its connector.
+    // List these before the definitions, because a connector's definition is written before its
+    // other keys.
     let kept = context.meta.list(TASKS).await?;
     let statuses = context.meta.list(STATUSES).await?;
     context.catalog.fresh().await?;
@@ -63,7 +65,7 @@ pub(super) async fn clean(context: &ConnectorContext) -> Result<()> {
     Ok(())
 }
 
-/// Whether a name is that of a task: a UUID.
+/// Returns whether `name` is a task id, which is a UUID.
 fn is_task(name: &str) -> bool {
     let dashes = [8, 13, 18, 23];
     let fits = |(index, byte): (usize, u8)| match dashes.contains(&index) {

@@ -1,4 +1,4 @@
-//! Configurations of connectors: taken, checked by the program and changed.
+//! Creates connectors, and validates and changes their configuration.
 
 use super::airbyte::{self, Spec};
 use super::connector::{Connector, failed};
@@ -23,12 +23,15 @@ use std::sync::Arc;
 use tonic::Code;
 
 impl Connectors {
-    /// Creates a connector and starts it, once its program has accepted the configuration. Names are already checked.
+    /// Creates a connector and starts it, once its program has accepted the configuration. The
+    /// caller must have validated the name.
     ///
     /// # Errors
-    /// [`Class::InvalidConnectorType`], [`Class::ConnectorUnimplemented`], [`Class::ConnectorExists`],
-    /// [`Class::ConnectorCheckFailed`] with an object that says why; [`Class::UnexpectedError`] if the program could not be run;
-    /// what the store reports.
+    /// - [`Class::InvalidConnectorType`], [`Class::ConnectorUnimplemented`] or
+    ///   [`Class::ConnectorExists`].
+    /// - [`Class::ConnectorCheckFailed`], with an object that gives the reason.
+    /// - [`Class::UnexpectedError`] if the program could not be run.
+    /// - An error of the store.
     pub async fn create(
         &self,
         caller: &Principal,
@@ -64,12 +67,12 @@ impl Connectors {
         let claim = self.manager.claim(name).await?;
         let created = async {
             let program = &program;
-            // Another node may have created or deleted one since.
+            // Another node may have created or deleted the connector in the meantime.
             self.context.ownership.settle(&claim).await?;
             if self.context.catalog.fetch(&Definition::key(name)).await?.is_some() {
                 match connector.definition().filter(|left| left.intent.wanted == DesiredState::Deleted) {
                     Some(left) => self.remove(connector, &left, &claim).await?,
-                    // Also one that this release cannot read.
+                    // This includes a definition that this release cannot read.
                     None => return Err(exists()),
                 }
             }
@@ -118,7 +121,7 @@ impl Connectors {
         self.get(name).await
     }
 
-    /// Refuses a sink whose streams do not exist. Those of `before` may be missing for a while.
+    /// Rejects a sink whose streams do not exist. Streams in `before` may be missing temporarily.
     async fn check_streams(&self, caller: &Principal, wanted: &Definition, before: &[String]) -> Result<()> {
         if wanted.kind == ConnectorKind::Source {
             return Ok(());
@@ -129,7 +132,7 @@ impl Connectors {
         objection.map_or(Ok(()), |why| Err(refused(why)))
     }
 
-    /// Notes where a sink begins that is to get only what is appended from now on.
+    /// Stores the start offsets of a sink that reads only new records.
     async fn mark(&self, definition: &Definition, claim: &Claim) -> Result<()> {
         if definition.kind == ConnectorKind::Source {
             return Ok(());
@@ -140,7 +143,8 @@ impl Connectors {
         sink::begin(&saved, &**records, streams, &settings).await.map_err(|failure| failed(failure.why))
     }
 
-    /// Asks the program whether it can work with the configuration of a definition. It may send a new one, whatever it says.
+    /// Runs the program's `check` command. Also returns the configuration update that the program
+    /// may send, even if the check fails.
     async fn check(
         &self,
         program: &Arc<Program>,
@@ -154,7 +158,8 @@ impl Connectors {
             Ok((own, launcher)) => airbyte::check(&launcher, program, folder, log, &own).await,
             Err(error) => (Err(Failure::passing(error.to_string())), None),
         };
-        // The program's words in it are masked, and the server's own must not be: a password may be part of "postgresql".
+        // The program's text is already masked. Do not mask the server's text: a password may be a
+        // substring of "postgresql".
         let error = |Failure { why, final_ }| if final_ { refused(why) } else { failed(why) };
         let new = new.and_then(|new| serde_json::from_slice(&new).ok()).unwrap_or_default();
         (checked.map_err(error), new)
@@ -171,23 +176,27 @@ impl Connectors {
         program.map_err(|error| ServerError::new(Class::ConnectorUnimplemented, error.to_string()))
     }
 
-    /// What a program wants to know: the JSON Schema of its configuration, as text.
+    /// Returns the JSON Schema of a program's configuration, as text.
     ///
     /// # Errors
-    /// [`Class::InvalidConnectorType`], [`Class::ConnectorUnimplemented`]; [`Class::UnexpectedError`] if the program could not be
-    /// run.
+    /// [`Class::InvalidConnectorType`] or [`Class::ConnectorUnimplemented`], or
+    /// [`Class::UnexpectedError`] if the program could not be run.
     pub async fn spec(&self, kind: &str, target: &str) -> Result<String> {
         let program = self.program(kind, target)?;
         Ok(self.spec_of(&program).await?.schema_text.clone())
     }
 
-    /// Changes the configuration of a connector: members of the connector's own replace those of the same name, and `null` takes one
-    /// away. A change of these has to bring their secrets; masks stand for them only if all stays as it was shown. Its program is
-    /// asked before anything is stored. Unless it is paused it starts with the new one.
+    /// Changes the configuration of a connector, and restarts it unless it is paused.
+    ///
+    /// Fields of the program's configuration replace those of the same name, and `null` removes
+    /// one. A change to these fields must include their secrets: masks are accepted only if
+    /// everything is as it was shown. The program checks the new configuration before it is stored.
     ///
     /// # Errors
-    /// [`Class::ConnectorNotFound`], [`Class::ConnectorCheckFailed`], [`Class::ConnectorUnimplemented`]; `ABORTED` if another call
-    /// has changed it meanwhile; what the store reports.
+    /// - [`Class::ConnectorNotFound`], [`Class::ConnectorCheckFailed`] or
+    ///   [`Class::ConnectorUnimplemented`].
+    /// - `ABORTED` if another call changed the connector concurrently.
+    /// - An error of the store.
     pub async fn alter(&self, caller: &Principal, name: &str, config: &str) -> Result<()> {
         let before = self.manager.find(name).await?;
         let program = self.program(before.kind.name(), &before.target)?;
@@ -208,17 +217,17 @@ impl Connectors {
         let wanted = changed(&before)?;
         let streams = before.settings().map(|settings| settings.streams).unwrap_or_default();
         self.check_streams(caller, &wanted, &streams).await?;
-        // The present run goes on meanwhile, and with its own files.
+        // Use a scratch directory, because the current run still uses the task's directory.
         let scratch_dir = self.context.scratch_dir().await.map_err(|error| failed(error.why))?;
         let (checked, mut new) = self.check(&program, &wanted, &scratch_dir.folder, &scratch_dir.log).await;
         scratch_dir.clear().await;
-        // What the program has made of its configuration, such as a new token for one that is used up.
+        // Keep only the fields that the program changed, such as a refreshed token.
         new.retain(|key, value| wanted.config.own.get(key) != Some(value));
         let connector = self.manager.entry(name);
         let _turn = connector.turn.lock().await;
         let claim = self.manager.claim(name).await?;
         if let Err(error) = checked {
-            // The old configuration stays, and may have the same token.
+            // The old configuration stays, and may hold the token that was just refreshed.
             new.retain(|key, _| before.config.own.get(key) == wanted.config.own.get(key));
             if !new.is_empty() {
                 let kept = connector.change(&claim, |definition| {
@@ -235,7 +244,7 @@ impl Connectors {
                     let text = format!("connector {name} was changed by others at the same time; try again");
                     return Err(ServerError::plain(Code::Aborted, text));
                 }
-                // Its run may have sent a new token since.
+                // The run may have stored a new token in the meantime.
                 *definition = changed(definition)?;
                 merge(&mut definition.config.own, new);
                 definition.intent.revision += 1;
@@ -251,7 +260,7 @@ impl Connectors {
     }
 }
 
-/// The configuration is wrong, or the program refuses it.
+/// Returns the error for a configuration that is invalid or that the program rejects.
 fn refused(why: String) -> ServerError {
     let detail = json!({ "result": false, "type": "CONFIG", "message": why, "detail": Value::Null });
     ServerError::new(Class::ConnectorCheckFailed, detail)

@@ -1,4 +1,4 @@
-//! One connector on the node that serves it.
+//! The local state of one connector.
 
 use super::context::ConnectorContext;
 use super::definition::Definition;
@@ -15,27 +15,28 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How much later than it should a run may end before it is cut off.
+/// Extra time beyond the program's stop timeout before a run is aborted.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
 
-/// A connector that this node serves, or has served since it started.
+/// A connector that this node runs or has run.
 #[derive(Debug)]
 pub(super) struct Connector {
     name: String,
     pub context: Arc<ConnectorContext>,
-    /// Held while it is created, started, stopped or deleted.
+    /// Held while the connector is created, started, stopped or deleted.
     pub turn: tokio::sync::Mutex<()>,
-    /// Held while its definition is written, also by its run: so never while a run is waited for.
+    /// Held while the definition is written. Runs take it too, so never wait for a run under it.
     writing: tokio::sync::Mutex<()>,
     files: tokio::sync::Mutex<Option<TaskFiles>>,
-    /// All that were seen, also those that were replaced.
+    /// All secrets seen so far, including replaced ones.
     secrets: Mutex<Secrets>,
     runner: Mutex<Option<Arc<Runner>>>,
-    /// Records and bytes that its statistics do not count: of earlier processes, and from before the last reset.
+    /// Records and bytes that the statistics exclude: those of earlier processes, and those before
+    /// the last reset.
     uncounted: Mutex<(u64, u64)>,
 }
 
-/// What a task has on the disk of this node.
+/// The directory and log of a task on this node.
 #[derive(Debug, Clone)]
 pub(super) struct TaskFiles {
     task: String,
@@ -75,15 +76,15 @@ impl Connector {
         }
     }
 
-    /// As it is in the catalogue now.
+    /// Returns the current definition from the catalog.
     pub fn definition(&self) -> Option<Arc<Definition>> {
         self.context.catalog.read().definition(&self.name).cloned()
     }
 
-    /// The folder and the log of its task, opened with the first call.
+    /// Returns the task's directory and log. The first call opens them.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// An I/O error.
     pub async fn files(&self, task: &str) -> io::Result<TaskFiles> {
         let mut open = self.files.lock().await;
         if let Some(files) = open.as_ref().filter(|files| files.task == task) {
@@ -94,10 +95,10 @@ impl Connector {
         Ok(open.insert(TaskFiles { task: task.to_owned(), folder, log }).clone())
     }
 
-    /// Removes what its task has on this disk, its log included.
+    /// Removes the task's directory, including its log.
     pub async fn clear(&self, task: &str) {
         let mut files = self.files.lock().await;
-        // A connector that was created anew has another task, whose log stays open.
+        // A recreated connector has a new task, whose log stays open.
         let open = files.take_if(|files| files.task == task);
         let cleared = async {
             let folder = match &open {
@@ -111,26 +112,28 @@ impl Connector {
         }
     }
 
-    /// These secrets and all that it had before.
+    /// Adds `new` to the known secrets and returns all of them.
     pub fn secrets(&self, new: &Secrets) -> Secrets {
         let mut secrets = self.secrets.lock();
         *secrets = secrets.and(new);
         secrets.clone()
     }
 
-    /// Changes its definition as its owner; durable on return.
+    /// Changes the definition under `claim` and returns once it is durable.
     ///
     /// # Errors
-    /// Those of `change`: nothing is written then. [`Class::ConnectorNotFound`]; [`Class::ServerNotAvailable`] if it has moved;
-    /// what the store reports.
+    /// - An error of `change`. Nothing is written.
+    /// - [`Class::ConnectorNotFound`].
+    /// - [`Class::ServerNotAvailable`] if the connector has moved.
+    /// - An error of the store.
     pub async fn change(
         &self,
         claim: &Claim,
         change: impl FnOnce(&mut Definition) -> Result<()>,
     ) -> Result<Arc<Definition>> {
         let _writing = self.writing.lock().await;
-        // An earlier change whose answer was lost has come, or never will. While the connector moves nothing can be settled any
-        // more, and what its last run has to say is still taken.
+        // Settling ensures that an earlier write with a lost response is either applied or fenced.
+        // It fails while the connector moves, but updates from the last run must still be stored.
         match self.context.ownership.settle(claim).await {
             Err(error) if claim.is_valid() => return Err(error.into()),
             _ => {}
@@ -143,7 +146,7 @@ impl Connector {
         Ok(Arc::new(definition))
     }
 
-    /// Writes what its user wants, as [`Connector::change`] does.
+    /// Stores the desired state, as [`Connector::change`] does.
     ///
     /// # Errors
     /// As [`Connector::change`].
@@ -155,7 +158,7 @@ impl Connector {
         self.change(claim, change).await
     }
 
-    /// Takes these runs in place of those that it had. `delivered` was counted before them.
+    /// Replaces the runner. `delivered` is the total before the new runner started.
     pub fn replace_runs(&self, runner: Runner, delivered: (u64, u64)) {
         if self.runner().is_none() {
             *self.uncounted.lock() = delivered;
@@ -163,8 +166,8 @@ impl Connector {
         *self.runner.lock() = Some(Arc::new(runner));
     }
 
-    /// Tells its runs to end in order and returns when they have, or after `grace`. The program of a sink may go on then, as long
-    /// as the registry allows: it writes what it has.
+    /// Requests a graceful stop and waits up to `grace` for it. A sink's program may keep flushing
+    /// after that, up to its timeout in the registry.
     pub async fn wind_down(&self, grace: Duration) {
         let Some(runner) = self.runner() else { return };
         let registry = &self.context.registry;
@@ -174,12 +177,13 @@ impl Connector {
         let _ = timeout(grace, runner.ended()).await;
     }
 
-    /// What it does, as far as this node knows: from its own runs, or from what its owner has written.
+    /// Returns the live status, if this node runs the connector under a valid claim.
     pub fn status(&self) -> Option<Status> {
         self.runner().filter(|runner| runner.is_current()).map(|runner| runner.progress().status())
     }
 
-    /// Whether a program runs for it, and records and bytes delivered, both counted by this process.
+    /// Returns whether the program is running, and the records and bytes that this process has
+    /// delivered.
     pub fn counted(&self) -> (bool, u64, u64) {
         let Some(runner) = self.runner() else { return (false, 0, 0) };
         let ((records, bytes), uncounted) = (runner.progress().delivered(), *self.uncounted.lock());
@@ -187,7 +191,7 @@ impl Connector {
         (runs, records.saturating_sub(uncounted.0), bytes.saturating_sub(uncounted.1))
     }
 
-    /// Counts from 0 again.
+    /// Resets the counters to 0.
     pub fn reset_counters(&self) {
         if let Some(runner) = self.runner() {
             *self.uncounted.lock() = runner.progress().delivered();
@@ -199,7 +203,7 @@ pub(super) fn not_found(name: &str) -> ServerError {
     ServerError::new(Class::ConnectorNotFound, name)
 }
 
-/// The program could not be run.
+/// Returns the error for a program that could not be run.
 pub(super) fn failed(why: impl Into<String>) -> ServerError {
     ServerError::new(Class::UnexpectedError, why.into())
 }

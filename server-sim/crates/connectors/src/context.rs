@@ -1,4 +1,4 @@
-//! What all connectors of a node share.
+//! The state that all connectors of a node share.
 
 use super::catalog::{Catalog, status_key};
 use super::definition::Definition;
@@ -21,28 +21,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// What connectors stand on.
+/// The configuration and services that connectors need.
 #[derive(Debug)]
 pub struct ConnectorsStart {
     /// The programs that the operator allows.
     pub registry: Registry,
-    /// Where tasks have their folders.
+    /// The parent directory of the task directories.
     pub tasks: PathBuf,
-    /// The records of every stream.
+    /// The log store.
     pub records: Arc<dyn LogStore>,
-    /// Everything else.
+    /// The metadata store.
     pub meta: Arc<dyn MetaStore>,
-    /// The catalogue of streams.
+    /// The catalog of streams.
     pub streams: Arc<Streams>,
-    /// Who serves what.
+    /// This node's view of resource ownership.
     pub ownership: Arc<Ownership>,
     /// Largest encoded batch in bytes.
     pub max_record_size: usize,
-    /// What those may do that make connectors.
+    /// The access tokens, which determine the rights of connectors.
     pub tokens: Tokens,
 }
 
-/// What connectors need of their node.
+/// The state that all connectors of this node share.
 #[derive(Debug)]
 pub(super) struct ConnectorContext {
     pub start: ConnectorsStart,
@@ -51,7 +51,7 @@ pub(super) struct ConnectorContext {
     pub specs: Specs,
     /// Started with the first program.
     launcher: Mutex<Option<Arc<Launcher>>>,
-    /// Cancelled once nothing runs any more that an earlier process has left. No run begins before.
+    /// Cancelled once the orphans of an earlier server process are killed. Runs wait for it.
     pub is_swept: CancellationToken,
 }
 
@@ -70,7 +70,7 @@ impl ConnectorContext {
         ConnectorContext { start, catalog, run_slots, specs, launcher, is_swept: CancellationToken::new() }
     }
 
-    /// What starts programs.
+    /// Returns the launcher, and starts it on the first call.
     pub fn launcher(&self) -> io::Result<Arc<Launcher>> {
         let mut launcher = self.launcher.lock();
         match &*launcher {
@@ -79,10 +79,10 @@ impl ConnectorContext {
         }
     }
 
-    /// A place for a command, once there is room for one.
+    /// Waits for a command slot and creates a scratch directory.
     ///
     /// # Errors
-    /// What the disk says, as a sentence.
+    /// An I/O error, worded for the user.
     pub async fn scratch_dir(&self) -> Result<ScratchDir, Failure> {
         let turn = self.run_slots.command().await;
         let open = async {
@@ -95,7 +95,7 @@ impl ConnectorContext {
         open.await.map_err(|error: io::Error| Failure::passing(self.folder_error(&error)))
     }
 
-    /// Why a task has no folder.
+    /// Describes a failure to use the task directory.
     pub fn folder_error(&self, error: &io::Error) -> String {
         format!(
             "the server cannot use {}, where connectors have their folders: {error}; see --io-tasks-path",
@@ -103,7 +103,7 @@ impl ConnectorContext {
         )
     }
 
-    /// Writes a definition as the owner of its connector; durable on return, and in the catalogue.
+    /// Writes a definition under `claim`. On return it is durable and visible in the catalog.
     pub async fn write(&self, claim: &Claim, definition: &Definition) -> Result<(), StoreError> {
         let key = Definition::key(&definition.name);
         let values = vec![(key.clone(), definition.encode()?)];
@@ -112,13 +112,13 @@ impl ConnectorContext {
         Ok(())
     }
 
-    /// Writes a status as the owner of its connector.
+    /// Writes a status under `claim`.
     pub async fn write_status(&self, claim: &Claim, name: &str, status: &Status) -> Result<(), StoreError> {
         let values = vec![(status_key(name), status.encode()?)];
         self.ownership.write(claim, &*self.meta, values).await
     }
 
-    /// What the task of a connector keeps, for the connector's owner.
+    /// Returns the connector's checkpoint store, guarded by `claim`.
     pub fn saved(&self, claim: &Claim, definition: &Definition) -> CheckpointStore {
         CheckpointStore::new(self.meta.clone(), self.ownership.clone(), claim.clone(), definition.saved())
     }

@@ -1,4 +1,4 @@
-//! What is stored about one connector: what it is, what its user wants of it, and its configuration.
+//! The stored definition of a connector: identity, desired state and configuration.
 
 use super::airbyte::Spec;
 use super::registry::ConnectorKind;
@@ -13,46 +13,46 @@ use std::fmt;
 
 /// Prefix of all definitions.
 pub(super) const DEFINITIONS: &str = "io/connector/";
-/// Prefix of all that the tasks of connectors keep.
+/// Prefix of the checkpoints of all connectors.
 pub const TASKS: &str = "io/task/";
-/// How definitions are written. A release that reads a higher number leaves the connector alone.
+/// Format version of definitions. A release ignores connectors with a higher version.
 const FORMAT: u32 = 1;
 
 /// A connector as it is stored. Only its owner writes it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Definition {
     format: u32,
-    /// Its name.
+    /// The connector's name.
     pub name: String,
-    /// Which way it moves records.
+    /// Source or sink.
     pub kind: ConnectorKind,
     /// The name of its program in the registry.
     pub target: String,
-    /// Identity of what it keeps: a connector created again under the same name has another one.
+    /// The task id. A connector that is recreated under the same name gets a new one.
     pub task: String,
-    /// Milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// What its user wants.
+    /// The desired state and its revision.
     #[serde(flatten)]
     pub intent: Intent,
-    /// Its configuration, with its secrets.
+    /// The configuration, including secrets.
     #[serde(flatten)]
     pub config: Config,
-    /// Where the secrets are, as the program said when the connector was created or changed. Nodes without the program know
-    /// it from here.
+    /// The paths of the secrets, from the program's specification at the last create or alter.
+    /// Stored so that nodes without the program can mask them.
     pub secrets: SecretPaths,
-    /// Sinks: how the program can write.
+    /// Sinks: the sync modes that the program supports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sync_modes: Vec<String>,
-    /// The token with whose rights it runs; none if that allowed everything.
+    /// The token whose rights the connector runs with. `None` if that token had all rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) maker: Option<String>,
-    /// What a later release has added; kept when this one changes something.
+    /// Fields of later releases, preserved when this release rewrites the definition.
     #[serde(flatten)]
     others: Members,
 }
 
-/// Without its configuration.
+/// Omits the configuration, which holds secrets.
 impl fmt::Debug for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Definition")
@@ -76,7 +76,7 @@ impl TaskDefinition for Definition {
 }
 
 impl Definition {
-    /// A connector that is to run, with another task than any before.
+    /// Creates the definition of a running connector with a new task id.
     pub(super) fn new(name: String, kind: ConnectorKind, target: String, created_ms: u64) -> Definition {
         Definition {
             format: FORMAT,
@@ -94,7 +94,7 @@ impl Definition {
         }
     }
 
-    /// Prefix of what the connector's task keeps.
+    /// Returns the key prefix of the connector's checkpoints.
     pub(super) fn saved(&self) -> String {
         format!("{TASKS}{}/", self.task)
     }
@@ -113,11 +113,13 @@ impl Definition {
         decode_definition(key, value, FORMAT, "connector")
     }
 
-    /// Our settings around the connector's own configuration. Without a prefix streams begin with the connector's name, so that two
-    /// connectors never write into one by accident.
+    /// Returns the server's settings for this connector.
+    ///
+    /// The default prefix is the connector's name and `_`, so that two connectors never write to
+    /// the same stream by accident.
     ///
     /// # Errors
-    /// One sentence; only for what another release has written.
+    /// The settings are invalid, which happens only if another release wrote them.
     pub fn settings(&self) -> Result<Settings, String> {
         let mut settings = Settings::stored(self.kind, &self.config.ours)?;
         if self.config.ours.get("prefix").is_none_or(Value::is_null) {
@@ -126,23 +128,23 @@ impl Definition {
         Ok(settings)
     }
 
-    /// Notes what its program says about configurations.
+    /// Copies the secret paths and sync modes from the program's specification.
     pub(super) fn describe(&mut self, spec: &Spec) {
         self.secrets = SecretPaths::of(&spec.schema);
         self.sync_modes = spec.destination_sync_modes.clone();
     }
 
-    /// The configuration as its user sees it, without secrets.
+    /// Returns the configuration with its secrets masked.
     pub fn shown(&self) -> Value {
         Config { own: self.secrets.masked(&self.config.own), ..self.config.clone() }.join()
     }
 
-    /// What must not be seen of it.
+    /// Returns the secret values in the configuration.
     pub fn secret_texts(&self) -> Secrets {
         self.secrets.secrets(&self.config.own)
     }
 
-    /// Id of the stamps of its appends: its task as a number, never 0.
+    /// Returns the producer id for the connector's appends: the task id as a number, never 0.
     pub fn producer(&self) -> u128 {
         producer(&self.task)
     }
@@ -167,7 +169,7 @@ mod tests {
     fn a_definition_is_json_that_later_releases_can_extend() {
         let stored = definition();
         let text = String::from_utf8(stored.encode().unwrap().to_vec()).unwrap();
-        // To the byte as earlier releases write it.
+        // Byte for byte the encoding of earlier releases.
         assert!(
             text.contains(r#""created_ms":1700000000000,"wanted":"running","revision":1,"config":{"#),
             "{text}"
@@ -179,7 +181,7 @@ mod tests {
         );
         assert_eq!(written["config"], json!({"count": 5, "password": "hunter2"}));
         assert_eq!(Definition::decode("k", &stored.encode().unwrap()).unwrap(), stored);
-        // What a later release has added is there after a change by this one.
+        // Fields of a later release survive a change by this release.
         written["colour"] = json!("blue");
         let mut read = Definition::decode("k", written.to_string().as_bytes()).unwrap();
         read.intent.wanted = DesiredState::Paused;
@@ -198,7 +200,7 @@ mod tests {
         assert!(!format!("{stored:?} {:?}", stored.config).contains("hunter2"));
         let damaged = br#"{"format": 1, "password": hunter2}"#;
         assert!(!Definition::decode("k", damaged).unwrap_err().to_string().contains("hunter2"));
-        // One that was given in the published form is shown in it.
+        // A configuration in the upstream form is shown in that form.
         stored.config.is_plain = true;
         stored.config.ours = json!({"stream": "users"}).as_object().unwrap().clone();
         assert_eq!(stored.shown(), json!({"count": 5, "password": "**********", "stream": "users"}));

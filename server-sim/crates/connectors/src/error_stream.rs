@@ -1,4 +1,5 @@
-//! Notes in the error stream of a connector: what became of records that could not be stored, or were not taken.
+//! The error stream of a connector, which reports records that could not be stored or were
+//! rejected.
 
 use super::fencing::Fencing;
 use base64::Engine as _;
@@ -10,16 +11,18 @@ use hstream_streams::stream::{NewStream, Stream, Streams};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// Most bytes of a record that its note repeats. Written as JSON they take at most six times as much, and published clients receive 4 MiB.
+/// Maximum bytes of a record that an entry quotes. JSON escaping expands them at most sixfold, and
+/// upstream clients accept messages of 4 MiB.
 const MAX_TEXT: usize = 512 << 10;
-/// Most notes of one batch, and most bytes of their records.
+/// Maximum entries and payload bytes per batch.
 const MAX_NOTES: u32 = 1000;
 const MAX_BYTES: usize = 1 << 20;
 
-/// The members of a note.
+/// The fields of an entry in the error stream.
 pub type ErrorEntry = Map<String, Value>;
 
-/// Repeats a record in its note: `text`, or `base64` for one that is no text. `is_cut` tells that it was longer.
+/// Adds a record to an entry, as `text`, or as `base64` if it is not UTF-8. Sets `is_cut` if the
+/// record is truncated.
 pub fn repeat(note: &mut ErrorEntry, record: &[u8]) {
     let (name, value, is_cut) = match std::str::from_utf8(record) {
         Ok(text) => {
@@ -37,8 +40,9 @@ pub fn repeat(note: &mut ErrorEntry, record: &[u8]) {
     }
 }
 
-/// Writes notes into the error stream of one connector, as JSON objects under the connector's name as key. The stream is
-/// created with the first note. Cheap to clone.
+/// Writes JSON entries to the error stream of one connector. Cheap to clone.
+///
+/// The record key is the connector's name. The first entry creates the stream.
 #[derive(Debug, Clone)]
 pub struct ErrorStream {
     fencing: Arc<Fencing>,
@@ -49,7 +53,7 @@ pub struct ErrorStream {
 }
 
 impl ErrorStream {
-    /// Notes about `connector`; without a `stream` none is written.
+    /// Creates the writer for `connector`. Without a `stream`, it discards all entries.
     pub fn open(
         fencing: Arc<Fencing>,
         streams: Arc<Streams>,
@@ -60,23 +64,23 @@ impl ErrorStream {
         ErrorStream { fencing, streams, stream, connector: connector.into(), claim }
     }
 
-    /// Whether there is an error stream.
+    /// Returns whether an error stream is configured.
     pub fn are_kept(&self) -> bool {
         self.stream.is_some()
     }
 
-    /// Writes a note and returns once it is durable. `reason` and `connector` are added to its members.
+    /// Writes an entry and returns once it is durable. Adds the fields `reason` and `connector`.
     ///
     /// # Errors
-    /// Why it is not written, as a sentence.
+    /// A sentence that says why the write failed.
     pub async fn put(&self, reason: &str, note: ErrorEntry) -> Result<(), String> {
         self.put_all(reason, vec![note]).await
     }
 
-    /// The same for several notes, in few batches.
+    /// Writes several entries in batches, like [`ErrorStream::put`].
     ///
     /// # Errors
-    /// As [`ErrorStream::put`]; some of them may be written.
+    /// As [`ErrorStream::put`]. Some entries may have been written.
     pub async fn put_all(&self, reason: &str, notes: Vec<ErrorEntry>) -> Result<(), String> {
         let Some(name) = &self.stream else { return Ok(()) };
         if !self.claim.is_valid() {
@@ -111,7 +115,7 @@ impl ErrorStream {
         let new =
             NewStream { name: name.to_owned(), replication_factor: None, backlog_secs: 0, shard_count: 1 };
         match self.streams.create(new).await {
-            // Another connector was faster.
+            // Another connector created the stream first.
             Err(error) if error.class() == Some(Class::StreamExists) => {
                 let found = self.streams.find(name).await.map_err(|error| error.to_string())?;
                 found.ok_or_else(|| "it is being deleted".to_owned())

@@ -1,8 +1,8 @@
-//! Where the runs of a connector append, so that a later run can shut the earlier ones out before it begins.
+//! Fences the appends of a connector's earlier runs.
 //!
-//! A run writes down a shard before it appends there, under the guard of its claim. Who owns the connector next therefore knows all
-//! shards that an earlier owner can write to, and takes its epoch in each: a process that stood still or an append that was held
-//! up comes too late, whatever it believes.
+//! A run stores the id of a shard, guarded by its claim, before it appends there. The next run
+//! therefore knows every shard that an earlier run can write to, and raises the producer epoch in
+//! each. The store then rejects late appends, even from a frozen process that resumes.
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hstream_store::{LogStore, NewBatch, ProducerStamp, ShardId, StoreError};
@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// Where a task keeps its shards.
+/// Checkpoint key of the set of shards.
 const SHARDS: &str = "shards";
-/// Shards in which an epoch is taken at the same time.
+/// Maximum number of shards that are fenced concurrently.
 const MAX_CONCURRENT_FENCES: usize = 32;
-/// The epoch that no run has.
+/// An epoch higher than that of any run.
 const NO_EPOCH: u32 = u32::MAX;
 
 /// The shards that one run appends to.
@@ -24,15 +24,15 @@ const NO_EPOCH: u32 = u32::MAX;
 pub struct Fencing {
     log: Arc<dyn LogStore>,
     saved: CheckpointStore,
-    /// Of the records; notes have another one.
+    /// Producer id for records. Error stream entries use its complement.
     producer: u128,
     epoch: u32,
     entered: Mutex<Shards>,
-    /// Sequence of the next note in each shard.
+    /// The next sequence number of error stream entries, per shard.
     notes: Mutex<BTreeMap<ShardId, u64>>,
 }
 
-/// Shards by what is appended there.
+/// The shards that receive records, and those that receive error stream entries.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Shards {
@@ -41,10 +41,10 @@ struct Shards {
 }
 
 impl Fencing {
-    /// Shuts all earlier runs out. `epoch` is the number of the run.
+    /// Fences all earlier runs. `epoch` is the number of this run.
     ///
     /// # Errors
-    /// A later run has begun; what the stores report.
+    /// A later run has started, or a store fails.
     pub async fn take_over(
         log: Arc<dyn LogStore>,
         saved: CheckpointStore,
@@ -62,10 +62,10 @@ impl Fencing {
         Ok(fencing)
     }
 
-    /// Shuts all runs out, for good: the connector is deleted.
+    /// Fences all runs permanently, when the connector is deleted.
     ///
     /// # Errors
-    /// What the stores report.
+    /// A store fails.
     pub async fn close(
         log: Arc<dyn LogStore>,
         saved: CheckpointStore,
@@ -73,7 +73,7 @@ impl Fencing {
     ) -> Result<(), StoreError> {
         match Fencing::take_over(log, saved, producer, NO_EPOCH).await {
             Ok(_) => Ok(()),
-            // It can be deleted all the same.
+            // This must not prevent the deletion.
             Err(StoreError::Corrupt(why)) => {
                 tracing::warn!("a run of a deleted connector may still write: {why}");
                 Ok(())
@@ -82,15 +82,15 @@ impl Fencing {
         }
     }
 
-    /// To be called before records are appended to these shards.
+    /// Registers and fences shards. Call it before appending records to them.
     ///
     /// # Errors
-    /// Another node has the connector, or a later run has begun; what the stores report.
+    /// Another node owns the connector, a later run has started, or a store fails.
     pub async fn enter(&self, records: BTreeSet<ShardId>) -> Result<(), StoreError> {
         self.add(Shards { records, ..Shards::default() }).await
     }
 
-    /// Appends a note and returns once it is durable.
+    /// Appends a batch of error stream entries and returns once it is durable.
     ///
     /// # Errors
     /// As [`Fencing::enter`].
@@ -102,7 +102,8 @@ impl Fencing {
             let stamp = ProducerStamp { id: !self.producer, epoch: self.epoch, sequence: *sequence };
             let appended = self.log.append(shard, NewBatch { producer: Some(stamp), ..note.clone() }).await?;
             *sequence += 1;
-            // Otherwise an earlier note has this place, whose answer was lost.
+            // A repeat means that an earlier batch, whose response was lost, used this sequence
+            // number.
             if !appended.repeat {
                 return Ok(());
             }
@@ -125,14 +126,14 @@ impl Fencing {
     async fn fence(&self, shards: &Shards) -> Result<(), StoreError> {
         let records = shards.records.iter().map(|shard| (*shard, self.producer));
         let notes = shards.notes.iter().map(|shard| (*shard, !self.producer));
-        // Collected first, as the compiler finds it hard to see that the futures may move between threads.
+        // Collect first: otherwise the compiler cannot prove that the futures are `Send`.
         let fenced: Vec<_> = records.chain(notes).map(|(shard, id)| self.fence_one(shard, id)).collect();
         stream::iter(fenced).buffer_unordered(MAX_CONCURRENT_FENCES).try_collect().await
     }
 
     async fn fence_one(&self, shard: ShardId, producer: u128) -> Result<(), StoreError> {
         match self.log.fence(shard, producer, self.epoch).await {
-            // A shard that is gone takes no batches.
+            // A deleted shard needs no fence.
             Err(StoreError::ShardNotFound(_)) => Ok(()),
             fenced => fenced,
         }
@@ -174,13 +175,13 @@ mod tests {
         let first = begin(1).await.unwrap();
         first.enter([1, 2].into()).await.unwrap();
         first.append_note(3, batch("note 1")).await.unwrap();
-        // The same shard for both, and the answer to an earlier note was lost.
+        // Records and entries share a shard, and the response to an earlier entry was lost.
         first.append_note(1, batch("note 2")).await.unwrap();
         first.notes.lock().await.insert(1, 0);
         first.append_note(1, batch("note 3")).await.unwrap();
         log.delete_shards(&[2]).await.unwrap();
 
-        // It has not written anything, and need not.
+        // The second run fences the first without writing anything.
         let second = begin(2).await.unwrap();
         let fenced = |current, got| StoreError::Stamp(StampError::Fenced { current, got });
         assert_eq!(append(1, 1).await, Err(fenced(2, 1)));

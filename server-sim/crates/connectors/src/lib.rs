@@ -1,35 +1,35 @@
-//! HStream IO: programs that bring records from other systems into streams, and out of streams into other systems.
+//! HStream IO: connectors that move records between streams and other systems.
 //!
-//! A connector is a name, a program out of the operator's list, and a configuration. The node that owns it runs the program
-//! and moves the records: no client and no socket lies between the program and the store. What any long-running task needs is in
-//! [`hstream_task`].
+//! A connector has a name, a configuration, and a program from the operator's registry. The node
+//! that owns the connector runs the program and moves the records directly between the program and
+//! the store, without a client or a socket. [`hstream_task`] provides the generic task management.
 //!
-//! | file | what |
+//! | module | job |
 //! | --- | --- |
-//! | `manager` | what users do with connectors: list, look at, pause, resume, delete |
-//! | `configuring` | configurations: taken, checked by the program, changed |
-//! | `supervision` | which of them this node is to run |
-//! | `cleanup` | what earlier processes and deleted connectors have left |
-//! | `programs`, `placement` | which nodes have which programs; telling the others |
-//! | `connector`, `run_loop` | one connector on the node that owns it; one run after the other |
-//! | `schedule`, `run_slots` | when the next run begins; how many run at a time |
-//! | `definition`, `status` | what is stored about one; what it does, as people read it |
-//! | `rights` | with whose rights one runs |
-//! | `catalog`, `context` | all of them in memory; what they share |
-//! | `specs`, `scratch_dir` | what programs want to know; a place for one command |
+//! | `manager` | lists, describes, pauses, resumes and deletes connectors |
+//! | `configuring` | creates connectors, validates and changes configurations |
+//! | `supervision` | starts the connectors that this node owns |
+//! | `cleanup` | removes data of earlier processes and deleted connectors |
+//! | `programs`, `placement` | track and publish the programs of each node |
+//! | `connector`, `run_loop` | the local state and the run loop of one connector |
+//! | `schedule`, `run_slots` | the delay between runs; concurrency limits |
+//! | `definition`, `status` | the stored definition; the status line |
+//! | `rights` | access control |
+//! | `catalog`, `context` | the in-memory mirror; shared state |
+//! | `specs`, `scratch_dir` | cached specifications; directories for short commands |
 //! | `registry` | the programs that the operator allows |
-//! | `suggestions` | names that may have been meant |
-//! | `units` | durations and sizes as people write them |
-//! | `settings` | our settings around the connector's own configuration |
-//! | `secrets` | what must not be seen, in configurations and in texts |
-//! | `run` | what one run is given, how it ends |
-//! | `source` | a run of a source |
-//! | `sink` | a run of a destination |
-//! | `fencing` | where runs append, so that later ones can shut them out |
-//! | `error_stream` | the error stream of a connector |
-//! | `airbyte` | the protocol that programs speak: messages, catalogs, states, short commands |
-//! | `process` | programs: how they are started, read, written and ended |
-//! | `task_log` | the log of one connector |
+//! | `suggestions` | suggestions for misspelt names |
+//! | `units` | parses durations and sizes |
+//! | `settings` | the server's settings for a connector |
+//! | `secrets` | masks secrets in configurations and logs |
+//! | `run` | the inputs and the outcome of a run |
+//! | `source` | runs a source |
+//! | `sink` | runs a sink |
+//! | `fencing` | fences the appends of earlier runs |
+//! | `error_stream` | reports rejected records |
+//! | `airbyte` | the Airbyte protocol: messages, catalogs, states, short commands |
+//! | `process` | starts, monitors and stops child processes |
+//! | `task_log` | the log file of one connector |
 //!
 //! The hidden modules are public only because `hstream_server::io` exported them in release 0.6.
 #![warn(missing_docs)]

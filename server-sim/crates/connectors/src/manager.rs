@@ -1,4 +1,4 @@
-//! What users do with connectors.
+//! The connector manager, which lists, describes, pauses, resumes and deletes connectors.
 
 use super::catalog::{Catalog, PREFIXES, status_key};
 use super::cleanup;
@@ -22,22 +22,22 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How long a caller who pauses or changes a connector waits for the end of its program. It may go on behind that. Published clients
-/// wait for 5 s.
+/// Time that a pause or alter request waits for the program to exit. The program may take longer.
+/// Upstream clients time out after 5 s.
 pub(super) const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for a program to end in order when its connector moves to another node.
+/// Time for a program to stop gracefully when its connector moves to another node.
 const MOVE_GRACE: Duration = Duration::from_secs(15);
-/// The same when nothing of it is to be kept.
+/// Time for a program to stop gracefully when its connector is deleted.
 const DELETE_GRACE: Duration = Duration::from_secs(2);
 
-/// The connectors of this store, and those that this node runs.
+/// Manages the connectors in the store, and runs those that this node owns.
 #[derive(Debug)]
 pub struct Connectors {
     pub(super) context: Arc<ConnectorContext>,
     pub(super) manager: Manager<Connector>,
-    /// The names of all connectors by their tasks, at the last look.
+    /// Connector names by task id, as of the supervisor's last check.
     pub(super) tasks: Mutex<BTreeMap<String, String>>,
-    /// Folders of an earlier process, until they are looked at.
+    /// Directories of an earlier server process that are not yet cleaned up.
     pub(super) left: Mutex<Vec<String>>,
 }
 
@@ -65,29 +65,29 @@ impl ManagedTask for Connector {
     }
 }
 
-/// A connector as users see it: without secrets.
+/// The description of a connector for users.
 #[derive(Debug, Clone)]
 pub struct ConnectorInfo {
-    /// What it is.
+    /// The stored definition. Use [`Definition::shown`] for the configuration without secrets.
     pub definition: Arc<Definition>,
-    /// What it does.
+    /// The current status.
     pub status: Status,
-    /// The node that serves it, if one does.
+    /// The node that owns the connector, if any.
     pub node: Option<NodeId>,
-    /// The file's name of its program; its target on a node that does not have it.
+    /// The program's file name, or the target if this node does not have the program.
     pub program: String,
 }
 
-/// What a node counts about a connector that it runs.
+/// The counters of a connector that this node runs.
 #[derive(Debug, Clone)]
 pub struct ConnectorCounters {
-    /// Its name.
+    /// The connector's name.
     pub name: String,
-    /// Whether its program runs.
+    /// Whether the program is running.
     pub is_alive: bool,
     /// Records delivered since the node started, or since its counters were reset.
     pub records: u64,
-    /// Their bytes.
+    /// Bytes of these records.
     pub bytes: u64,
 }
 
@@ -101,10 +101,10 @@ impl ConnectorCounters {
 }
 
 impl Connectors {
-    /// Reads which connectors there are. None runs before [`Connectors::start`].
+    /// Loads the connectors from the store. None runs before [`Connectors::start`].
     ///
     /// # Errors
-    /// What the store reports.
+    /// An error of the store.
     pub async fn open(start: ConnectorsStart) -> Result<Arc<Connectors>> {
         let catalog = Follower::open(start.meta.clone(), &PREFIXES, Catalog::default()).await?;
         let sinks: Vec<Arc<Definition>> = {
@@ -118,7 +118,7 @@ impl Connectors {
         start.records.outgrow(&delivered).await?;
         let left = Mutex::new(cleanup::left(start.tasks.clone()).await);
         let context = Arc::new(ConnectorContext::new(start, catalog));
-        // Before other nodes hear that this one serves.
+        // Publish the programs before other nodes learn that this node is ready.
         if let Err(error) = placement::publish_capabilities(&context).await {
             tracing::warn!(%error, "the other nodes do not know yet which connectors this one can run");
         }
@@ -129,10 +129,10 @@ impl Connectors {
         Ok(connectors)
     }
 
-    /// All connectors, in name order.
+    /// Returns all connectors in name order.
     ///
     /// # Errors
-    /// What the store reports.
+    /// An error of the store.
     pub async fn list(&self) -> Result<Vec<ConnectorInfo>> {
         let mut definitions = self.manager.definitions();
         definitions.retain(|one| one.intent.wanted != DesiredState::Deleted);
@@ -143,10 +143,11 @@ impl Connectors {
         Ok(shown)
     }
 
-    /// One connector; every node knows it.
+    /// Returns one connector. Works on any node.
     ///
     /// # Errors
-    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound), or an error of the
+    /// store.
     pub async fn get(&self, name: &str) -> Result<ConnectorInfo> {
         self.show(self.manager.find(name).await?).await
     }
@@ -157,7 +158,7 @@ impl Connectors {
         let mut status = self.status_of(known.as_deref(), name).under(definition.intent);
         let is_ending = known.and_then(|known| known.runner()).is_some_and(|runner| !runner.has_ended());
         if status.activity == Activity::Paused && !is_ending {
-            // Its node may have died before it could write that the program has ended.
+            // The owner may have crashed before it stored that the program had exited.
             status.waits_for = None;
         }
         if definition.intent.wanted == DesiredState::Running
@@ -169,7 +170,7 @@ impl Connectors {
         let ownership = &self.context.ownership;
         let node = match status.activity {
             Activity::Stranded => None,
-            // A node that is alone owns everything, and stores nothing about that.
+            // A single node owns everything and stores no owner records.
             _ => ownership.owner_of(Kind::Connector, name).await.ok(),
         };
         let program = self.context.registry.programs();
@@ -181,13 +182,14 @@ impl Connectors {
         Ok(ConnectorInfo { status, node, program, definition })
     }
 
-    /// What is known of a connector's last runs.
+    /// Returns the live status of a connector, or else the stored one.
     pub(super) fn status_of(&self, connector: Option<&Connector>, name: &str) -> Status {
         let stored = || self.context.catalog.read().status(name).map(|status| (**status).clone());
         connector.and_then(Connector::status).or_else(stored).unwrap_or_default()
     }
 
-    /// The node to ask about a program that this one does not have; `None` if it has it, or if no node does.
+    /// Returns another node that has the program. Returns `None` if this node has it or no node
+    /// does.
     pub fn elsewhere(&self, name: &str, kind: &str, target: &str) -> Option<NodeId> {
         let kind = kind.parse().ok()?;
         self.context.registry.program(kind, target).err()?;
@@ -196,10 +198,11 @@ impl Connectors {
         place(name, with.into_iter().filter(|node| *node != self.context.ownership.me()))
     }
 
-    /// The node that has the log of a connector: that of its last run.
+    /// Returns the node that holds a connector's log, which is the node of its last run.
     ///
     /// # Errors
-    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound), or an error of the
+    /// store.
     pub async fn logged_at(&self, name: &str) -> Result<NodeId> {
         self.manager.find(name).await?;
         match self.status_of(self.manager.known(name).as_deref(), name).node {
@@ -208,13 +211,14 @@ impl Connectors {
         }
     }
 
-    /// At most `count` lines of the log that this node has of a connector, from line `begin` on; the first line is 1.
+    /// Returns up to `count` lines of this node's log of a connector, starting at line `begin`.
+    /// Lines are numbered from 1.
     ///
     /// # Errors
-    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the disk says.
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound), or an I/O error.
     pub async fn logs(&self, name: &str, begin: u64, count: u64) -> Result<String> {
         let definition = self.manager.find(name).await?;
-        // Opening it would make one.
+        // Opening the log would create the directory.
         if !tokio::fs::try_exists(self.context.tasks.join(&definition.task)).await.unwrap_or(false) {
             return Ok(String::new());
         }
@@ -223,11 +227,14 @@ impl Connectors {
         read.await.map_err(|error| failed(self.context.folder_error(&error)))
     }
 
-    /// Stops a connector, which keeps its place. One that has ended by itself stays as it is. A destination may still write what it
-    /// has, and its status says so.
+    /// Pauses a connector and keeps its position.
+    ///
+    /// A connector that has completed or failed permanently is unchanged. A sink may still be
+    /// flushing when the call returns, and its status says so.
     ///
     /// # Errors
-    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports: then it may be paused after the next start.
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound), or an error of the
+    /// store. After an error of the store, the connector may be paused at the next start.
     pub async fn pause(&self, name: &str) -> Result<()> {
         self.manager.find(name).await?;
         let connector = self.manager.entry(name);
@@ -244,11 +251,14 @@ impl Connectors {
         Ok(())
     }
 
-    /// Starts a connector where it stopped. One that waits for its next run or another try begins at once; one that runs goes
-    /// on.
+    /// Resumes a connector from its position.
+    ///
+    /// A connector that is waiting for its next run or a retry starts at once. A running connector
+    /// is unchanged.
     ///
     /// # Errors
-    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports.
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound), or an error of the
+    /// store.
     pub async fn resume(&self, name: &str) -> Result<()> {
         self.manager.find(name).await?;
         let connector = self.manager.entry(name);
@@ -266,23 +276,25 @@ impl Connectors {
         Ok(())
     }
 
-    /// Starts a connector at once, after its user said something. The caller has its turn.
+    /// Starts a connector at once after a user request. The caller holds the connector's lock.
     pub(super) fn run(&self, connector: &Arc<Connector>, claim: Claim, definition: &Definition) {
         let earlier = self.status_of(Some(&**connector), connector.name());
         self.manager.start(connector, claim, earlier, definition.intent.revision);
     }
 
-    /// Ends a connector and removes everything that it keeps. What it wrote into streams stays.
+    /// Stops a connector and deletes its data. Records that it wrote to streams stay.
     ///
     /// # Errors
-    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound); what the store reports: then it may be deleted, and what is left of it goes later.
+    /// [`ConnectorNotFound`](hstream_streams::error::Class::ConnectorNotFound), or an error of the
+    /// store. After an error of the store, the connector may be deleted, and its remaining data is
+    /// removed later.
     pub async fn delete(&self, name: &str) -> Result<()> {
         self.manager.find(name).await?;
         let connector = self.manager.entry(name);
         {
             let _turn = connector.turn.lock().await;
             let claim = self.manager.claim(name).await?;
-            // From here on it is deleted, whatever happens to this node.
+            // After this write the connector is deleted, even if this node crashes.
             let definition = connector.want(&claim, DesiredState::Deleted).await?;
             connector.end(DELETE_GRACE).await;
             self.remove(&connector, &definition, &claim).await?;
@@ -295,8 +307,8 @@ impl Connectors {
         Ok(())
     }
 
-    /// Removes what a deleted connector has left; its definition goes last, so that a stop half-way is made good by its next
-    /// owner. The caller has its turn.
+    /// Removes the data of a deleted connector. The definition goes last, so that the next owner
+    /// can finish after a crash. The caller holds the connector's lock.
     pub(super) async fn remove(
         &self,
         connector: &Connector,
@@ -308,8 +320,9 @@ impl Connectors {
         connector.forget_runs();
         let keys = [status_key(connector.name()), Definition::key(connector.name())];
         let versions = self.manager.read_versions(keys).await?;
-        // These versions are of the connector that is deleted. If this node stands still from here on, another one may end the
-        // work, and a new connector of the same name keeps what is its own.
+        // With a valid claim, these versions belong to the deleted connector. If this node freezes
+        // from here on and another node finishes the deletion, they protect a new connector of the
+        // same name.
         if !claim.is_valid() {
             let text = format!("connector {} has just moved to another node; try again", connector.name());
             return Err(ServerError::new(Class::ServerNotAvailable, text));
@@ -321,15 +334,15 @@ impl Connectors {
         self.manager.delete_versions(versions).await
     }
 
-    /// Removes what connectors have left in the store that do not exist any more.
+    /// Removes the checkpoints and statuses of connectors that no longer exist.
     ///
     /// # Errors
-    /// What the store reports.
+    /// An error of the store.
     pub async fn clean(&self) -> Result<()> {
         cleanup::clean(&self.context).await
     }
 
-    /// What this node counts about the connectors that it runs, in name order.
+    /// Returns the counters of the connectors that this node runs, in name order.
     pub fn counted(&self) -> Vec<ConnectorCounters> {
         let mut counted: Vec<ConnectorCounters> = self
             .manager
@@ -345,12 +358,13 @@ impl Connectors {
         counted
     }
 
-    /// Counts from 0 again.
+    /// Resets all counters to 0.
     pub fn reset_counters(&self) {
         self.manager.all().iter().for_each(|connector| connector.reset_counters());
     }
 
-    /// Ends all programs in order, within `grace`, and then all the same. None starts any more.
+    /// Stops all programs gracefully and kills those that are left after `grace`. No program starts
+    /// afterwards.
     pub async fn close(&self, grace: Duration) {
         self.manager.close(grace).await;
     }
@@ -369,8 +383,8 @@ impl Keeper for Connectors {
         self.may_move(name)
     }
 
-    /// One that runs would begin again elsewhere, without a state from the beginning. One that is just being created or changed
-    /// would not be.
+    /// A running connector stays: it would restart on the other node, from the beginning if it has
+    /// no state. So does one that is being created or changed, as the request would fail.
     fn may_move(&self, name: &str) -> bool {
         let Some(connector) = self.manager.known(name) else { return true };
         connector.turn.try_lock().is_ok() && connector.runner().is_none_or(|runner| runner.has_ended())
@@ -389,7 +403,7 @@ impl Keeper for Connectors {
     }
 }
 
-/// Programs end with their node, also if it is not stopped in order.
+/// Kills the programs, even if the node does not shut down gracefully.
 impl Drop for Connectors {
     fn drop(&mut self) {
         self.manager.all().iter().for_each(|connector| connector.forget_runs());

@@ -1,4 +1,4 @@
-//! Telling the other nodes which programs this one has, and knowing when none has one.
+//! Publishes this node's programs, and detects programs that no node has.
 
 use super::context::ConnectorContext;
 use super::programs::Programs;
@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often a node looks whether its programs are still there, or there again.
+/// Interval between checks for installed or removed programs.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
-/// Pause after the store failed.
+/// Delay before a retry after a store error.
 const PUBLISH_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Writes what this node can run, unless that is written. A node that has its store to itself writes nothing.
+/// Stores the list of this node's programs if it has changed. Does nothing if the node has
+/// exclusive use of the store.
 ///
 /// # Errors
-/// What the store reports.
+/// An error of the store.
 pub(super) async fn publish_capabilities(context: &Arc<ConnectorContext>) -> Result<(), StoreError> {
     let (session, me) = (context.ownership.session(), context.ownership.me());
     let term = session.term();
@@ -26,17 +27,17 @@ pub(super) async fn publish_capabilities(context: &Arc<ConnectorContext>) -> Res
     let looking = context.clone();
     let programs =
         tokio::task::spawn_blocking(move || Programs::of(&looking.registry, term.generation())).await;
-    // The runtime ends.
+    // The runtime is shutting down.
     let Ok(programs) = programs else { return Ok(()) };
     let is_written = context.catalog.read().node_programs().said(me) == Some(&programs);
     if !is_written {
-        // Also over what an earlier process has written that stood still for a while.
+        // This also overwrites a late write of an earlier process that was frozen.
         context.catalog.put(&Programs::key(me), programs.encode()?, Expect::Any).await?;
     }
     Ok(())
 }
 
-/// Does so again whenever something has changed, until `closed`.
+/// Republishes the programs whenever they or the session change, until `closed` is cancelled.
 pub(super) async fn keep_publishing(context: Arc<ConnectorContext>, closed: CancellationToken) {
     let mut terms = context.ownership.session().terms();
     if context.ownership.session().is_exclusive() {
@@ -60,13 +61,13 @@ pub(super) async fn keep_publishing(context: Arc<ConnectorContext>, closed: Canc
 }
 
 impl ConnectorContext {
-    /// Why no node can run a program now, and what an operator does about that; `None` if one can.
+    /// Explains why no node can run a program and how to fix that. Returns `None` if a node can.
     pub fn unavailable_reason(&self, kind: ConnectorKind, target: &str) -> Option<String> {
         let error = self.registry.program(kind, target).err()?;
         if self.ownership.session().is_exclusive() {
             return Some(error.to_string());
         }
-        // One that runs it may just not be heard of.
+        // Include nodes that are only unreachable, because they may still run the connector.
         let nodes = self.ownership.present();
         if !self.catalog.read().node_programs().with(kind, target, &nodes).is_empty() {
             return None;

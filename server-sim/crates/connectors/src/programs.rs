@@ -1,7 +1,7 @@
-//! Which nodes have which programs, and so which of them can run a connector.
+//! Tracks the programs of each node, to decide where a connector can run.
 //!
-//! Every node writes under `io/program/<node>` what it can run, together with its session: what a process had that is gone does not
-//! count for the one that has its number now, which may be of a release without connectors.
+//! Each node stores its programs and its session under `io/program/<node>`. An entry from an
+//! earlier session is ignored, because the node may now run a release without connectors.
 
 use super::registry::{ConnectorKind, Registry};
 use bytes::Bytes;
@@ -11,13 +11,13 @@ use hstream_store::{StoreError, Versioned};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Prefix of what nodes say about their programs.
+/// Key prefix of the nodes' program lists.
 pub(super) const PROGRAMS: &str = "io/program/";
 
-/// The programs of one node, by what users call them.
+/// The programs of one node, by target name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Programs {
-    /// The session of the node that has them.
+    /// The session in which the node published the list.
     session: u64,
     #[serde(default)]
     sources: BTreeSet<String>,
@@ -26,7 +26,7 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Those that can be run on this node now; looks at the disk.
+    /// Returns the programs that this node can run now. Accesses the file system.
     pub fn of(registry: &Registry, session: u64) -> Programs {
         let mut programs = Programs { session, ..Programs::default() };
         for program in registry.programs() {
@@ -55,7 +55,7 @@ impl Programs {
         self.sources.is_empty() && self.sinks.is_empty()
     }
 
-    /// Key of what a node says.
+    /// Returns the key of a node's program list.
     pub fn key(node: NodeId) -> String {
         format!("{PROGRAMS}{node}")
     }
@@ -71,7 +71,7 @@ impl Programs {
 pub(super) struct NodePrograms(BTreeMap<NodeId, Programs>);
 
 impl NodePrograms {
-    /// Takes what a node says now, or that it says nothing any more. What cannot be read counts as nothing.
+    /// Updates or removes a node's list. An unreadable list counts as removed.
     pub fn apply(&mut self, node: &str, value: Option<&Versioned>) {
         let Ok(node) = node.parse().map(NodeId) else { return };
         match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
@@ -80,7 +80,7 @@ impl NodePrograms {
         };
     }
 
-    /// What a node has said last, whichever process of it that was.
+    /// Returns the last list that a node published, in any session.
     pub fn said(&self, node: NodeId) -> Option<&Programs> {
         self.0.get(&node)
     }
@@ -89,8 +89,8 @@ impl NodePrograms {
         self.0.get(&node).filter(|programs| Some(programs.session) >= session)
     }
 
-    /// What a node can do for a connector with this program, or for one that does not exist yet: that goes to any node that has
-    /// programs.
+    /// Rates a node for a connector with this program. With `None`, for a connector that does not
+    /// exist yet, any node that has a program qualifies.
     pub fn fitness(&self, program: Option<(ConnectorKind, &str)>, node: Candidate) -> Fitness {
         let Some(programs) = self.of(node) else { return Fitness::Useless };
         let serves = match program {
@@ -100,7 +100,7 @@ impl NodePrograms {
         if serves { Fitness::Serves } else { Fitness::Answers }
     }
 
-    /// Those of these nodes that have a program.
+    /// Returns those of `nodes` that have the program.
     pub fn with(&self, kind: ConnectorKind, target: &str, nodes: &[Candidate]) -> Vec<NodeId> {
         let has = |node: &&Candidate| self.of(**node).is_some_and(|programs| programs.has(kind, target));
         nodes.iter().filter(has).map(|node| node.node).collect()
@@ -150,7 +150,7 @@ mod tests {
             (1, Fitness::Serves, Fitness::Serves),
             (2, Fitness::Answers, Fitness::Serves),
             (3, Fitness::Answers, Fitness::Answers),
-            // Of a release without connectors, and one that cannot be read.
+            // A node of a release without connectors, and a node with an unreadable list.
             (4, Fitness::Useless, Fitness::Useless),
             (5, Fitness::Useless, Fitness::Useless),
         ] {
@@ -168,7 +168,7 @@ mod tests {
         let fitness = |places: &NodePrograms, session| {
             places.fitness(Some(FAKER), Candidate { node: NodeId(1), session })
         };
-        // The lease of a new session may be seen after what was written under it.
+        // The lease of a new session may become visible after the list written in that session.
         for (session, expected) in
             [(None, Fitness::Serves), (Some(4), Fitness::Serves), (Some(6), Fitness::Useless)]
         {

@@ -1,5 +1,6 @@
-//! The programs that the operator allows. A user chooses one of them by its name and can choose nothing else of it: no
-//! path, no argument, no variable.
+//! The registry of the programs that the operator allows.
+//!
+//! A user selects a program by name, and cannot set its path, arguments or environment.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -11,14 +12,14 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest wait for an answer to `spec`, `check` or `discover`, unless the registry says otherwise.
+/// Default timeout for `spec`, `check` and `discover`.
 pub const DEFAULT_ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-/// Longest wait for a destination that is told to stop and writes what it has, unless the registry says otherwise.
+/// Default time for a destination to flush and exit after a stop request.
 pub const DEFAULT_END_TIMEOUT: Duration = Duration::from_secs(120);
-/// Programs that a node runs at a time, unless the registry says otherwise. One in Python takes 80 to 180 MB.
+/// Default limit of concurrent programs per node. A Python program takes 80 to 180 MB.
 pub const MAX_RUNNING: usize = 16;
 
-/// Which way a connector moves records.
+/// The direction in which a connector moves records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConnectorKind {
     /// From another system into streams.
@@ -30,7 +31,7 @@ pub enum ConnectorKind {
 }
 
 impl ConnectorKind {
-    /// As it is written on the wire.
+    /// Returns the name on the wire: `SOURCE` or `SINK`.
     pub fn name(self) -> &'static str {
         match self {
             ConnectorKind::Source => "SOURCE",
@@ -39,7 +40,8 @@ impl ConnectorKind {
     }
 }
 
-/// In a sentence. The section of the configuration file for its programs has the same name with an `s`.
+/// The lower-case name for messages. With an `s` appended, it names the section of the
+/// configuration file.
 impl fmt::Display for ConnectorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -49,7 +51,7 @@ impl fmt::Display for ConnectorKind {
     }
 }
 
-/// What is no kind of connector.
+/// The error for a string that is not a connector kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a connector is a SOURCE or a SINK")]
 pub struct NoKind;
@@ -57,7 +59,7 @@ pub struct NoKind;
 impl FromStr for ConnectorKind {
     type Err = NoKind;
 
-    /// In any letter case.
+    /// Parsing is case-insensitive.
     fn from_str(text: &str) -> Result<Self, NoKind> {
         let kinds = [ConnectorKind::Source, ConnectorKind::Sink];
         kinds.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text.trim())).ok_or(NoKind)
@@ -67,32 +69,32 @@ impl FromStr for ConnectorKind {
 /// A program that can be run as a connector.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Program {
-    /// Which way it moves records.
+    /// Source or sink.
     pub kind: ConnectorKind,
-    /// What users call it, such as `faker`.
+    /// The name by which users select the program, such as `faker`.
     pub target: String,
-    /// The file that is run.
+    /// The executable.
     pub path: PathBuf,
-    /// Fixed arguments; the command (`spec`, `read` …) comes behind them.
+    /// Fixed arguments, which precede the command (`spec`, `read` …).
     pub arguments: Vec<String>,
-    /// Variables that it gets besides the short list that every program gets.
+    /// Environment variables in addition to the few that every program gets.
     pub environment: BTreeMap<String, String>,
-    /// Most memory in bytes; `None` for no limit.
+    /// Memory limit in bytes, or `None` for no limit.
     pub memory: Option<u64>,
-    /// Most bytes of the working files of a run; `None` for no limit.
+    /// Limit in bytes for the working files of a run, or `None` for no limit.
     pub disk: Option<u64>,
-    /// Longest wait for an answer to `spec`, `check` or `discover`.
+    /// Timeout for `spec`, `check` and `discover`.
     pub answer_within: Duration,
-    /// Longest wait for the end of a sink's program after its connector was paused or changed: it writes what it has.
+    /// Time for a sink's program to flush and exit after its connector is paused or changed.
     pub end_within: Duration,
-    /// A run without a message for so long is ended; `None` for never.
+    /// A run that sends no message for this long is stopped. `None` disables the timeout.
     pub stall: Option<Duration>,
-    /// Runs of this program at a time, on one node.
+    /// Maximum number of concurrent runs of this program per node.
     pub max_running: usize,
 }
 
 impl Program {
-    /// The program at `path`, with the default limits.
+    /// Creates a program with the default limits.
     pub fn new(kind: ConnectorKind, target: impl Into<String>, path: impl Into<PathBuf>) -> Program {
         Program {
             kind,
@@ -109,13 +111,13 @@ impl Program {
         }
     }
 
-    /// Its file's name, for people.
+    /// Returns the file name of the executable, for display.
     pub fn file_name(&self) -> String {
         self.path.file_name().unwrap_or(self.path.as_os_str()).to_string_lossy().into_owned()
     }
 }
 
-/// Without the values of variables, which may be secrets.
+/// Omits the values of environment variables, which may be secrets.
 impl fmt::Debug for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Program")
@@ -128,15 +130,15 @@ impl fmt::Debug for Program {
     }
 }
 
-/// Everything that the operator said about connectors.
+/// The operator's configuration of connectors.
 #[derive(Debug, Clone)]
 pub struct Registry {
-    /// Where connectors have their working folders; default a folder of the node's own.
+    /// The parent of the connectors' working directories. By default the node chooses one.
     pub tasks_path: Option<PathBuf>,
-    /// Runs at a time on one node, over all programs.
+    /// Maximum number of concurrent runs per node, over all programs.
     pub max_running: usize,
     programs: BTreeMap<(ConnectorKind, String), Arc<Program>>,
-    /// Container images that deployments of published servers name.
+    /// Container images from the configuration of an upstream deployment.
     images: BTreeMap<(ConnectorKind, String), String>,
 }
 
@@ -151,48 +153,48 @@ impl Default for Registry {
     }
 }
 
-/// Why there is no program for a target.
+/// The reason why a target has no usable program.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoProgram {
-    /// The operator named none.
+    /// The operator has not configured the target.
     #[error(
         "this server has no {kind} {target:?}; {}; the operator adds one in the configuration file, under \
          hserver.hstream-io.{kind}s, or with --io-connector",
         known_ones(*kind, known)
     )]
     Unknown {
-        /// The kind that was asked for.
+        /// The requested kind.
         kind: ConnectorKind,
-        /// The target that was asked for, shortened.
+        /// The requested target, truncated to 80 characters.
         target: String,
-        /// What there is of the kind.
+        /// The configured targets of this kind.
         known: Vec<String>,
     },
-    /// The operator named a container image.
+    /// The operator configured a container image instead of a program.
     #[error(
         "the {kind} {target:?} is configured as the container image {image}, and this server runs programs and no containers: \
          the operator installs the connector as a program and adds its command in the configuration file, under \
          hserver.hstream-io.{kind}s, or with --io-connector"
     )]
     Image {
-        /// The kind that was asked for.
+        /// The requested kind.
         kind: ConnectorKind,
-        /// The target that was asked for.
+        /// The requested target.
         target: String,
         /// The image.
         image: String,
     },
-    /// There is no such file on this node.
+    /// The executable is missing on this node or cannot be run.
     #[error("the command of the {kind} {target:?}, {}, is not on this node or cannot be run", path.display())]
     Missing {
-        /// The kind that was asked for.
+        /// The requested kind.
         kind: ConnectorKind,
-        /// The target that was asked for.
+        /// The requested target.
         target: String,
-        /// The file.
+        /// The path of the executable.
         path: PathBuf,
     },
-    /// This system cannot confine and clean up after a program.
+    /// The server cannot confine programs and clean up after them on this operating system.
     #[cfg(not(target_os = "linux"))]
     #[error("connectors need Linux, and this server runs on {}", std::env::consts::OS)]
     Unsupported,
@@ -213,19 +215,19 @@ fn known_ones(kind: ConnectorKind, known: &[String]) -> String {
 }
 
 impl Registry {
-    /// Adds a program, in place of the one that had its kind and target.
+    /// Adds a program. It replaces any program with the same kind and target.
     pub fn add(&mut self, program: Program) {
         self.programs.insert((program.kind, program.target.clone()), Arc::new(program));
     }
 
-    /// The same, for one expression.
+    /// Adds a program like [`Registry::add`], and returns the registry.
     #[must_use]
     pub fn with(mut self, program: Program) -> Registry {
         self.add(program);
         self
     }
 
-    /// Notes a container image, to tell users what has become of it.
+    /// Records a container image, so that errors can explain why its target is unavailable.
     pub fn add_image(&mut self, kind: ConnectorKind, target: impl Into<String>, image: impl Into<String>) {
         self.images.insert((kind, target.into()), image.into());
     }
@@ -235,10 +237,10 @@ impl Registry {
         self.programs.values()
     }
 
-    /// The program for a target, if it can be run on this node.
+    /// Returns the program for a target.
     ///
     /// # Errors
-    /// [`NoProgram`].
+    /// [`NoProgram`] if this node cannot run it.
     pub fn program(&self, kind: ConnectorKind, target: &str) -> Result<Arc<Program>, NoProgram> {
         check_system()?;
         let key = (kind, target.to_owned());
@@ -255,7 +257,7 @@ impl Registry {
         if is_runnable(&program.path) {
             return Ok(program.clone());
         }
-        // It may have been installed since the start.
+        // The program may have been installed after the server started.
         match find(&program.path) {
             Some(path) => Ok(Arc::new(Program { path, ..(**program).clone() })),
             None => Err(NoProgram::Missing { kind, target: key.1, path: program.path.clone() }),
@@ -263,11 +265,12 @@ impl Registry {
     }
 }
 
-/// The file that a command means: one without `/` is looked for beside the server's own and then in PATH. `None` if there
-/// is none that can be run.
+/// Resolves a command to an executable file, or returns `None`.
+///
+/// A command without `/` is looked up in the directory of the server's executable, then in `PATH`.
 pub fn find(command: &Path) -> Option<PathBuf> {
     if command.components().count() != 1 || command.is_absolute() {
-        // The program does not start in the folder that the server was started in.
+        // Make the path absolute, because the program runs in a different working directory.
         return std::path::absolute(command).ok().filter(|path| is_runnable(path));
     }
     let own = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.to_owned()));
@@ -328,7 +331,7 @@ mod tests {
         assert_eq!(find(Path::new("/bin/sh")).as_deref(), Some(Path::new("/bin/sh")));
         assert_eq!(find(Path::new("/bin")), None, "a folder is no program");
         assert_eq!(find(Path::new("./sh")), None, "it is not beside this test");
-        // Beside the server's own file.
+        // In the directory of the server's executable.
         let own = std::env::current_exe().unwrap();
         assert_eq!(find(Path::new(own.file_name().unwrap())), Some(own));
     }

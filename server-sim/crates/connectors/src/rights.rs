@@ -1,6 +1,8 @@
-//! With whose rights a connector runs: those of the token that has created it or has changed its configuration last.
+//! Access control for connectors.
 //!
-//! They are checked when it is created or changed, before each run, and during a run whenever the tokens change.
+//! A connector runs with the rights of the token that created it or last changed its configuration.
+//! The rights are checked on create and alter, before each run, and during a run whenever the
+//! tokens change.
 
 use super::definition::Definition;
 use super::registry::ConnectorKind;
@@ -8,10 +10,12 @@ use hstream_streams::auth::{Names, Principal, Right, Tokens};
 use hstream_streams::error::{Class, Result, ServerError};
 
 impl Definition {
-    /// Checks that a caller may do all that this connector does. To look at it or to change it takes the same.
+    /// Checks that `caller` has all the rights that this connector needs. Viewing or changing the
+    /// connector requires the same rights.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`]; [`Class::ConnectorCheckFailed`] for settings of another release.
+    /// [`Class::PermissionDenied`], or [`Class::ConnectorCheckFailed`] for settings of another
+    /// release.
     pub fn check_rights(&self, caller: &Principal) -> Result<()> {
         if caller.rights().are_all() {
             return Ok(());
@@ -19,7 +23,7 @@ impl Definition {
         let settings = self.settings().map_err(|why| ServerError::new(Class::ConnectorCheckFailed, why))?;
         let errors = settings.error_stream.map(Names::One).map(|names| (Right::Write, names));
         let moved: Vec<_> = match self.kind {
-            // It names its streams itself, behind the prefix.
+            // A source may write to any stream with its prefix.
             ConnectorKind::Source => vec![(Right::Write, Names::Beginning(settings.prefix))],
             ConnectorKind::Sink => {
                 settings.streams.into_iter().map(|name| (Right::Read, Names::One(name))).collect()
@@ -32,16 +36,16 @@ impl Definition {
         Ok(())
     }
 
-    /// Notes with whose rights it runs from now on.
+    /// Makes the connector run with the rights of `caller`.
     pub(super) fn belongs_to(&mut self, caller: &Principal) {
-        // A token that allows everything may go, and its connectors stay.
+        // A token with all rights is not recorded, so its connectors survive its removal.
         self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
     }
 
-    /// Checks that it may run.
+    /// Checks that the connector's token still has the necessary rights.
     ///
     /// # Errors
-    /// Why not, and what to do, as a sentence.
+    /// A sentence with the reason and the remedy.
     pub(super) fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
         let Some(name) = &self.maker else { return Ok(()) };
         let remedy = "give the right to the token, or change the connector's configuration with another one";

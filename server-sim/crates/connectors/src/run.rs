@@ -1,4 +1,4 @@
-//! What one run of a connector is given, and how it ends.
+//! The inputs and the outcome of one run of a connector.
 
 use super::fencing::Fencing;
 use super::process::{Launcher, TaskFolder};
@@ -15,48 +15,51 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// What one run is given. Nothing of an earlier run is left when it begins. Dropping its future is how it is cut off, if it
-/// does not end within a while after `stop`.
+/// The inputs of one run.
+///
+/// All earlier runs have ended when it starts. If the run does not end soon enough after `stop`,
+/// the run loop aborts it by dropping its future.
 pub struct Run {
     /// Name of the connector.
     pub name: String,
-    /// Grows with every run of the connector and is saved before it begins: the epoch of its appends.
+    /// The run number, which is also the producer epoch. It increases with every run and is stored
+    /// before the run starts.
     pub number: u32,
-    /// What is run.
+    /// The program to run.
     pub program: Arc<Program>,
-    /// The connector's own configuration, a JSON object as text, with its secrets.
+    /// The program's configuration as JSON text, including secrets.
     pub config: Bytes,
-    /// Our settings around it.
+    /// The server's settings for the connector.
     pub settings: Settings,
-    /// Sinks: the ways in which the program can write, such as `append_dedup`, as its specification says.
+    /// Sinks: the sync modes in the program's specification, such as `append_dedup`.
     pub sync_modes: Vec<String>,
     /// Starts programs.
     pub launcher: Arc<Launcher>,
-    /// The task's folder.
+    /// The task's directory.
     pub folder: TaskFolder,
-    /// The connector's log; it masks secrets.
+    /// The connector's log, which masks secrets.
     pub log: TaskLog,
-    /// What the task keeps from run to run.
+    /// The task's checkpoints.
     pub saved: CheckpointStore,
-    /// Id of its [`ProducerStamp`](hstream_store::ProducerStamp)s, the same for all runs.
+    /// The id in its [`ProducerStamp`](hstream_store::ProducerStamp)s, the same for all runs.
     pub producer: u128,
-    /// Once it is not valid any more nothing is appended.
+    /// The claim on the connector. The run stops appending once the claim is invalid.
     pub claim: Claim,
-    /// The records of every stream.
+    /// The log store.
     pub records: Arc<dyn LogStore>,
-    /// The catalogue of streams.
+    /// The catalog of streams.
     pub streams: Arc<Streams>,
     /// Largest encoded batch in bytes.
     pub max_record_size: usize,
-    /// Cancelled when the run is to end in order: pause, change, move, shutdown.
+    /// Cancelled to request a graceful stop on pause, alter, move or shutdown.
     pub stop: CancellationToken,
-    /// What others are told about the run.
+    /// The live status, which the run updates.
     pub progress: Arc<Progress>,
-    /// Takes new configurations of the program, JSON objects as text, and stores them.
+    /// Sends the program's configuration updates, as JSON text, to be stored.
     pub controls: mpsc::Sender<Bytes>,
 }
 
-/// Without its configuration.
+/// Omits the configuration, which holds secrets.
 impl fmt::Debug for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Run")
@@ -68,47 +71,47 @@ impl fmt::Debug for Run {
 }
 
 impl Run {
-    /// Shuts all earlier runs out. To be called before anything is read that they could change.
+    /// Fences all earlier runs. Call it before reading anything that they could change.
     ///
     /// # Errors
-    /// A later run has begun; what the stores report.
+    /// A later run has started, or a store fails.
     pub(super) async fn take_over(&self) -> Result<Arc<Fencing>, Failure> {
         let (log, saved) = (self.records.clone(), self.saved.clone());
         Ok(Arc::new(Fencing::take_over(log, saved, self.producer, self.number).await?))
     }
 }
 
-/// How a run ended that did not fail.
+/// The outcome of a successful run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// Everything there was has been moved, and the program says so.
+    /// The program reported that it has moved all records.
     Completed,
-    /// It was told to stop, and what it had confirmed is saved.
+    /// The run stopped on request, and its confirmed progress is stored.
     Stopped,
 }
 
-/// Why a run failed.
+/// The reason why a run failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct Failure {
-    /// One sentence that a user can act on, without secrets: what a program says is masked before it becomes a part of it.
+    /// One sentence that a user can act on. Secrets in the program's output are already masked.
     pub why: String,
-    /// Whether another try makes no sense before a user changes something.
+    /// Whether the failure is permanent, so that a retry cannot succeed without a user's change.
     pub final_: bool,
 }
 
 impl Failure {
-    /// One that may pass: the run is tried again.
+    /// Creates a transient failure. The run is retried.
     pub fn passing(why: impl Into<String>) -> Failure {
         Failure { why: why.into(), final_: false }
     }
 
-    /// Another node has the connector, or a later run of it has begun.
+    /// Creates the failure for a run that was fenced by another node or a later run.
     pub fn lost() -> Failure {
         Failure::passing("another node has taken the connector over")
     }
 
-    /// One that stays until the configuration or the other system is changed.
+    /// Creates a permanent failure, which needs a change to the configuration or the other system.
     pub fn lasting(why: impl Into<String>) -> Failure {
         Failure { why: why.into(), final_: true }
     }

@@ -1,4 +1,4 @@
-//! One connector while this node owns it: one run after the other.
+//! The run loop of a connector on the node that owns it.
 
 use super::connector::Connector;
 use super::context::{ConnectorContext, ConnectorsStart};
@@ -22,26 +22,26 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// How often the status of a running connector is written, if it has changed.
+/// Interval between status writes while a connector runs. An unchanged status is not written.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
-/// A wait for a turn that is longer is written into the status.
+/// A longer wait for a slot or the next run is recorded in the stored status.
 const MAX_UNREPORTED_WAIT: Duration = Duration::from_secs(1);
-/// Time for a run to end in order once another node has the connector, or may have it.
+/// Time for a run to stop gracefully after the claim is lost.
 const LOST_CLAIM_GRACE: Duration = Duration::from_secs(5);
 
-/// The runs of one connector.
+/// Runs one connector repeatedly, according to its schedule.
 struct RunLoop {
     connector: Arc<Connector>,
     claim: Claim,
     progress: Arc<Progress>,
     stop_signal: StopSignal,
-    /// Those before, if they are still ending: their program writes what it has.
+    /// The previous run loop, if its program is still flushing.
     before: Option<Arc<Runner>>,
 }
 
 impl Connector {
-    /// Starts its runs after `pause` and after the end of those that it had, and goes on with what is known of these. The caller has
-    /// its turn.
+    /// Starts a run loop that continues from the `earlier` status. It waits for the previous loop
+    /// to end, and then for `pause`. The caller holds the connector's lock.
     pub fn start(self: &Arc<Self>, claim: Claim, earlier: Status, pause: Duration) {
         let delivered = earlier.delivered();
         let progress = Arc::new(Progress::after(earlier));
@@ -64,10 +64,10 @@ impl RunLoop {
         &self.connector.context
     }
 
-    /// Waits until nothing is left of the runs before these.
+    /// Waits until the previous run loop has ended.
     async fn follow(&mut self) {
         let Some(runner) = self.before.take() else { return };
-        // Else another node has had the connector, and has reported more.
+        // If its claim is lost, another node has run the connector and reported newer positions.
         let counts = runner.is_current();
         let what = "the program of the last run still writes what it has";
         self.progress.begin(Activity::New, |status| status.waits_for = Some((what.to_owned(), None)));
@@ -85,7 +85,7 @@ impl RunLoop {
         self.follow().await;
         let status = self.progress.status();
         let (mut failures, mut last_failed) = (status.failures, status.activity == Activity::Failed);
-        // The definition for which the maker lacked a right after the last run.
+        // Set if the connector's token lacked a right after the last run.
         let mut denied: Option<Arc<Definition>> = None;
         loop {
             let is_allowed =
@@ -103,7 +103,8 @@ impl RunLoop {
                 () = begins => {}
             }
             let Some(definition) = self.connector.definition() else { break };
-            // Without it another node may go on; this one does as soon as the program is here again.
+            // Without the program, another node may take over. This node resumes if the program
+            // reappears.
             let Ok(program) = self.context().registry.program(definition.kind, &definition.target) else {
                 break;
             };
@@ -125,7 +126,7 @@ impl RunLoop {
         self.write().await;
     }
 
-    /// Waits for its turn and runs the program once; true if the next run begins further ahead.
+    /// Waits for a slot and runs the program once. The flag is true if the checkpoint advanced.
     async fn run_once(
         &self,
         definition: &Definition,
@@ -148,7 +149,7 @@ impl RunLoop {
         self.progress.begin(Activity::Running, |status| status.restarts += u32::from(last_failed));
         let outcome = self.run(definition, program).await;
         drop(turn);
-        // A run that was cut off may have been waiting.
+        // An aborted run may have left a wait reason behind.
         self.progress.waits(None);
         (outcome, self.progress.has_advanced())
     }
@@ -168,7 +169,7 @@ impl RunLoop {
         log.set_secrets(self.connector.secrets(&definition.secret_texts()));
         let (controls, configurations) = mpsc::channel(1);
         let config = serde_json::to_vec(&definition.config.own).map_err(|error| {
-            // It was JSON when it came.
+            // Not expected: the configuration was parsed from JSON.
             Failure::lasting(format!("its configuration cannot be written: {error}"))
         })?;
         let me = self.context().ownership.me();
@@ -205,12 +206,13 @@ impl RunLoop {
             }
         };
         let run = AssertUnwindSafe(Box::pin(run)).catch_unwind();
-        // Dropping the run kills its program; what it has sent as a configuration is stored nevertheless.
+        // Dropping the run kills its program. Configuration updates that it has sent are still
+        // stored.
         let mut is_revoked = false;
         let run = async {
             tokio::select! {
                 biased;
-                // The program gets no time to finish: it may no longer move records.
+                // No grace period: the program has lost the right to move records.
                 why = self.context().tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
                     is_revoked = true;
                     Err(Failure::passing(why))
@@ -241,7 +243,7 @@ impl RunLoop {
         outcome
     }
 
-    /// Resolves when a run that was told to stop has had its time.
+    /// Resolves when the run must be aborted, on request or after the claim is lost.
     async fn is_cut_off(&self) {
         let lost = async {
             self.claim.lost().cancelled().await;
@@ -253,7 +255,8 @@ impl RunLoop {
         }
     }
 
-    /// Stores every configuration that the program sends: the old one may hold a token that is used up.
+    /// Stores every configuration update from the program, because the old configuration may hold
+    /// an expired token.
     async fn store(&self, mut configurations: mpsc::Receiver<Bytes>, log: &TaskLog) {
         while let Some(text) = configurations.recv().await {
             let Ok(Value::Object(own)) = serde_json::from_slice(&text) else {
@@ -275,7 +278,7 @@ impl RunLoop {
         }
     }
 
-    /// `pause` is that before the next run, if one follows.
+    /// Updates the status after a run. `pause` is the delay before the next run, if there is one.
     fn report_end(&self, outcome: &Result<End, Failure>, pause: Option<Duration>, failures: u32) {
         let activity = match (outcome, pause) {
             (Err(_), _) => Activity::Failed,
@@ -298,7 +301,7 @@ impl RunLoop {
         }
     }
 
-    /// Writes the status as long as the run lasts.
+    /// Writes the status periodically while the run lasts.
     async fn keep_writing(&self) -> std::convert::Infallible {
         let mut written = None;
         loop {

@@ -1,14 +1,15 @@
-//! How many programs run at a time.
+//! Limits the number of programs that run concurrently.
 
 use super::registry::{ConnectorKind, Program, Registry};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Short commands (`spec`, `check`) at a time: they must not wait for runs, which may never end.
+/// Limit for short commands (`spec`, `check`). They have their own slots, because runs may never
+/// end.
 const MAX_CONCURRENT_COMMANDS: usize = 4;
 
-/// Room for programs on this node. Who waits longest is next.
+/// The slots for programs on this node, granted in FIFO order.
 #[derive(Debug)]
 pub(super) struct RunSlots {
     all: Arc<Semaphore>,
@@ -16,7 +17,7 @@ pub(super) struct RunSlots {
     commands: Arc<Semaphore>,
 }
 
-/// The right to run one program, until it is dropped.
+/// A permit to run one program. Dropping it frees the slot.
 #[derive(Debug)]
 pub(super) struct RunSlot(#[expect(dead_code, reason = "held, not used")] Vec<OwnedSemaphorePermit>);
 
@@ -32,18 +33,19 @@ impl RunSlots {
         }
     }
 
-    /// Waits for room for a run. A program that waits for others of its own keeps no other program waiting.
+    /// Waits for a slot for a run. The per-program permit is acquired first, so a program at its
+    /// own limit does not block other programs.
     pub async fn run(&self, program: &Program) -> RunSlot {
         let own = self.programs.get(&(program.kind, program.target.clone()));
         let mut permits = Vec::with_capacity(2);
         for room in own.into_iter().chain([&self.all]) {
-            // None of them is ever closed.
+            // The semaphores are never closed.
             permits.extend(room.clone().acquire_owned().await);
         }
         RunSlot(permits)
     }
 
-    /// Waits for room for a short command.
+    /// Waits for a slot for a short command.
     pub async fn command(&self) -> RunSlot {
         RunSlot(self.commands.clone().acquire_owned().await.into_iter().collect())
     }

@@ -1,19 +1,21 @@
-//! When the next run of a connector begins.
+//! Computes the delay before the next run of a connector.
 
 use super::run::{End, Failure};
 use hstream_task::backoff_delay;
 use std::time::Duration;
 
-/// Longest pause after a failure.
+/// Maximum back-off after a failure.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
-/// Pause behind a run that has stopped although it was not told to.
+/// Delay after a run that stopped without a stop request.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// The pause between the end of a run and the next one; `None` if none follows before the connector's user says something.
+/// Returns the delay before the next run, or `None` if no run follows until the user's next
+/// request.
 ///
-/// `advanced` is whether the next run begins further ahead. `interval` is the pause behind a complete one. `failures` counts runs
-/// that failed one after the other without any progress. `chance` is a random number from 0 to 1, so that connectors that failed
-/// together do not all come back together.
+/// - `advanced` says whether the run advanced the checkpoint.
+/// - `interval` is the delay after a completed run.
+/// - `failures` counts consecutive runs that failed without progress.
+/// - `chance` is a random number from 0 to 1, for jitter.
 pub(super) fn delay_after(
     outcome: &Result<End, Failure>,
     advanced: bool,
@@ -48,7 +50,7 @@ mod tests {
         let expected = [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300];
         assert_eq!(pauses, expected.map(|seconds| Some(SECOND * seconds)));
         assert_eq!(after(false, 0.0), Some(SECOND * 150));
-        // One that got further before it failed begins anew.
+        // Progress before a failure resets the back-off.
         assert_eq!(after(true, 1.0), Some(SECOND));
         assert_eq!(failures, 1);
         assert_eq!(delay_after(&failed, false, None, &mut u32::MAX.clone(), 1.0), Some(MAX_RETRY_DELAY));

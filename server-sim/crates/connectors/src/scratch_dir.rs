@@ -1,25 +1,25 @@
-//! A place for one command that belongs to no connector.
+//! A temporary directory for a short command that runs outside a connector's task.
 
 use super::process::{Launcher, TaskFolder};
 use super::run_slots::RunSlot;
 use super::task_log::TaskLog;
 use std::sync::Arc;
 
-/// Folders of commands that belong to no connector begin with this.
+/// Name prefix of scratch directories.
 pub(super) const SCRATCH_PREFIX: &str = "command-";
 
-/// What the command is started with.
+/// The directory, log and launcher for one command.
 #[derive(Debug)]
 pub(super) struct ScratchDir {
     pub launcher: Arc<Launcher>,
     pub folder: TaskFolder,
     pub log: TaskLog,
-    /// Its place among all programs.
+    /// The command's slot.
     pub _turn: RunSlot,
 }
 
 impl ScratchDir {
-    /// Removes what the command has left.
+    /// Removes the directory.
     pub async fn clear(self) {
         drop(self.log);
         if let Err(error) = self.folder.remove().await {

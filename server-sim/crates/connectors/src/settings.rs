@@ -1,7 +1,8 @@
-//! Our settings around the connector's own configuration.
+//! The server's settings for a connector, which wrap the program's configuration.
 //!
-//! `{"config": {…}, "streams": ["users"], "interval": "60s"}` has both. An object without `config` is the connector's own
-//! configuration as a whole, as published servers take it; a sink's stream is then named in it as `stream`.
+//! `{"config": {…}, "streams": ["users"], "interval": "60s"}` contains both. An object without
+//! `config` is the upstream form: the whole object is the program's configuration, and its `stream`
+//! field names the stream of a sink.
 
 use super::registry::ConnectorKind;
 use super::units::{self, DURATION};
@@ -12,85 +13,90 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Members of a JSON object.
+/// The fields of a JSON object.
 pub type Members = Map<String, Value>;
 
-/// What is ours around the connector's own configuration; each has a default.
+/// The server's settings for a connector. Each has a default.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Sources: the streams to be read, by the source's own names; default all. Sinks: our streams that are read, at least one; the
-    /// program runs once for each.
+    /// Sources: the source's names of the streams to read. Default: all.
+    ///
+    /// Sinks: the streams to read, at least one. The program runs once for each.
     pub streams: Vec<String>,
-    /// Sources: what the names of our streams begin with; default the connector's name and `_`.
+    /// Sources: the name prefix of the target streams. Default: the connector's name and `_`.
     pub prefix: String,
-    /// Sources: the pause between the end of a run and the next one; default one run only.
+    /// Sources: the delay between the end of a run and the next run. Default: run once.
     pub interval: Option<Duration>,
-    /// Sources: shards of streams that are created; default 1.
+    /// Sources: the shard count of new streams. Default: 1.
     pub shards: u32,
-    /// Sources: copies of streams that are created; default `None`, as many as the server is set to.
+    /// Sources: the replication factor of new streams. Default: `None`, the server's setting.
     pub replication: Option<u32>,
-    /// Sources: how long streams that are created keep records; default `None`, for good.
+    /// Sources: the retention period of new streams. Default: `None`, unlimited.
     pub backlog: Option<Duration>,
-    /// Sources: by which member streams are read on that have no cursor of their own; default none, so they are read whole.
+    /// Sources: the cursor field for streams that define none. By default such streams are read in
+    /// full.
     pub cursor: Cursor,
-    /// The stream that gets notes about records that cannot be stored or were rejected. Without it such a record ends the run of a
-    /// source; a sink goes on, and its status and log tell.
+    /// The stream that reports records that cannot be stored or were rejected.
+    ///
+    /// Without it, such a record fails the run of a source. A sink continues, and reports the
+    /// record in its status and log.
     pub error_stream: Option<String>,
-    /// Sinks: where the first run begins; default with the earliest record.
+    /// Sinks: the start position of the first run. Default: the earliest record.
     pub from: Begin,
-    /// Sinks: what the program is told about the records.
+    /// Sinks: the schema that is sent to the program.
     pub schema: Schema,
-    /// The members of a record that tell it from others; default what the source says, or nothing.
+    /// The fields that identify a record. Default: the source's primary key, if any.
     pub primary_key: Vec<String>,
-    /// Sinks: how often the program is asked to confirm what it has.
+    /// Sinks: the interval at which the program is asked to confirm its records.
     pub state_every: WorkLimit,
-    /// Sinks: how much one run of the program takes at most before a new one follows.
+    /// Sinks: the limit after which the program is restarted.
     pub rotate_after: WorkLimit,
 }
 
-/// The member whose value grows with every new or changed record of a stream.
+/// The cursor field, whose value increases with every new or changed record of a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Cursor {
-    /// What the source says.
+    /// The cursor that the source defines.
     #[default]
     OfSource,
-    /// The same for all streams.
+    /// The same field for all streams.
     All(String),
-    /// By the source's name of the stream.
+    /// A field per stream, keyed by the source's stream name.
     Each(BTreeMap<String, String>),
 }
 
-/// Where a sink begins.
+/// The start position of a sink.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Begin {
-    /// With the first record there is.
+    /// The earliest record.
     #[default]
     Earliest,
-    /// With the next record that is appended.
+    /// The next record that is appended.
     Latest,
 }
 
-/// What a sink's program is told about the records.
+/// The schema that a sink sends to its program.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub enum Schema {
-    /// What the records show.
+    /// Inferred from the records.
     #[default]
     Learned,
-    /// One column, with the record in it.
+    /// One column that holds the whole record.
     SingleColumn,
-    /// This JSON Schema, an object with `properties`.
+    /// An explicit JSON Schema: an object with `properties`.
     Given(Value),
 }
 
-/// A part of a sink's work: it is over when one of its limits is reached. `None` leaves a limit to the server.
+/// An amount of work for a sink. It is reached when any one limit is. `None` selects the server's
+/// default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WorkLimit {
-    /// Most records.
+    /// Maximum number of records.
     pub records: Option<u64>,
-    /// Most bytes.
+    /// Maximum number of bytes.
     pub bytes: Option<u64>,
-    /// Most time.
+    /// Maximum duration.
     pub time: Option<Duration>,
 }
 
@@ -139,21 +145,22 @@ const SINK_KEYS: [&str; 9] = [
     "streams",
 ];
 
-/// A configuration taken apart: the connector's own, and ours around it. It is stored like this.
+/// A stored configuration, split into the program's configuration and the server's settings.
 #[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Config {
-    /// What the program gets.
+    /// The program's configuration.
     #[serde(rename = "config")]
     pub own: Members,
-    /// Our settings as they were written.
+    /// The server's settings, as the user wrote them.
     #[serde(rename = "settings")]
     pub ours: Members,
-    /// Whether it came as the connector's own alone, and is shown so.
+    /// Whether the configuration came in the upstream form, without `config`. It is shown in the
+    /// same form.
     #[serde(default)]
     pub is_plain: bool,
 }
 
-/// Without anything of it: the connector's own configuration holds passwords.
+/// Omits all values, because the program's configuration holds passwords.
 impl std::fmt::Debug for Config {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Config").field("ours", &self.ours.keys().collect::<Vec<_>>()).finish_non_exhaustive()
@@ -161,15 +168,15 @@ impl std::fmt::Debug for Config {
 }
 
 impl Config {
-    /// Takes a configuration apart.
+    /// Parses and splits a configuration.
     ///
     /// # Errors
-    /// One sentence, if it is no JSON object.
+    /// The text is not a JSON object.
     pub fn read(kind: ConnectorKind, text: &str) -> Result<Config, String> {
         let value = match text.trim() {
             "" => Value::Object(Members::new()),
             text => serde_json::from_str(text).map_err(|error| {
-                // Its words can hold a part of the text.
+                // The parser's message can quote the text, which may hold secrets.
                 format!("the configuration is no JSON: line {}, column {}", error.line(), error.column())
             })?,
         };
@@ -193,10 +200,10 @@ impl Config {
         }
     }
 
-    /// Both together again, in the form in which they came.
+    /// Joins both parts in the form in which the user gave them.
     pub fn join(&self) -> Value {
         if self.is_plain {
-            // It can name nothing of ours that is not shown beside its own.
+            // The upstream form has both parts in one flat object.
             let mut members = self.own.clone();
             members.extend(self.ours.clone());
             return Value::Object(members);
@@ -206,11 +213,11 @@ impl Config {
         Value::Object(members)
     }
 
-    /// Takes members of the same name from `change`; `null` takes one away.
+    /// Replaces fields with those of the same name in `change`. `null` removes a field.
     pub fn merge(&mut self, change: Config) {
         self.is_plain &= change.is_plain;
         merge(&mut self.own, change.own);
-        // Two names of one thing.
+        // `stream` and `streams` are the same setting.
         for (new, old) in [("stream", "streams"), ("streams", "stream")] {
             if change.ours.contains_key(new) {
                 self.ours.remove(old);
@@ -220,7 +227,7 @@ impl Config {
     }
 }
 
-/// Takes members of the same name from `change`; `null` takes one away.
+/// Replaces fields with those of the same name in `change`. `null` removes a field.
 pub fn merge(members: &mut Members, change: Members) {
     for (name, value) in change {
         match value {
@@ -231,10 +238,10 @@ pub fn merge(members: &mut Members, change: Members) {
 }
 
 impl Settings {
-    /// Reads our settings.
+    /// Parses and validates the settings.
     ///
     /// # Errors
-    /// One sentence: which key is wrong, and what to write.
+    /// A sentence that names the invalid key and the expected value.
     pub fn read(kind: ConnectorKind, ours: &Members) -> Result<Settings, String> {
         let known: &[&str] = match kind {
             ConnectorKind::Source => &SOURCE_KEYS,
@@ -250,7 +257,7 @@ impl Settings {
         Settings::stored(kind, ours)
     }
 
-    /// Reads settings as they are stored, where a later release may have more of them.
+    /// Parses stored settings. Ignores unknown keys, which a later release may have added.
     ///
     /// # Errors
     /// As [`Settings::read`].
@@ -331,7 +338,7 @@ impl Settings {
     }
 }
 
-/// A shorter interval would be a source that never stops.
+/// With a shorter interval, the source would run continuously.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 const WORK_LIMIT_SYNTAX: &str =
@@ -340,7 +347,7 @@ const WORK_LIMIT_SYNTAX: &str =
 struct Reader<'a>(&'a Members);
 
 impl Reader<'_> {
-    /// A member; `null` is as good as none.
+    /// Reads one field. `null` counts as absent.
     fn get<T>(
         &self,
         key: &str,
@@ -368,7 +375,8 @@ fn cursor(value: &Value) -> Option<Cursor> {
 fn schema(value: &Value) -> Option<Schema> {
     match value {
         Value::String(word) if word == "single_column" => Some(Schema::SingleColumn),
-        // Typed destinations write only what is declared: without properties nothing would be left of a record.
+        // Typed destinations write only declared properties, so an empty schema would drop all
+        // data.
         Value::Object(schema) => {
             let declared = schema.get("properties")?.as_object()?;
             (!declared.is_empty()).then(|| Schema::Given(value.clone()))
@@ -451,7 +459,7 @@ mod tests {
         let config = json!({"count": 5, "interval": "its own", "stream": "its own"});
         let (own, settings) = settle(ConnectorKind::Source, config.clone()).unwrap();
         assert_eq!((own, settings), (config, Settings::default()));
-        // As published sinks are configured.
+        // The configuration form of upstream sinks.
         let (own, settings) =
             settle(ConnectorKind::Sink, json!({"stream": "users", "host": "h", "config": "a text"})).unwrap();
         assert_eq!(own, json!({"host": "h", "config": "a text"}));

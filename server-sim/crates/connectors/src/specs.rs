@@ -1,4 +1,4 @@
-//! What programs want to know, asked once for each of them.
+//! A cache of the programs' specifications.
 
 use super::airbyte::{self, Spec};
 use super::registry::{ConnectorKind, Program};
@@ -11,21 +11,22 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::OnceCell;
 
-/// The specifications of programs. A program that was replaced on the disk is asked again.
+/// The cached specifications. An entry is refreshed when its executable changes.
 #[derive(Debug, Default)]
 pub(super) struct Specs(Mutex<HashMap<(ConnectorKind, String), (Version, CachedSpec)>>);
 
 type CachedSpec = Arc<OnceCell<Arc<Spec>>>;
 
-/// Tells one file from another that took its place.
+/// The path and modification time of an executable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Version(PathBuf, Option<SystemTime>);
 
 impl Specs {
-    /// The specification of a program, which is started at `scratch_dir`. Several callers at once start it once.
+    /// Returns a program's specification. On a cache miss, runs `spec` in `scratch_dir`, once for
+    /// all concurrent callers.
     ///
     /// # Errors
-    /// It could not be run, or gave no answer; the next call asks again.
+    /// The program could not be run or did not answer. Errors are not cached.
     pub async fn get(
         &self,
         program: &Arc<Program>,

@@ -1,19 +1,19 @@
-//! What a connector is doing, as people read it.
+//! Formats the status of a connector for users.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use hstream_task::{Activity, Position, Status};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// The status of a task, worded for a connector.
+/// Presents the status of a task as the status of a connector.
 pub trait ConnectorStatus {
-    /// The word that clients know.
+    /// Returns the status keyword that clients expect, such as `RUNNING`.
     fn word(&self) -> &'static str;
 
-    /// Everything a person wants to know, in one line. `now_ms` is the time.
+    /// Returns a one-line summary. `now_ms` is the current time.
     fn line(&self, now_ms: u64) -> String;
 
-    /// Where it is, as objects: what clients are told as offsets.
+    /// Returns the positions as the JSON objects that clients receive as offsets.
     fn offsets(&self) -> Vec<serde_json::Value>;
 }
 
@@ -21,7 +21,7 @@ impl ConnectorStatus for Status {
     fn word(&self) -> &'static str {
         match self.activity {
             Activity::New => "NEW",
-            // It has run before.
+            // A queued connector is new only if it has never run.
             Activity::InLine if self.positions.is_empty() && self.restarts == 0 => "NEW",
             Activity::InLine | Activity::Running | Activity::Resting => "RUNNING",
             Activity::Paused => "STOPPED",
@@ -92,7 +92,7 @@ impl ConnectorStatus for Status {
     }
 }
 
-/// Whether what was delivered would come again.
+/// Returns whether a restart would deliver the same records again.
 fn begins_anew(status: &Status) -> bool {
     !status.resumes
         && status.delivered().0 > 0
@@ -129,7 +129,7 @@ fn amount(status: &Status) -> String {
 fn offset(stream: &str, shard: u64, position: &Position) -> serde_json::Value {
     let Position { records, bytes, offset, resumes } = position;
     match offset {
-        // Numbers of the wire are floating, and a shard's has 19 digits.
+        // A shard id has up to 19 digits, too many for the floating-point numbers on the wire.
         Some(offset) => serde_json::json!({
             "stream": stream, "shardId": shard.to_string(), "offset": offset, "records": records, "bytes": bytes,
         }),
@@ -161,7 +161,7 @@ fn size(bytes: u64) -> String {
     }
 }
 
-/// 1,234,567.
+/// Formats a number with thousands separators: 1,234,567.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut grouped = String::with_capacity(digits.len() * 4 / 3);

@@ -1,13 +1,13 @@
-//! Names that are near to one that does not exist.
+//! Suggests similar names for a name that does not exist.
 
-/// Most names that a text shows.
+/// Maximum number of names in a message.
 const MAX_LISTED_NAMES: usize = 10;
-/// How much two near names have in common, between 0 and 1.
+/// Minimum similarity of a suggestion, from 0 to 1.
 const MIN_SIMILARITY: f64 = 0.6;
-/// Longer names, in bytes, are not compared: that takes the product of both lengths.
+/// Longer names are not compared, because the cost is the product of both lengths.
 const MAX_NAME_BYTES: usize = 255;
 
-/// How much a name has in common with the one that was asked for; `None` if that is little.
+/// Returns the similarity of `name` to `asked`, or `None` if it is too low.
 pub(super) fn similarity(asked: &str, name: &str) -> Option<f64> {
     if asked.len().max(name.len()) > MAX_NAME_BYTES {
         return None;
@@ -18,13 +18,13 @@ pub(super) fn similarity(asked: &str, name: &str) -> Option<f64> {
     Some(similarity).filter(|similarity| *similarity >= MIN_SIMILARITY)
 }
 
-/// The nearest names first, as a text; `None` if there is none.
+/// Lists the names, most similar first. Returns `None` if there are none.
 pub(super) fn nearest(mut names: Vec<(f64, String)>) -> Option<String> {
     names.sort_by(|(a, _), (b, _)| b.total_cmp(a));
     (!names.is_empty()).then(|| list(names.into_iter().map(|(_, name)| name)))
 }
 
-/// The first of some names, and how many there are besides.
+/// Lists the first names and counts the rest.
 pub(super) fn list(names: impl Iterator<Item = String>) -> String {
     let names: Vec<String> = names.collect();
     let shown = names.iter().take(MAX_LISTED_NAMES).map(String::as_str).collect::<Vec<_>>().join(", ");

@@ -1,4 +1,4 @@
-//! Connectors that this node is to run.
+//! Starts and cleans up the connectors that this node owns.
 
 use super::cleanup::sweep;
 use super::definition::Definition;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Connectors {
-    /// Runs what this node owns from now on, until it is closed.
+    /// Starts the supervisor, which runs this node's connectors until the manager is closed.
     pub fn start(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock());
         background::spawn(keep_publishing(self.context.clone(), self.manager.closed()));
@@ -26,28 +26,28 @@ impl Connectors {
         });
     }
 
-    /// Whether something is to be done about a connector by the node that owns it.
+    /// Returns whether the owner must start or delete the connector.
     fn is_to_do(&self, definition: &Definition) -> bool {
         let connector = self.manager.known(&definition.name);
         !connector.as_ref().is_some_and(|connector| connector.is_active())
             && self.status_of(connector.as_deref(), &definition.name).leaves_to_do(definition.intent)
     }
 
-    /// Whether this node can do what is to be done: to run a connector takes its program.
+    /// Returns whether this node can act on the connector. Running it requires its program.
     fn can_do(&self, definition: &Definition) -> bool {
         let registry = &self.context.registry;
         definition.intent.wanted != DesiredState::Running
             || registry.program(definition.kind, &definition.target).is_ok()
     }
 
-    /// Removes what a connector has left on this disk that another node has deleted.
+    /// Removes the local files of a connector that another node has deleted.
     async fn tidy_one(&self, name: &str, task: &str) {
         if !tokio::fs::try_exists(self.context.tasks.join(task)).await.unwrap_or(false) {
             return;
         }
         let connector = self.manager.entry(name);
         {
-            // The call that has its turn removes it, too.
+            // The request that holds the lock removes the files, too.
             let Ok(_turn) = connector.turn.try_lock() else { return };
             if connector.definition().is_none() {
                 connector.end(Duration::ZERO).await;
@@ -74,7 +74,7 @@ impl Tasks for Connectors {
 
     async fn take(&self, name: &str) -> Result<()> {
         let connector = self.manager.entry(name);
-        // Another call is at work on it.
+        // Another request holds the lock.
         let Ok(_turn) = connector.turn.try_lock() else { return Ok(()) };
         if !connector.definition().is_some_and(|definition| self.can_do(&definition)) {
             return Ok(());

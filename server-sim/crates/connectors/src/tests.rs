@@ -1,4 +1,4 @@
-//! Connectors over a store in memory, with programs of a few lines of shell.
+//! Tests of the connector manager, with an in-memory store and small shell programs.
 
 use super::catalog::status_key;
 use super::definition::Definition;
@@ -25,7 +25,8 @@ use tempfile::TempDir;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// A source: `CHECK` and `READ` are what it does then, with the file of its configuration in `$config`.
+/// A source script. Tests replace `CHECK` and `READ`, which find the configuration file in
+/// `$config`.
 const SOURCE: &str = r#"#!/bin/sh
 command=$1
 shift
@@ -42,7 +43,7 @@ const ACCEPT: &str = r#"say '{"type":"CONNECTION_STATUS","connectionStatus":{"st
 const ONE_RECORD: &str = r#"say '{"type":"RECORD","record":{"stream":"s","data":{"id":1},"emitted_at":1}}'
 say '{"type":"STATE","state":{"type":"STREAM","stream":{"stream_descriptor":{"name":"s"},"stream_state":{"id":1}}}}'"#;
 
-/// One run of a node's connectors over a store that outlives it.
+/// A store and a directory that outlive restarts of the connector manager.
 struct Harness {
     folder: TempDir,
     store: EmbeddedStore,
@@ -139,7 +140,7 @@ async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so
     assert_eq!(alive, [("first".to_owned(), true), ("second".to_owned(), false)]);
     connectors.pause("first").await.unwrap();
     until(&connectors, "second", is(Activity::Running)).await;
-    // One that waits can be paused, too.
+    // A queued connector can be paused, too.
     connectors.resume("first").await.unwrap();
     until(&connectors, "first", is(Activity::InLine)).await;
     connectors.pause("first").await.unwrap();
@@ -162,7 +163,7 @@ async fn the_next_run_of_an_interval_is_kept_over_a_restart() {
     let again = until(&connectors, "people", |shown| shown.status.next_ms.is_some()).await;
     let moved = again.status.next_ms.unwrap().abs_diff(rests.status.next_ms.unwrap());
     assert!(moved < 1000, "it moved by {moved} ms");
-    // Its user need not wait for it.
+    // The user can resume it before the next run is due.
     connectors.resume("people").await.unwrap();
     let twice =
         |shown: &ConnectorInfo| shown.status.activity == Activity::Resting && shown.status.delivered().0 == 2;
@@ -197,7 +198,7 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
     connectors.close(Duration::from_secs(5)).await;
 }
 
-/// As after a power failure between two syncs, or with an older copy of the log.
+/// This happens after a power failure between two syncs, or with an older backup of the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_lost_its_end_goes_on_behind_what_sinks_have_delivered() {
     let harness = Harness::with(EmbeddedOptions { serve_damaged: true, ..EmbeddedOptions::default() }).await;
@@ -230,11 +231,11 @@ async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
     connectors.close(Duration::from_secs(5)).await;
     drop(connectors);
     assert!(!harness.keys("io/task/").await.is_empty());
-    // As a deletion begins.
+    // The first step of a deletion.
     let mut definition = (*shown.definition).clone();
     definition.intent.want(DesiredState::Deleted);
     harness.meta().put("io/connector/people", definition.encode().unwrap(), Expect::Any).await.unwrap();
-    // And what another release has left of a connector that nobody knows.
+    // Keys of an unknown connector, left by another release.
     harness.meta().put("io/task/gone/number", Bytes::from("x"), Expect::Any).await.unwrap();
     harness.meta().put("io/status/gone", Bytes::from("{}"), Expect::Any).await.unwrap();
     let connectors = harness.start(registry).await;
@@ -306,7 +307,7 @@ async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
         assert_eq!(refused.class(), Some(Class::ConnectorCheckFailed));
         assert!(refused.to_wire().1.contains("give again: \\\"password\\\""), "{refused}");
     }
-    // The server's own settings lead no secret anywhere.
+    // A change to the server's settings cannot redirect a secret.
     let settings = json!({"config": {"host": "db", "password": "**********"}, "interval": "1h"});
     connectors.alter(&Principal::anybody(), "people", &settings.to_string()).await.unwrap();
     connectors.alter(&Principal::anybody(), "people", r#"{"config": {}, "prefix": "p_"}"#).await.unwrap();
@@ -370,7 +371,8 @@ async fn the_program_of_a_connector_that_is_lost_ends_before_another_one_begins(
         }
     };
     begun(1).await;
-    // Another node has it, says the store; but there is none of that number, so this one may take it again.
+    // The store names another owner. That node does not exist, so this one may claim the connector
+    // again.
     let key = "owner/connector/people";
     let record = harness.meta().get(key).await.unwrap().unwrap();
     let mut other: Value = serde_json::from_slice(&record.value).unwrap();
@@ -422,7 +424,7 @@ fn a_node_finds_its_connectors_while_others_are_changed() {
         done.send(()).unwrap();
     });
     let outcome = finished.recv_timeout(WITHIN);
-    // Threads that wait for each other would never end.
+    // Do not join the threads: they may be deadlocked.
     runtime.shutdown_background();
     assert!(outcome.is_ok(), "everything waits for everything");
 }
@@ -518,7 +520,7 @@ async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
         assert!(refused.to_wire().1.contains(why), "{refused}");
     }
     create(json!(["people_users"])).await.expect("the name is free");
-    // A change may not misspell one either; a stream that is gone stops no other change.
+    // An alter also rejects a misspelt stream, but a deleted stream does not block other changes.
     let alter =
         async |change: Value| connectors.alter(&Principal::anybody(), "lake", &change.to_string()).await;
     assert!(alter(json!({"config": {}, "stream": "userss"})).await.is_err());

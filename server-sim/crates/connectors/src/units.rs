@@ -1,24 +1,24 @@
-//! Durations and sizes as people write them.
+//! Parses durations and sizes in configurations.
 
 use hstreamdb_proto::written::{size, span};
 use serde_json::Value;
 use std::time::Duration;
 
-/// How durations are written, for errors.
+/// The syntax of a duration, for error messages.
 pub const DURATION: &str = "a duration as \"60s\", \"5m\" or \"1h\", or a number of seconds";
-/// How sizes are written, for errors.
+/// The syntax of a size, for error messages.
 pub const SIZE: &str = "a size as \"512MB\" or \"2GiB\", or a number of bytes";
 
-/// Longest duration: ten years. Nothing is to be added to a time beyond what clocks can show.
+/// The longest duration, ten years. The limit prevents overflow in time arithmetic.
 const MAX_DURATION: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 
-/// A duration of a configuration: a text with a unit, or a number of seconds.
+/// Parses a duration: a string with a unit, or a number of seconds.
 pub fn duration(value: &Value) -> Option<Duration> {
     let seconds = match value {
         Value::Number(seconds) => seconds.as_f64()?,
         Value::String(text) => match text.trim().parse() {
             Ok(seconds) => seconds,
-            // Capitals make no difference here, so `5M` is not five months.
+            // Units are case-insensitive here, so `5M` is five minutes and not five months.
             Err(_) => span::parse(&text.to_ascii_lowercase()).ok()?.as_secs_f64(),
         },
         _ => return None,
@@ -26,7 +26,7 @@ pub fn duration(value: &Value) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok().filter(|duration| *duration <= MAX_DURATION)
 }
 
-/// A size of a configuration in bytes: a text with a unit, or a number.
+/// Parses a size in bytes: a string with a unit, or a number.
 pub fn size(value: &Value) -> Option<u64> {
     match value {
         Value::Number(bytes) => bytes.as_u64(),

@@ -1,4 +1,4 @@
-//! What is to be written: the streams of a configured catalog.
+//! Parses the configured catalog, which lists the streams to write.
 
 use crate::{
     failure::{Failure, Result},
@@ -18,7 +18,7 @@ pub struct Catalog {
     pub streams: Vec<Stream>,
 }
 
-/// One stream and how it is written.
+/// A stream and its write mode.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stream {
     pub namespace: Option<String>,
@@ -29,22 +29,23 @@ pub struct Stream {
     pub older: EarlierRecords,
 }
 
-/// Which records stay.
+/// The write mode of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mode {
-    /// All of them.
+    /// Keeps all records.
     Append,
-    /// The latest of each key: the one with the highest cursor or, without one, the one that came last.
+    /// Keeps one record per key: the one with the highest cursor or, without a cursor, the last.
     Latest { key: Vec<String>, cursor: Option<String> },
 }
 
-/// What happens to the records of earlier runs.
+/// The policy for the records of earlier runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EarlierRecords {
     Stay,
-    /// Those of earlier generations go when all of this one has arrived.
+    /// Records of earlier generations are deleted once this generation is complete.
     GoWith(u64),
-    /// All go when this run is complete. This is what runtimes mean that know no generations.
+    /// All are deleted once this run is complete. This is `overwrite` from a runtime without
+    /// generations.
     Go,
 }
 
@@ -80,10 +81,10 @@ struct Described {
 }
 
 impl Catalog {
-    /// Reads the file that `--catalog` names.
+    /// Parses the `--catalog` file.
     ///
     /// # Errors
-    /// When it is no configured catalog, is empty, names a stream twice or asks for a mode that does not exist.
+    /// The catalog is malformed or empty, has a duplicate stream, or requests an unknown mode.
     pub fn parse(text: &str) -> Result<Catalog> {
         let catalog: ConfiguredCatalog = serde_json::from_str(text).map_err(|error| {
             Failure::system(format!("the file of --catalog is no configured catalog: {error}"))
@@ -102,7 +103,7 @@ impl Catalog {
         Ok(Catalog { streams })
     }
 
-    /// The number of a stream that a message names. A namespace of null and a missing one are the same.
+    /// Returns the index of a stream. A null namespace equals a missing one.
     pub fn find(&self, namespace: Option<&str>, name: &str) -> Option<usize> {
         self.streams.iter().position(|stream| stream.is(namespace, name))
     }
@@ -175,7 +176,7 @@ impl Stream {
     }
 }
 
-/// A path of one step.
+/// Returns the field name if the path has exactly one segment.
 fn field(path: Vec<String>) -> Option<String> {
     <[String; 1]>::try_from(path).ok().map(|[field]| field)
 }

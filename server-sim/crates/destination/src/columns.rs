@@ -1,4 +1,4 @@
-//! Which field goes into which column.
+//! Maps the fields of records to table columns.
 
 use crate::{
     catalog::{RECORD_ID, Stream},
@@ -8,21 +8,22 @@ use crate::{
 };
 use std::collections::HashMap;
 
-/// The columns of a table that a stream writes to, and the record at hand, spread over them.
+/// The columns that a stream writes to, and their values in the current record.
 #[derive(Debug, Default)]
 pub struct Columns {
     names: Vec<String>,
     by_field: HashMap<String, usize>,
-    /// Where in the record the value of each column stands; kept from record to record for its memory.
+    /// The range of each column's value in the record. The allocation is reused.
     values: Vec<Option<(usize, usize)>>,
-    /// Whether a row may be inside its record, see [`key_value`].
+    /// Whether wrapped records are unwrapped. See [`key_value`].
     unwraps: bool,
-    /// Declared fields that get their column with the first record that has them.
+    /// Declared fields whose column is created with the first record that has them.
     later: Vec<(String, ColumnKind)>,
 }
 
 impl Columns {
-    /// None yet, for a table that has these columns already. Also gives the declared fields that get their column at once.
+    /// Creates an empty mapping for a table with the `existing` columns. Also returns the declared
+    /// fields that need a column at once.
     pub fn new<'a>(
         stream: &Stream,
         existing: impl Iterator<Item = &'a str>,
@@ -32,14 +33,14 @@ impl Columns {
         (Columns { unwraps, later, ..Columns::default() }, fields)
     }
 
-    /// A field gets a column. Two fields never share one.
+    /// Maps a field to a column and returns its index. Two fields never share a column.
     pub fn add(&mut self, field: &str, name: String) -> usize {
         self.by_field.insert(field.to_owned(), self.names.len());
         self.names.push(name);
         self.names.len() - 1
     }
 
-    /// The field of a column gets another one in its place.
+    /// Maps the field of `column` to another column name.
     pub fn rename(&mut self, column: usize, name: String) {
         if let Some(old) = self.names.get_mut(column) {
             *old = name;
@@ -60,11 +61,13 @@ impl Columns {
         self.by_field.iter().find(|(_, found)| **found == column).map_or("", |(field, _)| field)
     }
 
-    /// Finds the values of a record. Gives the fields that have no column yet; the record has to be read again when they have.
-    /// A field that is null needs none: its type is not known yet.
+    /// Locates the values of a record, and returns the fields that have no column yet.
+    ///
+    /// Read the record again after adding their columns. A null field needs no column, because its
+    /// type is still unknown.
     ///
     /// # Errors
-    /// When it is no JSON object.
+    /// The record is not a JSON object.
     pub fn read(&mut self, record: &str) -> serde_json::Result<Vec<(String, ColumnKind)>> {
         self.values.clear();
         self.values.resize(self.names.len(), None);
@@ -88,7 +91,7 @@ impl Columns {
         match self.by_field.get(field).and_then(|column| self.values.get_mut(*column)) {
             Some(place) => {
                 let plain = json::plain(value);
-                // The value is a part of the record.
+                // `plain` is a slice of `record`.
                 let start = plain.as_ptr() as usize - record.as_ptr() as usize;
                 *place = (value != "null").then_some((start, start + plain.len()));
             }
@@ -106,7 +109,8 @@ impl Columns {
         Some(id.trim_matches('"'))
     }
 
-    /// The JSON text of a column in the record that was read last; none for null and for a missing field.
+    /// Returns the JSON text of a column in the last record read, or `None` if it is null or
+    /// missing.
     pub fn value<'a>(&self, record: &'a str, column: usize) -> Option<&'a str> {
         let (start, end) = (*self.values.get(column)?)?;
         record.get(start..end)

@@ -1,4 +1,4 @@
-//! The configuration that a user writes, and its description for `spec`.
+//! The user's configuration, and its schema for `spec`.
 
 use crate::{
     failure::{Failure, Result},
@@ -7,11 +7,11 @@ use crate::{
 use serde_json::{Map, Value, json};
 use std::{fmt, path::PathBuf};
 
-/// Where records go.
+/// The parsed configuration.
 #[derive(Debug)]
 pub struct Config {
     pub place: Target,
-    /// The table or file of the one stream there is; by default it is called like the stream.
+    /// The name of the table or file, if there is only one stream. Default: the stream's name.
     pub table: Option<String>,
 }
 
@@ -24,7 +24,7 @@ pub enum Target {
     JsonLines(PathBuf),
 }
 
-/// A PostgreSQL server and who connects to it.
+/// The connection settings for PostgreSQL.
 #[derive(Debug, Clone)]
 pub struct Server {
     /// A name, an address, or the folder of a Unix socket.
@@ -39,7 +39,7 @@ pub struct Server {
     pub certificates: Option<String>,
 }
 
-/// Never shown.
+/// A string that `Debug` does not reveal.
 #[derive(Clone)]
 pub struct Secret(pub String);
 
@@ -49,7 +49,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The modes of libpq, with its meaning.
+/// The `sslmode` values, as defined by libpq.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encryption {
     Disable,
@@ -67,7 +67,7 @@ const ENCRYPTIONS: [(&str, Encryption); 5] = [
     ("verify-full", Encryption::VerifyFull),
 ];
 
-/// The answer to `spec`. One flat object describes all three kinds.
+/// Returns the answer to `spec`. One flat object describes all three targets.
 pub fn spec() -> Value {
     let modes = ENCRYPTIONS.map(|(name, _)| name);
     let property = |order: u32, title: &str, kind: &str, description: &str| json!({"order": order, "title": title, "type": kind, "description": description});
@@ -123,11 +123,11 @@ pub fn spec() -> Value {
 }
 
 impl Config {
-    /// Reads the file that `--config` names.
+    /// Parses the `--config` file.
     ///
     /// # Errors
-    /// When a key is missing, wrong or unknown, or the operator does not allow the place. No value is repeated in a message, it may be a
-    /// secret.
+    /// A key is missing, invalid or unknown, or the operator does not allow the target. Messages
+    /// never quote a value, which may be a secret.
     pub fn parse(text: &str, permissions: &Permissions) -> Result<Config> {
         let object = serde_json::from_str::<Value>(text).ok();
         let Some(Value::Object(object)) = object else {
@@ -138,7 +138,8 @@ impl Config {
             .as_object()
             .map(|known| known.keys().cloned().collect::<Vec<_>>());
         let known = known.unwrap_or_default();
-        // The published sink has `stream` and settings with dots in their names; they are the runtime's.
+        // Ignore `stream` and dotted keys. The upstream sink has them, and they belong to the
+        // runtime.
         let unknown =
             object.keys().find(|key| !known.contains(key) && *key != "stream" && !key.contains('.'));
         if let Some(unknown) = unknown {
@@ -201,7 +202,7 @@ impl Server {
 struct Keys<'a>(&'a Map<String, Value>);
 
 impl Keys<'_> {
-    /// An empty text counts as missing: forms send it for what was left out.
+    /// Reads a string. An empty string counts as missing, because forms send it for blank fields.
     fn text(&self, key: &str) -> Result<Option<String>> {
         match self.0.get(key) {
             None | Some(Value::Null) => Ok(None),

@@ -1,20 +1,20 @@
-//! Why a command cannot go on.
+//! The error type of the destination.
 
 use std::fmt;
 
-/// One sentence that its reader can act on, and whether another try can help. It never holds a secret.
+/// An error with an actionable message and a category. It never contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     pub message: String,
     pub kind: FailureKind,
 }
 
-/// What a runtime makes of a failure.
+/// The category that tells the runtime whether to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailureKind {
-    /// The user has to change something first: the runtime does not try again.
+    /// The user must change something, so the runtime does not retry.
     Config,
-    /// It may pass by itself: the runtime tries again.
+    /// The error may be temporary, so the runtime retries.
     Transient,
     /// A fault of the runtime or of this program.
     System,
@@ -35,7 +35,8 @@ impl Failure {
         Failure { message: message.into(), kind: FailureKind::System }
     }
 
-    /// A file or folder that cannot be used; `what` was tried, for example `open /data/users.jsonl`.
+    /// Converts a file system error. `what` names the operation, for example
+    /// `open /data/users.jsonl`.
     pub fn file(what: &str, error: &std::io::Error) -> Failure {
         use std::io::ErrorKind as Kind;
         match error.kind() {
@@ -54,7 +55,7 @@ impl Failure {
 }
 
 impl FailureKind {
-    /// As the protocol names it.
+    /// Returns the `failure_type` in the Airbyte protocol.
     pub fn name(self) -> &'static str {
         match self {
             FailureKind::Config => "config_error",

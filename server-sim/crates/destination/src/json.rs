@@ -1,6 +1,6 @@
-//! JSON as text: members of an object, strings and numbers, without parsing what is only handed on.
+//! Reads objects, strings and numbers from JSON text without building values.
 //!
-//! Numbers stay as they were written. A parser that turns them into doubles would lose digits.
+//! Numbers keep their original text, because a conversion to doubles would lose digits.
 
 use serde::{
     Deserialize, Deserializer as _,
@@ -9,7 +9,7 @@ use serde::{
 use serde_json::value::RawValue;
 use std::{borrow::Cow, fmt};
 
-/// An integer written out may have so many digits; `1e999999999` is no integer for us.
+/// Maximum digits of an expanded integer, so that `1e999999999` is not expanded.
 const MAX_DIGITS: i64 = 400;
 
 #[derive(Deserialize)]
@@ -32,15 +32,15 @@ impl<'de, F: FnMut(Cow<'de, str>, &'de str)> Visitor<'de> for Members<F> {
     }
 }
 
-/// Calls `each` with name and value of every member of an object, in the order of the text.
+/// Calls `each` with the name and text of every field of an object, in order.
 ///
 /// # Errors
-/// When the text is no JSON object.
+/// The text is not a JSON object.
 pub fn members<'a>(object: &'a str, each: impl FnMut(Cow<'a, str>, &'a str)) -> serde_json::Result<()> {
     serde_json::Deserializer::from_str(object).deserialize_map(Members(each))
 }
 
-/// The value of a JSON string, given with its quotes. `replaced` counts the characters of [`storable`].
+/// Decodes a quoted JSON string. `replaced` counts the characters that [`storable`] replaces.
 pub fn text<'a>(string: &'a str, replaced: &mut u64) -> Cow<'a, str> {
     let inner = string.get(1..string.len().saturating_sub(1)).unwrap_or_default();
     if !inner.contains('\\') {
@@ -50,8 +50,8 @@ pub fn text<'a>(string: &'a str, replaced: &mut u64) -> Cow<'a, str> {
     Cow::Owned(serde_json::from_str(&string).unwrap_or_else(|_| string.into_owned()))
 }
 
-/// JSON text that databases take: NUL and halves of surrogate pairs, which text columns cannot hold, become U+FFFD.
-/// `replaced` grows by their number.
+/// Replaces NUL and unpaired surrogates, which text columns cannot hold, with U+FFFD. Adds their
+/// number to `replaced`.
 pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
     if !json.contains("\\u") {
         return Cow::Borrowed(json);
@@ -73,7 +73,7 @@ pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
                 copied = at + 6;
                 6
             }
-            // Any other escape; the character behind the backslash is ASCII and may be a backslash.
+            // Skip any other escape. Its second character is ASCII and may be a backslash.
             _ => 2,
         };
     }
@@ -81,8 +81,8 @@ pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
     Cow::Owned(result)
 }
 
-/// A value as it is meant: the number in an object such as `{"$numberLong": "1"}`, which SQL of the published server and MongoDB
-/// write, and every other value as it is.
+/// Unwraps a number such as `{"$numberLong": "1"}`, which MongoDB and the upstream server's SQL
+/// write. Returns any other value unchanged.
 pub fn plain(value: &str) -> &str {
     const NUMBERS: [&str; 4] = ["$numberInt", "$numberLong", "$numberDouble", "$numberDecimal"];
     let is_marked = value.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with("\"$number"));
@@ -94,7 +94,7 @@ pub fn plain(value: &str) -> &str {
         count += 1;
         number = Some(text).filter(|_| NUMBERS.contains(&&*name));
     });
-    // `NaN` and `Infinity` are no numbers in JSON.
+    // `NaN` and `Infinity` are not JSON numbers.
     let is_number = |text: &&str| {
         text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
             && text.ends_with(|last: char| last.is_ascii_digit())
@@ -104,7 +104,7 @@ pub fn plain(value: &str) -> &str {
     number.filter(|_| read.is_ok() && count == 1).unwrap_or(value)
 }
 
-/// A JSON number without fraction, written out as an integer: `5.0` and `5e3` are integers, too.
+/// Expands a JSON number to an integer literal if it has no fraction, as with `5.0` and `5e3`.
 pub fn integer(number: &str) -> Option<Cow<'_, str>> {
     if !number.contains(['.', 'e', 'E']) {
         return Some(Cow::Borrowed(number));
@@ -120,17 +120,17 @@ pub fn integer(number: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(format!("{}{digits}{zeros}", if negative { "-" } else { "" })))
 }
 
-/// The double that a JSON number is, if writing the double gives the same number again.
+/// Converts a JSON number to a double, if the conversion round-trips.
 pub fn exact_double(number: &str) -> Option<f64> {
     let double: f64 = number.parse().ok()?;
-    // Fifteen digits always survive, except in the smallest doubles.
+    // Fifteen digits always round-trip, except in the smallest doubles.
     if number.len() <= 15 && (1e-290..1e290).contains(&double.abs()) {
         return Some(double);
     }
     (double.is_finite() && Decimal::of(number) == Decimal::of(&format!("{double:e}"))).then_some(double)
 }
 
-/// What a number is worth, however it is written: digits without zeros at either end, times a power of ten.
+/// A normalised number: digits without leading or trailing zeros, times a power of ten.
 #[derive(Debug, PartialEq, Eq)]
 struct Decimal {
     negative: bool,
@@ -143,7 +143,7 @@ impl Decimal {
         let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
         let (negative, mantissa) = mantissa.strip_prefix('-').map_or((false, mantissa), |rest| (true, rest));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        // An exponent beyond i64 is as good as the largest one.
+        // Saturate an exponent that overflows.
         let sign = if exponent.starts_with('-') { i64::MIN / 4 } else { i64::MAX / 4 };
         let exponent =
             exponent.parse::<i64>().map_or(sign, |exponent| exponent.clamp(i64::MIN / 4, i64::MAX / 4));
@@ -259,7 +259,7 @@ mod tests {
         }
     }
 
-    /// A JSON string of these UTF-16 units, each written in one of the ways that JSON has.
+    /// Builds a JSON string from UTF-16 units, each in one of JSON's notations.
     fn written(units: &[u16], ways: &[u8]) -> String {
         let mut json = String::from('"');
         let escape = |json: &mut String, unit: u16, way: u8| match way % 2 {
@@ -287,7 +287,7 @@ mod tests {
         json + "\""
     }
 
-    /// Units among which escapes, their beginnings and halves of pairs are frequent.
+    /// Generates units with frequent escapes, partial escapes and surrogates.
     fn units() -> impl Strategy<Value = Vec<u16>> {
         let unit = prop_oneof![
             any::<u16>(),

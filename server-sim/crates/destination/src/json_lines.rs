@@ -1,9 +1,12 @@
-//! Records into files of JSON lines, one for each stream.
+//! Writes records to JSON Lines files, one per stream.
 //!
-//! A file has no transactions. So a small file beside it, `.users.jsonl.state`, says how long the file was at the last commit. Each
-//! start cuts off what stands behind that: records that come again, and perhaps half a line. A commit whose confirmation was
-//! lost leaves records in the file that come again, too. Records of HStream streams are recognised then, because their ids
-//! grow within each shard, and the small file has the last one of every shard. Other records may be there twice after that.
+//! Files have no transactions, so a state file such as `.users.jsonl.state` records the length at
+//! the last commit. Each start truncates the file to that length, which removes uncommitted records
+//! and partial lines.
+//!
+//! If the confirmation of a commit is lost, the runtime resends its records. Records from HStream
+//! are deduplicated, because their ids increase within a shard and the state file has the last id
+//! of each shard. Other records may then be duplicated.
 
 use crate::{
     catalog::{Catalog, EarlierRecords, Mode, RECORD_ID},
@@ -22,11 +25,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Records that wait to be written to a file, in bytes.
+/// Size of the write buffer of a file.
 const MAX_BUFFERED_BYTES: usize = 256 << 10;
-/// The name of a file may have 255 bytes; this leaves room for what is added.
+/// Length limit of a name. It leaves room for suffixes within the 255 bytes of a file name.
 const MAX_NAME: usize = 200;
-/// How long another process, for example one that is about to end, may keep a file.
+/// Time to wait for another process, such as one that is exiting, to unlock a file.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A folder with a file for each stream.
@@ -34,10 +37,10 @@ pub struct JsonLines {
     files: Vec<Lines>,
 }
 
-/// What is known of a file since the last commit.
+/// The state of a file as of the last commit.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct State {
-    /// Number of the file in its file system: a file that was exchanged is another one.
+    /// The inode number, which detects a replaced file.
     file: u64,
     length: u64,
     #[serde(default)]
@@ -50,20 +53,20 @@ struct State {
 struct Lines {
     path: PathBuf,
     state_path: PathBuf,
-    /// Open for the next records: the file itself, or the new one that replaces it at the next commit.
+    /// The file that receives records: the output file, or its replacement until the next commit.
     file: File,
-    /// Where that new one is.
+    /// The path of the replacement, if there is one.
     replacement: Option<PathBuf>,
     state: State,
     waiting: Vec<u8>,
     /// Whether there is something to commit.
     changed: bool,
-    /// Held for as long as this lives.
+    /// The lock file, held until this value is dropped.
     _lock: File,
 }
 
 impl JsonLines {
-    /// Opens or creates the files and takes away what was never committed.
+    /// Opens or creates the files and discards uncommitted data.
     pub fn open(folder: &Path, table: Option<&str>, catalog: &Catalog) -> Result<JsonLines> {
         make_folder(folder)?;
         let mut files = Vec::new();
@@ -98,7 +101,7 @@ impl Store for JsonLines {
     }
 }
 
-/// Whether files can be written in the folder; creates it if it is not there.
+/// Checks that the folder is writable, and creates it if necessary.
 pub fn check(folder: &Path) -> Result<()> {
     make_folder(folder)?;
     let probe = folder.join(format!(".hstream-check-{}", std::process::id()));
@@ -111,7 +114,7 @@ fn make_folder(folder: &Path) -> Result<()> {
         .map_err(|error| Failure::file(&format!("create the folder {}", folder.display()), &error))
 }
 
-/// The name of a stream as the name of a file: it leads to no other folder and is not hidden.
+/// Converts a stream name to a file name that is not hidden and cannot escape the folder.
 fn file_name(stream: &str) -> String {
     let safe = stream.replace(['/', '\0'], "_");
     let safe = if safe.starts_with('.') { format!("_{safe}") } else { safe };
@@ -133,7 +136,7 @@ impl Lines {
         let mut state = read_state(&state_path)?;
         let number = |path: &Path| fs::metadata(path).map(|data| data.ino()).ok();
         if state.file != 0 && number(&new_path) == Some(state.file) {
-            // The commit was made and only the name is missing.
+            // The commit succeeded, but the process died before the rename.
             fs::rename(&new_path, &path).map_err(fail)?;
         }
         let mut file = File::options().read(true).append(true).create(true).open(&path).map_err(fail)?;
@@ -141,7 +144,8 @@ impl Lines {
         if state.file == data.ino() && data.len() >= state.length {
             file.set_len(state.length).map_err(fail)?;
         } else {
-            // A file of another program, or one that was emptied: what is in it stays, and nothing is known of its records.
+            // The file is foreign or was truncated. Keep its contents, and assume nothing about its
+            // records.
             state = State { file: data.ino(), length: data.len(), ..State::default() };
             if ends_within_a_line(&mut file).map_err(fail)? {
                 file.write_all(b"\n").map_err(fail)?;
@@ -170,7 +174,8 @@ impl Lines {
             changed: false,
             _lock: lock,
         };
-        // Before the first record: otherwise a crash leaves records that nothing tells from committed ones.
+        // Save before the first record. Otherwise, after a crash, uncommitted records would look
+        // committed.
         lines.save()?;
         if replace {
             let fail = |error: io::Error| Failure::file(&format!("create {}", new_path.display()), &error);
@@ -225,7 +230,7 @@ impl Lines {
         Ok(())
     }
 
-    /// Writes the state, whole or not at all.
+    /// Writes the state file atomically.
     fn save(&self) -> Result<()> {
         let new = self.state_path.with_extension("state-new");
         let save = || {
@@ -243,12 +248,12 @@ impl Lines {
     }
 }
 
-/// New names are durable once their folder is.
+/// Syncs the parent folder, which makes a rename durable.
 fn sync_folder(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }
 
-/// Two processes that write to one file would destroy it.
+/// Takes an exclusive lock, because two writers would corrupt the file.
 fn lock(path: &Path) -> Result<File> {
     let fail = |error: io::Error| Failure::file(&format!("lock {}", path.display()), &error);
     let file = File::options().write(true).create(true).truncate(false).open(path).map_err(fail)?;
@@ -291,7 +296,7 @@ fn ends_within_a_line(file: &mut File) -> io::Result<bool> {
     Ok(last != *b"\n")
 }
 
-/// Shard and place of a record of an HStream stream.
+/// Returns the shard, batch and index of a record from HStream.
 fn record_id(record: &str) -> Result<Option<(u64, (u64, u64))>> {
     let mut id = None;
     json::members(record, |name, value| {

@@ -1,5 +1,7 @@
-//! Records with the row inside: `{"key": {"id": 1}, "value": {"id": 1, "name": "x"}}`. Programs for the published sinks write them
-//! so, and `key` has the members by which the row is found.
+//! Unwraps records of the form `{"key": {"id": 1}, "value": {"id": 1, "name": "x"}}`.
+//!
+//! Producers for the upstream sinks write this form. `value` is the row, and `key` has the fields
+//! that identify it.
 
 use crate::{
     catalog::{Mode, RECORD_ID, Stream},
@@ -10,10 +12,11 @@ use serde_json::{Map, Value};
 
 const KEY: &str = "key";
 const VALUE: &str = "value";
-/// What HStream adds to records besides their id.
+/// The ordering field that HStream adds to records, besides their id.
 const ORDER: &str = "_hstream_order";
 
-/// Whether such records can be told from others. A table with the columns `key` and `value` takes all records as they are.
+/// Returns whether wrapped records are unwrapped. They are not if the table has the columns `key`
+/// and `value`, or if either is part of the primary key or the cursor.
 pub fn are_unwrapped<'a>(stream: &Stream, existing: impl Iterator<Item = &'a str>) -> bool {
     let is_ours = |name: &str| [KEY, VALUE].iter().any(|ours| name.eq_ignore_ascii_case(ours));
     let needed = match &stream.mode {
@@ -23,7 +26,8 @@ pub fn are_unwrapped<'a>(stream: &Stream, existing: impl Iterator<Item = &'a str
     !needed && existing.filter(|name| is_ours(name)).count() < 2
 }
 
-/// The declared fields that get a column at once, and those that wait for a record that is not wrapped.
+/// Splits the declared fields into those that get a column at once, and those that wait for a
+/// record that is not wrapped.
 pub fn fields(stream: &Stream, are_unwrapped: bool) -> [Vec<(String, ColumnKind)>; 2] {
     let fields = stream.fields.clone();
     let (wrap, rest): (Vec<_>, Vec<_>) = fields
@@ -34,7 +38,7 @@ pub fn fields(stream: &Stream, are_unwrapped: bool) -> [Vec<(String, ColumnKind)
     if are_unwrapped && wrap.len() == 2 && alone { [rest, wrap] } else { [fields, Vec::new()] }
 }
 
-/// Looks for the form while the members of a record are read.
+/// Detects the wrapped form while the fields of a record are read.
 #[derive(Debug, Default)]
 pub struct KeyValueDetector<'a> {
     key: Option<&'a str>,
@@ -53,8 +57,8 @@ impl<'a> KeyValueDetector<'a> {
         }
     }
 
-    /// The text of the row, if there is nothing but `key` and `value`, and if all that is in `key` is in `value`, too. A record that
-    /// merely has members of these names does not repeat itself.
+    /// Returns the row if the record has only `key` and `value`, and `value` repeats every field of
+    /// `key`. The repetition rules out records that use these names by coincidence.
     pub fn row(&self) -> Option<&'a str> {
         let (Some(key), Some(value), false) = (self.key, self.value, self.others) else { return None };
         let key: Map<String, Value> = serde_json::from_str(key).ok()?;

@@ -1,7 +1,10 @@
 //! `hstream-destination`: an Airbyte destination for PostgreSQL, SQLite and files of JSON lines.
 //!
-//! It speaks the Airbyte protocol like any other destination and works under any runtime of that protocol. Exit codes: 0 done,
-//! also for a check that found a fault; 1 it failed, with the reason as a TRACE message; 2 the command line is wrong.
+//! It works under any runtime of the Airbyte protocol. Exit codes:
+//!
+//! - 0: success, including a `check` that reports a problem;
+//! - 1: failure, with the reason in a TRACE message;
+//! - 2: invalid command line.
 
 mod catalog;
 mod columns;
@@ -32,7 +35,7 @@ use std::{
 };
 use write::Store;
 
-/// Of stdin; a line of usual size is then parsed where it was read.
+/// Buffer size for stdin, large enough for a typical line.
 const INPUT_BUFFER: usize = 256 << 10;
 
 /// An Airbyte destination for PostgreSQL, SQLite and files of JSON lines.
@@ -47,15 +50,15 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Describe the configuration
+    /// Print the schema of the configuration
     Spec,
-    /// Find out whether the configuration works
+    /// Check that the configuration works
     Check {
         /// The configuration, a JSON file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Write the records that come on stdin
+    /// Write the records from stdin
     Write {
         /// The configuration, a JSON file
         #[arg(long, value_name = "FILE")]
@@ -77,7 +80,7 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            // Without a reader of stdout there is still stderr.
+            // Fall back to stderr if stdout is closed.
             if message::send_failure(&failure).is_err() {
                 eprintln!("hstream-destination: {failure}");
             }

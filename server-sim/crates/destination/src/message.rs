@@ -1,4 +1,4 @@
-//! Messages of the Airbyte protocol, one JSON object a line: those that come in on stdin, those that go out on stdout.
+//! Reads Airbyte messages from stdin and writes them to stdout, one JSON object per line.
 
 use crate::failure::{Failure, Result};
 use serde::Deserialize;
@@ -9,15 +9,16 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// A message that a destination is given.
+/// An input message.
 #[derive(Debug)]
 pub enum Message<'a> {
     Record(Record<'a>),
-    /// Whole, it goes back as it came. The text tells which stream it is of; a state of all streams has none.
+    /// A state, whose line is echoed unchanged. The string identifies its stream, and is empty if
+    /// it covers all streams.
     State(String),
-    /// The last word about a stream: whether all of it was sent.
+    /// The final status of a stream. The flag is true if the stream is complete.
     Ended(Stream<'a>, bool),
-    /// Everything else is not for destinations.
+    /// Any other message, which destinations ignore.
     Other,
 }
 
@@ -32,7 +33,7 @@ pub struct Record<'a> {
     pub data: &'a RawValue,
 }
 
-/// How a message names a stream.
+/// A stream descriptor.
 #[derive(Debug, Deserialize)]
 pub struct Stream<'a> {
     #[serde(borrow)]
@@ -80,16 +81,16 @@ struct StreamStatus<'a> {
 }
 
 impl Message<'_> {
-    /// Reads a line of input.
+    /// Parses a line of input.
     ///
     /// # Errors
-    /// When the line is no message: to go on would be to lose a record.
+    /// The line is not a valid message. Skipping it could lose a record.
     pub fn parse(line: &str) -> serde_json::Result<Message<'_>> {
         let Line { kind, record, state, trace } = serde_json::from_str(line)?;
         Ok(match (&*kind, record, state, trace) {
             ("RECORD", Some(record), ..) => Message::Record(serde_json::from_str(record.get())?),
             ("STATE", _, Some(state), _) => {
-                // A state of a form that we do not know goes back like any other.
+                // A state in an unknown form is echoed like any other.
                 let stream =
                     serde_json::from_str::<State<'_>>(state.get()).ok().and_then(|state| state.stream);
                 let stream = stream.map(|StreamState { stream_descriptor: Stream { name, namespace } }| {
@@ -111,10 +112,10 @@ impl Message<'_> {
     }
 }
 
-/// Writes a line to stdout at once.
+/// Writes a line to stdout and flushes it.
 ///
 /// # Errors
-/// When the other end has gone.
+/// The runtime has closed the pipe.
 pub fn send(line: &[u8]) -> Result<()> {
     let mut output = std::io::stdout().lock();
     output.write_all(line).and_then(|()| output.write_all(b"\n")).and_then(|()| output.flush()).map_err(
@@ -140,19 +141,19 @@ pub fn send_check(result: &Result<()>) -> Result<()> {
     send_json(&json!({"type": "CONNECTION_STATUS", "connectionStatus": status}))
 }
 
-/// Tells why the program ends.
+/// Reports the error that ends the program.
 pub fn send_failure(failure: &Failure) -> Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
     send_json(&json!({"type": "TRACE", "trace": {"type": "ERROR", "emitted_at": now, "error": {
         "message": failure.message, "failure_type": failure.kind.name()}}}))
 }
 
-/// Tells a runtime of HStream that the record with this id is left out, and why.
+/// Tells an HStream runtime that the record `id` is rejected, and why.
 pub fn send_rejected(id: &str, reason: &str) -> Result<()> {
     send_json(&json!({"type": "REJECTED", "rejected": {"record_id": id, "reason": reason}}))
 }
 
-/// A line for the log of the runtime: `INFO` or `WARN`.
+/// Sends a line to the runtime's log. `level` is `INFO` or `WARN`.
 pub fn log(level: &str, message: &str) -> Result<()> {
     send_json(&json!({"type": "LOG", "log": {"level": level, "message": message}}))
 }

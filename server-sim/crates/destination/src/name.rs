@@ -1,12 +1,13 @@
-//! Names of tables, columns and files: as they are, unless the place cannot take them.
+//! Shortens and quotes the names of tables, columns and files.
 
 use std::borrow::Cow;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What [`with_checksum`] adds.
+/// Length of the suffix that [`with_checksum`] adds.
 const CHECKSUM_SUFFIX_BYTES: usize = 9;
 
-/// The name itself, or, if it is empty, longer than `limit` bytes or contains a NUL, a shortened one that no other name gets.
+/// Returns `name` unchanged, unless it is empty, longer than `limit` bytes or contains a NUL. Such
+/// a name is shortened and gets a checksum that keeps it distinct.
 pub fn fit_to_limit(name: &str, limit: usize) -> Cow<'_, str> {
     if name.is_empty() || name.len() > limit || name.contains('\0') {
         Cow::Owned(with_checksum(name, limit))
@@ -15,13 +16,13 @@ pub fn fit_to_limit(name: &str, limit: usize) -> Cow<'_, str> {
     }
 }
 
-/// The beginning of the name and a checksum of all of it, at most `limit` bytes.
+/// Returns a prefix of `name` followed by a checksum of the whole name, in at most `limit` bytes.
 pub fn with_checksum(name: &str, limit: usize) -> String {
     let start = &name[..name.floor_char_boundary(limit - CHECKSUM_SUFFIX_BYTES)];
     format!("{}_{:08x}", start.replace('\0', "_"), xxh3_64(name.as_bytes()) as u32)
 }
 
-/// A name in SQL. Nothing in it is taken for SQL.
+/// Quotes a name as a SQL identifier.
 pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -1,5 +1,7 @@
-//! What the operator allows, in front of the command. Users of a server choose neither where on its disk this program writes nor,
-//! if the operator says so, which machines it connects to.
+//! The operator's restrictions, passed as options before the command.
+//!
+//! They limit where this program writes on the server's disk and, optionally, which hosts it
+//! connects to.
 
 use crate::failure::{Failure, Result};
 use clap::Args;
@@ -10,16 +12,17 @@ use std::{
     str::FromStr,
 };
 
-/// Runtimes of the Airbyte protocol set it for each run. They remove the folder in which the run works.
+/// Airbyte runtimes set this variable for each run. They remove the working directory afterwards.
 const RUNTIME: &str = "AIRBYTE_STAGING_DIRECTORY";
 
 #[derive(Debug, Default, Args)]
 pub struct Permissions {
-    /// The folder below which SQLite databases and JSON lines may be written; without it there is only PostgreSQL
+    /// The folder in which SQLite databases and JSON lines may be written; without it, only
+    /// PostgreSQL is available
     #[arg(long, value_name = "FOLDER")]
     pub files: Option<PathBuf>,
-    /// The PostgreSQL servers that may be used: HOST, HOST:PORT, the folder of a Unix socket, or * for every host; without it every
-    /// host, but no Unix socket
+    /// The allowed PostgreSQL servers: HOST, HOST:PORT, the folder of a Unix socket, or * for every
+    /// host; by default every host, but no Unix socket
     #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
     pub hosts: Option<Vec<AllowedHost>>,
 }
@@ -31,7 +34,7 @@ pub enum AllowedHost {
     Any,
     /// The folder of a Unix socket.
     Socket(PathBuf),
-    /// A name or an address, perhaps with one port only.
+    /// A name or an address, optionally limited to one port.
     Host(String, Option<u16>),
 }
 
@@ -47,7 +50,7 @@ impl FromStr for AllowedHost {
             return Ok(AllowedHost::Socket(text.into()));
         }
         let (host, port) = match text.rsplit_once(':') {
-            // The last part of an IPv6 address is no port.
+            // The last part of an IPv6 address is not a port.
             Some((host, port)) if text.parse::<IpAddr>().is_err() && !text.ends_with(']') => {
                 let port = port.parse::<u16>().ok().filter(|port| *port > 0);
                 (host, Some(port.ok_or("a number from 1 to 65535 is expected behind the colon")?))
@@ -74,7 +77,7 @@ impl fmt::Display for AllowedHost {
     }
 }
 
-/// Names and addresses that are written differently and mean the same are equal.
+/// Normalises a host name or address for comparison.
 fn comparable(host: &str) -> String {
     host.parse::<IpAddr>().map_or_else(
         |_| host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase(),
@@ -98,13 +101,13 @@ impl AllowedHost {
 }
 
 impl Permissions {
-    /// Whether this program may connect to a PostgreSQL server.
+    /// Checks that this program may connect to a PostgreSQL server.
     ///
-    /// Through a Unix socket PostgreSQL takes the user of the server for a user of the database, without a password. So sockets need a
-    /// permission in any case.
+    /// Unix sockets always need explicit permission, because PostgreSQL may authenticate the
+    /// server's operating system user over them without a password.
     ///
     /// # Errors
-    /// When the operator has not allowed it.
+    /// The operator has not allowed the server.
     pub fn server(&self, host: &str, port: u16) -> Result<()> {
         match &self.hosts {
             None if host.starts_with('/') => Err(Failure::config(
@@ -121,10 +124,12 @@ impl Permissions {
         }
     }
 
-    /// A path that does not lead out of the operator's folder. `is_folder`: that folder itself will do, too.
+    /// Resolves `path` inside the operator's folder. With `is_folder`, the folder itself is valid,
+    /// too.
     ///
     /// # Errors
-    /// When it does, when there is no such folder, or when it would go with the run.
+    /// The path escapes the folder, no folder is configured, or the folder would be removed with
+    /// the run.
     pub fn file(&self, path: &str, is_folder: bool) -> Result<PathBuf> {
         let Some(files) = &self.files else {
             return Err(Failure::config(

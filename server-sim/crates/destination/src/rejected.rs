@@ -1,27 +1,29 @@
-//! Records that do not fit into their table. They end the run, unless the runtime takes note of records that are left out.
+//! Handles records that do not fit their table.
+//!
+//! Such a record fails the run, unless the runtime accepts reports of rejected records.
 
 use crate::{
     failure::{Failure, Result},
     message,
 };
 
-/// With this value the variable says that the runtime reads messages of the type `REJECTED`.
+/// The variable and value by which the runtime announces that it reads `REJECTED` messages.
 const REPORTING: (&str, &str) = ("HSTREAM_REJECTED_RECORDS", "report");
 
-/// What becomes of a record that does not fit.
+/// The handling of a record that does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RejectionPolicy {
-    /// The run ends before it.
+    /// The run fails.
     EndsTheRun,
-    /// It is left out, and the runtime is told.
+    /// The record is skipped and reported to the runtime.
     IsReported,
 }
 
-/// Why rows were not taken.
+/// The error from writing rows.
 #[derive(Debug)]
 pub struct Refused {
     pub failure: Failure,
-    /// One of the rows is the cause, and the others may fit.
+    /// Whether a single row is the cause, so that the others may succeed.
     pub is_of_a_row: bool,
 }
 
@@ -32,7 +34,7 @@ impl From<Failure> for Refused {
 }
 
 impl RejectionPolicy {
-    /// What the runtime wants.
+    /// Returns the policy that the runtime requests.
     pub fn from_env() -> RejectionPolicy {
         let (name, value) = REPORTING;
         if std::env::var(name).is_ok_and(|found| found == value) {
@@ -42,10 +44,10 @@ impl RejectionPolicy {
         }
     }
 
-    /// Leaves a record with this id out because of `failure`. The next state that comes back covers it.
+    /// Rejects the record `id` because of `failure`. The next echoed state covers it.
     ///
     /// # Errors
-    /// `failure`, if the runtime takes no note of it or could not tell which record it is.
+    /// `failure`, if the runtime does not accept reports or the record has no id.
     pub fn reject(self, id: Option<&str>, failure: Failure) -> Result<()> {
         match (self, id) {
             (RejectionPolicy::IsReported, Some(id)) => message::send_rejected(id, &failure.message),

@@ -1,20 +1,20 @@
-//! From the JSON Schema of a field to the kind of its column.
+//! Derives the type of a column from the JSON Schema of its field.
 
 use serde_json::Value;
 
-/// What a column holds.
+/// The type of a column, independent of the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnKind {
-    /// Strings, and fields of several types: everything has a text.
+    /// Strings, and fields of mixed types.
     Text,
     Boolean,
-    /// Integers of 64 bits, as long as no larger one comes.
+    /// 64-bit integers. The column is widened if a larger one arrives.
     Integer,
-    /// Numbers with all their digits.
+    /// Numbers of arbitrary precision.
     Number,
-    /// A point in time, with its zone.
+    /// A timestamp with a time zone.
     Timestamp,
-    /// Date and time of a place that is not named.
+    /// A timestamp without a time zone.
     LocalTimestamp,
     Date,
     /// Objects and arrays.
@@ -22,12 +22,12 @@ pub enum ColumnKind {
 }
 
 impl ColumnKind {
-    /// Of a field with this schema.
+    /// Returns the type for a field with this schema.
     pub fn of(schema: &Value) -> ColumnKind {
         kind(schema).unwrap_or(ColumnKind::Text)
     }
 
-    /// One that holds both.
+    /// Returns a type that holds the values of both.
     fn with(self, other: ColumnKind) -> ColumnKind {
         use ColumnKind::{Integer, Number, Text};
         match (self, other) {
@@ -38,7 +38,7 @@ impl ColumnKind {
     }
 }
 
-/// None for a schema that allows nothing but null, or says nothing about types.
+/// Returns `None` for a schema that allows only null or specifies no type.
 fn kind(schema: &Value) -> Option<ColumnKind> {
     let kinds = match schema.get("type") {
         Some(Value::String(name)) => named(name, schema).into_iter().collect(),
@@ -51,7 +51,7 @@ fn kind(schema: &Value) -> Option<ColumnKind> {
                 match kind(option) {
                     Some(kind) => kinds.push(kind),
                     None if option.get("type").is_some_and(|name| name == "null") => {}
-                    // It may be anything.
+                    // An alternative without a type allows any value.
                     None => return Some(ColumnKind::Text),
                 }
             }

@@ -1,4 +1,4 @@
-//! The command `write`: records into a place, and states back once it holds what came before them.
+//! The `write` command, which stores records and echoes each state once its records are committed.
 
 use crate::{
     catalog::{Catalog, EarlierRecords},
@@ -7,27 +7,28 @@ use crate::{
 };
 use std::io::{BufRead, Read as _};
 
-/// No record is longer than this. PostgreSQL takes no row above 1 GiB.
+/// Maximum size of an input line. PostgreSQL limits a row to 1 GiB.
 const MAX_LINE: u64 = 256 << 20;
 
-/// A place that keeps records.
+/// A transactional target for records.
 pub trait Store {
-    /// Adds a record, the text of a JSON object, to a stream of the catalog. Nothing of it is visible before the commit.
+    /// Adds a record, as JSON text, to the stream with this index in the catalog. It is not visible
+    /// before the commit.
     fn write(&mut self, stream: usize, record: &str) -> Result<()>;
 
-    /// Makes everything written since the last commit durable, at once.
+    /// Atomically makes all writes since the last commit durable.
     fn commit(&mut self) -> Result<()>;
 
-    /// Whether the next commit also takes away what earlier runs have written to the stream.
+    /// Returns whether the next commit also deletes the stream's records from earlier runs.
     fn replaces(&self, stream: usize) -> bool;
 }
 
-/// How far a stream has come.
+/// The status of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Running,
     Complete,
-    /// The runtime has said that it did not send all of it.
+    /// The runtime reported that it did not send the whole stream.
     Incomplete,
 }
 
@@ -38,12 +39,12 @@ struct Run<'a> {
     progress: Vec<Progress>,
     /// Streams with records since the last commit.
     written: Vec<bool>,
-    /// States that wait for the commit: the newest of each stream, with the name of the stream.
+    /// States that wait for the commit: the newest of each stream, with the stream's name.
     held: Vec<(String, Vec<u8>)>,
 }
 
-/// Reads messages to the end of input. Each state goes through `echo`, as it came, when the store has committed every record
-/// before it.
+/// Processes messages until the end of input. Passes each state unchanged to `echo`, once the store
+/// has committed all records before it.
 pub fn run(
     catalog: &Catalog,
     store: &mut dyn Store,
@@ -83,7 +84,7 @@ pub fn run(
 
 impl Run<'_> {
     fn take(&mut self, number: u64, line: &[u8]) -> Result<()> {
-        // Its text is not repeated: it may hold anything.
+        // Do not quote the line, which may hold sensitive data.
         let broken = |why: String| {
             Failure::system(format!(
                 "line {number} of the input is no message of the Airbyte protocol: {why}"
@@ -122,7 +123,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Streams whose old records the next commit would take away although not all new ones are there.
+    /// Returns the streams whose old records a commit would delete before all new ones have
+    /// arrived.
     fn replacing(&self) -> impl Iterator<Item = usize> {
         (0..self.progress.len())
             .filter(|stream| self.progress[*stream] != Progress::Complete && self.store.replaces(*stream))
@@ -137,14 +139,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The input has ended: because everything was sent, or because the runtime died.
+    /// Handles the end of input, which may also mean that the runtime has died.
     fn finish(mut self) -> Result<()> {
         for stream in self.replacing() {
             let described = &self.catalog.streams[stream];
             match (self.progress[stream], described.older) {
-                // The runtime knows, and sends all of it again.
+                // The runtime knows this and will resend the whole stream.
                 (Progress::Incomplete, _) => return Ok(()),
-                // Runtimes without generations have no other way to say that it is complete.
+                // For a runtime without generations, the end of input is the only sign of
+                // completion.
                 (_, EarlierRecords::Go) => {}
                 _ => {
                     return Err(Failure::transient(format!(
@@ -153,7 +156,7 @@ impl Run<'_> {
                 }
             }
         }
-        // What an interrupted stream has sent behind its last state comes again.
+        // The runtime resends an interrupted stream's records after its last state.
         let written = (0..self.written.len()).filter(|stream| self.written[*stream]);
         let wanted = written
             .map(|stream| self.progress[stream] != Progress::Incomplete)

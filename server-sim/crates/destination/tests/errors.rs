@@ -1,4 +1,4 @@
-//! What a user is told when something is wrong.
+//! Tests of error messages.
 
 use crate::support::{Setup, catalog, record, state};
 use hstream_testkit::Postgres;
@@ -88,7 +88,8 @@ fn errors_of_postgres_tell_what_to_do() {
     let refused = Setup::new(secured).check().unwrap();
     assert!(refused.contains("may not read and write the table \"secured\""), "{refused}");
 
-    // A value that does not fit, with the record it stands in. The first one is noticed here, the second one by the server.
+    // The error names the record whose value does not fit. The program detects the first case, and
+    // the server the second.
     let setup = with(&config, "table", json!("people"));
     let people = json!({"_hstream_record_id": {"type": "string"}, "age": {"type": "integer"}, "at": {"type": "string", "format": "date-time"}, "text": {"type": "string"}});
     let people = catalog(people, json!({}));
@@ -103,7 +104,7 @@ fn errors_of_postgres_tell_what_to_do() {
             r#"the field "at" of the record 1-1-1 in the stream "users" does not fit its column in "public"."people", which is timestamp with time zone; set "error_stream" for the connector, so that such records are left out, or change the column: ALTER TABLE "public"."people" ALTER COLUMN "at" TYPE text"#,
         ),
     ] {
-        // Also where much is on its way behind it.
+        // The same with many records in flight after it.
         let more = (2..1500)
             .map(|n| record(&format!(r#"{{"_hstream_record_id":"1-1-{n}","text":"{}"}}"#, "x".repeat(3000))));
         for more in [Vec::new(), more.collect::<Vec<_>>()] {
@@ -130,7 +131,7 @@ fn errors_of_postgres_tell_what_to_do() {
     );
     let setup = with(&config, "table", json!("people"));
 
-    // What passes by itself is tried again. A full disk is hard to come by, but a trigger can say so, too.
+    // Transient errors are retried. A trigger simulates a full disk.
     postgres.query(
         "CREATE FUNCTION full_disk() RETURNS trigger LANGUAGE plpgsql AS
              $$BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = '53100'; END$$;

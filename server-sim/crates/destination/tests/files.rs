@@ -1,4 +1,4 @@
-//! Files of JSON lines, and what holds for every place.
+//! Tests of JSON Lines files, and of behaviour that all targets share.
 
 use crate::support::{Setup, catalog, ended, record, sqlite, state};
 use serde_json::{Value, json};
@@ -54,17 +54,17 @@ fn records_with_ids_are_there_once() {
 fn only_what_was_never_committed_is_cut_off() {
     let (setup, catalog) = files();
     let path = setup.file("users.jsonl");
-    // A file that somebody else has begun, without an end of its last line.
+    // A file from another program, with an unterminated last line.
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, "{\"theirs\":1}").unwrap();
     setup.write_all(&catalog, &[record(r#"{"n":1}"#), state(1)]);
     let committed = "{\"theirs\":1}\n{\"n\":1}\n";
     assert_eq!(fs::read_to_string(&path).unwrap(), committed);
-    // As a crash leaves it.
+    // The state of the file after a crash.
     fs::write(&path, format!("{committed}{{\"n\":2}}\n{{\"n\"")).unwrap();
     setup.write_all(&catalog, &[record(r#"{"n":2}"#), state(2)]);
     assert_eq!(fs::read_to_string(&path).unwrap(), format!("{committed}{{\"n\":2}}\n"));
-    // Moved away by whoever collects such files: the next one begins anew.
+    // A collector has moved the file away, so a new one starts.
     fs::rename(&path, setup.file("old.jsonl")).unwrap();
     setup.write_all(&catalog, &[record(r#"{"n":3}"#), state(3)]);
     assert_eq!(fs::read_to_string(&path).unwrap(), "{\"n\":3}\n");
@@ -145,7 +145,7 @@ fn input_that_is_no_message_loses_nothing_silently() {
     }
 }
 
-/// As on a full disk: the system takes a part of what is written.
+/// Simulates a full disk, where a write succeeds only in part.
 #[test]
 fn a_disk_without_room_loses_and_doubles_nothing() {
     // A state behind every tenth record.

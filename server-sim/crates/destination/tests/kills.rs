@@ -1,4 +1,4 @@
-//! `kill -9` at random places; each time the runtime goes on behind the last state that came back.
+//! Crash tests: `kill -9` at random points, with the input resuming after the last echoed state.
 
 use crate::support::{Setup, catalog, ended, record, sqlite, state};
 use hstream_testkit::Postgres;
@@ -11,7 +11,7 @@ use std::{
 const RECORDS: usize = 20_000;
 const KILLS: usize = 10;
 
-/// Small and reproducible by its seed, which a failure shows.
+/// A small generator. A failure prints its seed, for reproduction.
 struct Random(u64);
 
 impl Random {
@@ -36,7 +36,7 @@ fn line(n: usize) -> String {
     ))
 }
 
-/// Gives the number of records that were sent.
+/// Returns the number of records that were sent.
 fn write_with_kills(setup: &Setup) -> usize {
     let fields = json!({"_hstream_record_id": {"type": "string"}, "n": {"type": "integer"}, "large": {"type": "integer"},
         "price": {"type": "number"}, "name": {"type": ["null", "string"]}});
@@ -79,7 +79,7 @@ fn write_with_kills(setup: &Setup) -> usize {
         }
         if let Some((_, delay)) = die_after {
             std::thread::sleep(delay);
-            // States that have come back in the meantime are lost, so their records come again.
+            // States echoed in the meantime are ignored, so their records are sent again.
             child.kill().unwrap();
         }
         sent += writer.join().unwrap();
@@ -110,7 +110,7 @@ fn postgres_has_every_record_once() {
     let sql =
         format!("SELECT count(*), count(DISTINCT n), sum(n), count(*) FILTER (WHERE {exact}) FROM users");
     assert_eq!(postgres.query(&sql), [expected()]);
-    // Nothing is left of a record that came twice, not even a dead row.
+    // A duplicate record leaves no trace, not even a dead row.
     let updated = postgres.query(
         "SELECT pg_stat_force_next_flush(), n_tup_upd FROM pg_stat_user_tables WHERE relname = 'users'",
     );

@@ -1,4 +1,4 @@
-//! The program as a runtime sees it: started as a process, over pipes, with real databases.
+//! Integration tests that run the program as a process, over pipes, with real databases.
 
 mod errors;
 mod files;

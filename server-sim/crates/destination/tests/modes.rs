@@ -1,11 +1,11 @@
-//! The latest record of each key, and records that replace those of earlier runs.
+//! Tests of the `append_dedup` and `overwrite` modes.
 
 use crate::support::{Setup, catalog, ended, record, sqlite, state};
 use hstream_testkit::Postgres;
 use serde_json::json;
 use std::io::{BufRead as _, Write as _};
 
-/// What both kinds of databases are asked: rows of text.
+/// Runs a query on either database and returns rows of text.
 type Query<'a> = &'a dyn Fn(&str) -> Vec<Vec<String>>;
 
 #[test]
@@ -71,7 +71,7 @@ fn older_records_go_when_the_new_ones_are_there(setup: &Setup, query: Query<'_>)
     setup.write_all(&stream(1), &[row(3), state(3), ended("COMPLETE")]);
     assert_eq!(rows(), ["1", "2", "3"]);
 
-    // A new one that is cut off leaves the old one as it was, whatever the runtime says about it.
+    // An interrupted generation leaves the old one unchanged, whatever status the runtime sends.
     let outcome = setup.write_all(&stream(2), &[row(4), state(4), ended("INCOMPLETE")]);
     assert!(outcome.states().is_empty());
     let outcome = setup.write(&stream(2), &[row(4), state(4)]);
@@ -93,7 +93,7 @@ fn older_records_go_when_the_new_ones_are_there(setup: &Setup, query: Query<'_>)
     assert_eq!(rows(), ["5", "6"]);
     drop(input);
     assert!(child.wait().unwrap().success());
-    // Nothing arrived: then nothing is what there is.
+    // A complete, empty generation empties the table.
     setup.write_all(&stream(3), &[ended("COMPLETE")]);
     assert!(rows().is_empty());
 }

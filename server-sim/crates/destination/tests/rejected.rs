@@ -1,4 +1,4 @@
-//! Records that do not fit, under a runtime that takes note of them, and records of the published programs.
+//! Tests of rejected records, and of records in the form of the upstream sinks.
 
 use crate::support::{Setup, catalog, record, sqlite, state};
 use hstream_testkit::Postgres;
@@ -8,7 +8,7 @@ fn numbered(index: usize, data: &str) -> String {
     record(&format!(r#"{{"_hstream_record_id":"1-1-{index}",{data}}}"#))
 }
 
-/// One server for all of it: starting one costs more than the tests.
+/// The cases share one server, because starting it takes longer than they do.
 #[test]
 fn postgres_takes_what_fits() {
     let postgres = Postgres::start().unwrap();
@@ -64,14 +64,14 @@ fn an_error_that_is_of_no_record_ends_the_run(postgres: &Postgres) {
         catalog(json!({"_hstream_record_id": {"type": "string"}, "age": {"type": "integer"}}), json!({}));
     let outcome = setup.write(&users, &[numbered(1, r#""age":1"#), numbered(2, r#""age":2"#), state(1)]);
     assert!(outcome.failure().0.contains("no right") && outcome.rejected().is_empty(), "{}", outcome.text);
-    // A record that the runtime could not find again ends it, too.
+    // A rejected record without an id fails the run.
     let mut other = Setup::new(postgres.config());
     other.notes_rejected = true;
     let outcome = other.write(&users, &[record(r#"{"age":"abc"}"#), state(1)]);
     assert!(outcome.failure().0.contains("correct the records"), "{}", outcome.text);
 }
 
-/// The table and the forms of the published tests of sinks.
+/// Uses the table and record forms of the upstream sink tests.
 fn rows_inside_their_records_are_taken_out(postgres: &Postgres) {
     postgres.query("CREATE TABLE t1 (k1 int PRIMARY KEY, v1 int, v2 varchar(255))");
     let mut config = postgres.config();
@@ -109,7 +109,7 @@ fn sqlite_takes_what_fits() {
         numbered(0, r#""age":1"#),
         numbered(1, r#""age":5000"#),
         numbered(2, r#""key":{"age":3},"value":{"age":3}"#),
-        // Members that only have these names.
+        // Fields that have these names by coincidence.
         numbered(3, r#""key":{"a":1},"value":{"b":2}"#),
         state(1),
     ];

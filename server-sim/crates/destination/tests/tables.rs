@@ -1,4 +1,4 @@
-//! Columns: their types, names and growth.
+//! Tests of column types, column names and schema changes.
 
 use crate::support::{Outcome, Setup, catalog, ended, record, sqlite, state};
 use hstream_testkit::Postgres;
@@ -15,7 +15,7 @@ fn types(postgres: &Postgres, table: &str) -> Vec<String> {
     postgres.query(&sql).concat()
 }
 
-/// One server for all of it: starting one costs more than the tests.
+/// The cases share one server, because starting it takes longer than they do.
 #[test]
 fn columns_of_postgres() {
     let postgres = Postgres::start().unwrap();
@@ -109,7 +109,7 @@ fn tables_grow(postgres: &Postgres) {
     let second = record(r#"{"_hstream_record_id":"1-1-1","a":2,"surprise":{"x":1}}"#);
     setup.write_all(&before, &[first.clone(), second.clone(), state(1)]);
     assert_eq!(types(postgres, "growing"), ["_hstream_record_id text", "a bigint", "surprise text"]);
-    // The next run knows more, and repeats. What the repeats tell that was not known before is added.
+    // The next run declares more fields and resends records. Their new values are added.
     let after = catalog(
         json!({"later": {"type": "boolean"}, "a": {"type": ["integer", "string"]}, "_hstream_record_id": id}),
         json!({}),
@@ -117,7 +117,7 @@ fn tables_grow(postgres: &Postgres) {
     let again = record(r#"{"_hstream_record_id":"1-1-0","a":1,"later":true}"#);
     let third = record(r#"{"_hstream_record_id":"1-2-0","a":"three","later":false}"#);
     let lines = [again, second, third, state(2)];
-    // No column changes its meaning by itself: the message has the statement that does it.
+    // The program does not make this type change itself. The message gives the statement for it.
     let outcome = setup.write(&after, &lines);
     let (failure, _) = outcome.failure();
     let statement = &failure[failure.find("ALTER TABLE").unwrap()..];
@@ -213,7 +213,7 @@ fn a_table_that_is_there_is_used(postgres: &Postgres) {
     );
 }
 
-/// On a server where a backslash in a text means something.
+/// Uses a server that treats a backslash in a string literal as an escape.
 fn names_end_with_a_backslash(postgres: &Postgres) {
     postgres.query("ALTER ROLE tester SET standard_conforming_strings = off");
     let mut config = postgres.config();
@@ -230,7 +230,7 @@ fn names_end_with_a_backslash(postgres: &Postgres) {
     assert_eq!(postgres.query(known), [["2"]]);
 }
 
-/// Several times what waits in memory, with one state at the end.
+/// Writes several times the buffer size, with one state at the end.
 fn a_transaction_may_be_large(postgres: &Postgres) {
     let mut config = postgres.config();
     config["table"] = json!("large");

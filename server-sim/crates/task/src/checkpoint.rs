@@ -1,7 +1,7 @@
-//! What a task keeps in the metadata store from run to run, such as states and offsets.
+//! Checkpoints of a task, such as states and offsets, in the metadata store.
 //!
-//! Values are compressed. They are written under the claim's guard, so that a process that has lost the task to another node can
-//! change nothing any more.
+//! Values are compressed. Writes are guarded by the task's claim, so a process that has lost the
+//! task to another node cannot change them.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstream_cluster::ownership::{Claim, Ownership};
@@ -10,23 +10,23 @@ use hstreamdb_proto::api::CompressionType;
 use hstreamdb_proto::compression::{compress, decompress};
 use std::sync::Arc;
 
-/// Where a task keeps the number of its last run.
+/// Key of the number of the task's last run.
 const RUN_NUMBER_KEY: &str = "number";
-/// First byte of a value: how the rest is written. Releases to come may know others.
+/// Format tag in the first byte of a value. Later releases may add formats.
 const ZSTD: u8 = 1;
-/// Most bytes of a compressed value, whatever the store. Every node that uses the store may hold a copy of it.
+/// Size limit of a compressed value in any store. Every node may cache the value.
 const MAX_STORED_BYTES: usize = 16 * 1024 * 1024;
-/// Most bytes of a value; what is stored and becomes more is damaged.
+/// Size limit of an uncompressed value. A stored value that expands beyond it is corrupt.
 const MAX_VALUE_BYTES: usize = 256 * 1024 * 1024;
-/// Values above this size are compressed on a thread of their own.
+/// Larger values are compressed on the blocking thread pool.
 const MAX_INLINE_COMPRESS_BYTES: usize = 256 * 1024;
 
-/// Whether a key of the metadata has the number of a task's last run.
+/// Returns whether a metadata key holds the number of a task's last run.
 pub fn is_number_of_run(key: &str) -> bool {
     matches!(key.split('/').collect::<Vec<_>>()[..], [_, "task", _, RUN_NUMBER_KEY])
 }
 
-/// What one task keeps. Cheap to clone.
+/// The checkpoints of one task. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct CheckpointStore {
     meta: Arc<dyn MetaStore>,
@@ -36,7 +36,7 @@ pub struct CheckpointStore {
 }
 
 impl CheckpointStore {
-    /// What a task keeps under keys that start with `prefix`, for its owner.
+    /// Creates the store for the task's owner. All keys are stored under `prefix`.
     pub fn new(
         meta: Arc<dyn MetaStore>,
         ownership: Arc<Ownership>,
@@ -46,7 +46,8 @@ impl CheckpointStore {
         CheckpointStore { meta, ownership, claim, prefix: prefix.into() }
     }
 
-    /// The number of the run that begins, saved before anything else happens. Every run has a higher one than those before.
+    /// Allocates and stores the number of a new run. Call this first: every run must have a higher
+    /// number than all earlier runs.
     ///
     /// # Errors
     /// As [`CheckpointStore::get`] and [`CheckpointStore::put`].
@@ -58,10 +59,10 @@ impl CheckpointStore {
         Ok(number)
     }
 
-    /// One value.
+    /// Reads one value.
     ///
     /// # Errors
-    /// What the store reports; [`StoreError::Corrupt`] for a value that cannot be read.
+    /// An error of the store, or [`StoreError::Corrupt`] if the value cannot be decoded.
     pub async fn get(&self, key: &str) -> Result<Option<Bytes>, StoreError> {
         let key = format!("{}{key}", self.prefix);
         match self.meta.get(&key).await? {
@@ -70,7 +71,8 @@ impl CheckpointStore {
         }
     }
 
-    /// All values whose key starts with `prefix`, in key order. Keys are as they were given to [`CheckpointStore::put`].
+    /// Returns all values whose key starts with `prefix`, in key order. The keys are those passed
+    /// to [`CheckpointStore::put`].
     ///
     /// # Errors
     /// As [`CheckpointStore::get`].
@@ -78,13 +80,16 @@ impl CheckpointStore {
         list(&*self.meta, &self.prefix, prefix).await
     }
 
-    /// Writes values; durable on return. A stop in between may leave some of them written: what belongs together belongs into
-    /// one value.
+    /// Writes values and returns once they are durable.
+    ///
+    /// The write is not atomic: a crash may leave only some values written. Put data that must stay
+    /// consistent into one value.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] once another node owns the task: then nothing of this task can be written from here any
-    /// more. [`StoreError::Io`] with a sentence for a value that the store does not take for its size. What the store reports:
-    /// then the values may have been written, or may be yet, and the next call shuts that out.
+    /// - [`StoreError::Conflict`] if another node owns the task. All further writes fail, too.
+    /// - [`StoreError::Io`] if a value is too large for the store.
+    /// - Any other error of the store. The write may have been applied, or may still be applied
+    ///   until the next call fences it.
     pub async fn put(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
         let mut packed = Vec::with_capacity(values.len());
         for (key, value) in values {
@@ -92,17 +97,18 @@ impl CheckpointStore {
             let value = pack(&key, value).await?;
             packed.push((key, value));
         }
-        // Writes under one claim take turns. In a task of its own this one ends its turn even if the caller leaves it alone
-        // half-way and waits for another one.
+        // Writes under one claim are serialised. Spawn this one, so that it releases the lock even
+        // if the caller stops polling it and waits for another write.
         let CheckpointStore { meta, ownership, claim, .. } = self.clone();
         let written = background::spawn(async move { ownership.write(&claim, &*meta, packed).await });
         written.await.unwrap_or_else(|error| Err(StoreError::Io(format!("a write has died: {error}"))))
     }
 
-    /// The same, again and again for a minute while the store does not answer or has no room.
+    /// Like [`CheckpointStore::put`], but retries for a minute while the store is unreachable or
+    /// full.
     ///
     /// # Errors
-    /// As [`CheckpointStore::put`], also for a claim that has ended.
+    /// As [`CheckpointStore::put`]. An ended claim is a [`StoreError::Conflict`].
     pub async fn put_with_retry(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
         let mut tries = Tries::default();
         while self.claim.is_valid() {
@@ -121,7 +127,8 @@ impl CheckpointStore {
     }
 }
 
-/// What the task with the prefix `task` keeps under keys that start with `prefix`, also for a node that does not own it.
+/// Lists the values under `prefix` of the task whose key prefix is `task`. Works on any node,
+/// without a claim.
 ///
 /// # Errors
 /// As [`CheckpointStore::get`].
@@ -138,10 +145,11 @@ pub async fn list(
     Ok(values)
 }
 
-/// Removes everything that the task with this prefix keeps. No run may write it any more.
+/// Deletes all checkpoints of the task whose key prefix is `task`. No run of the task may still
+/// write.
 ///
 /// # Errors
-/// What the store reports; the rest goes with the next call.
+/// An error of the store. Call again to delete the remaining keys.
 pub async fn forget(meta: &dyn MetaStore, task: &str) -> Result<(), StoreError> {
     for (key, _) in meta.list(task).await? {
         meta.delete(&key, Expect::Any).await?;
@@ -174,7 +182,7 @@ async fn unpack(key: &str, stored: Bytes) -> Result<Bytes, StoreError> {
     match stored.first() {
         Some(&ZSTD) => {
             let packed = stored.slice(1..);
-            // A little may become much.
+            // Assume that the value expands fourfold.
             run_blocking(packed.len() * 4, move || {
                 decompress(CompressionType::Zstd, &packed, MAX_VALUE_BYTES).map_err(|error| error.to_string())
             })
@@ -186,7 +194,7 @@ async fn unpack(key: &str, stored: Bytes) -> Result<Bytes, StoreError> {
     }
 }
 
-/// Does work on `size` bytes where it holds nothing up.
+/// Runs `work` on the blocking thread pool, or inline if `size` is small.
 async fn run_blocking(
     size: usize,
     work: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
@@ -237,7 +245,7 @@ mod tests {
         assert_eq!(saved.list("state/").await.unwrap(), [("state/users".to_owned(), large)]);
         let stored = meta.get("io/task/t1/state/users").await.unwrap().unwrap();
         assert!(stored.value.len() < 10_000, "{}", stored.value.len());
-        // Another task's are other ones.
+        // Each task has its own values.
         meta.put("io/task/t2/run", Bytes::from("x"), Expect::Any).await.unwrap();
         forget(&*meta, "io/task/t1/").await.unwrap();
         assert_eq!(saved.list("").await.unwrap(), []);

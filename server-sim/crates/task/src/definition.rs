@@ -1,4 +1,4 @@
-//! What the stored definitions of all tasks have.
+//! Traits and functions for stored task definitions.
 
 use super::desired_state::Intent;
 use hstream_store::{Mirror, StoreError};
@@ -25,7 +25,8 @@ pub trait TaskCatalog: Mirror<Error = StoreError> {
     fn by_name(&self) -> &BTreeMap<String, Arc<Self::Definition>>;
 }
 
-/// Identity of what a new task keeps, a random UUID: a task created again under the same name has another one.
+/// Returns a new task id, a random UUID. A task that is recreated under the same name gets a new
+/// id, and so does not see the old checkpoints.
 pub fn new_task() -> String {
     let random: u128 = rand::random();
     let uuid = (random & !(0xf << 76) & !(0x3 << 62)) | (0x4 << 76) | (0x2 << 62);
@@ -34,16 +35,17 @@ pub fn new_task() -> String {
     [part(0..8), part(8..12), part(12..16), part(16..20), part(20..32)].join("-")
 }
 
-/// Id of the stamps of its appends: its identity as a number, never 0.
+/// Returns the producer id for a task's appends: the task id as a number, never 0.
 pub fn producer(task: &str) -> u128 {
     let digits: String = task.chars().filter(char::is_ascii_hexdigit).collect();
     u128::from_str_radix(&digits, 16).unwrap_or(1).max(1)
 }
 
-/// Reads a definition in JSON, whose member `format` is at most `newest`. `what` names such a task.
+/// Decodes a JSON definition whose `format` field is at most `newest`. `what` names the kind of
+/// task in errors.
 ///
 /// # Errors
-/// [`StoreError::Corrupt`] with a sentence, without any part of the value.
+/// [`StoreError::Corrupt`]. The message never quotes the value.
 pub fn decode_definition<T: DeserializeOwned>(
     key: &str,
     value: &[u8],
@@ -54,7 +56,7 @@ pub fn decode_definition<T: DeserializeOwned>(
     struct Format {
         format: u32,
     }
-    // The words of a JSON error can hold a part of the value.
+    // A JSON error can quote the value, which may hold secrets.
     let unreadable = |_| StoreError::Corrupt(format!("{key:?} is no definition of a {what}"));
     let Format { format } = serde_json::from_slice(value).map_err(unreadable)?;
     if format > newest {

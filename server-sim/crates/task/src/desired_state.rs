@@ -1,33 +1,34 @@
-//! What a user wants of a task.
+//! The state that a user has requested for a task.
 
 use serde::{Deserialize, Serialize};
 
-/// What a user wants of a task, as a part of its stored definition.
+/// The user's request for a task. Part of the stored definition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
-    /// What the task is to do.
+    /// The requested state.
     pub wanted: DesiredState,
-    /// Grows whenever its user says something: what a status says about an earlier revision does not keep it from running.
+    /// Incremented by every user request. A status of an earlier revision does not stop the task
+    /// from running.
     pub revision: u64,
 }
 
-/// What a task is to do.
+/// The requested state of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DesiredState {
-    /// It is to run.
+    /// The task should run.
     Running,
-    /// It is to rest and keep its place.
+    /// The task should stop and keep its position.
     Paused,
-    /// It is to vanish: what is left of it is being removed.
+    /// The task is deleted, and its remaining data is being removed.
     Deleted,
 }
 
 impl Intent {
-    /// That of a new task, which is to run.
+    /// The intent of a new task: running, at revision 1.
     pub const NEW: Intent = Intent { wanted: DesiredState::Running, revision: 1 };
 
-    /// Notes what its user wants from now on.
+    /// Sets the requested state and increments the revision.
     pub fn want(&mut self, wanted: DesiredState) {
         *self = Intent { wanted, revision: self.revision + 1 };
     }

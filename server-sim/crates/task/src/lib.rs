@@ -1,17 +1,19 @@
-//! What a long-running task needs, whatever it does. One node at a time owns it and runs it, and another one goes on where that has
-//! stopped.
+//! Shared infrastructure for long-running tasks, such as connectors and queries.
 //!
-//! | file | what |
+//! One node at a time owns and runs a task. After a failover, the new owner resumes from the task's
+//! checkpoints.
+//!
+//! | module | job |
 //! | --- | --- |
 //! | `manager` | finds, claims, starts and stops the tasks of one kind |
-//! | `desired_state` | what its user wants of it |
-//! | `definition` | what every stored definition has: an identity, and a format that later releases may change |
-//! | `backoff` | how long it waits after a failure |
-//! | `supervision` | taking over what no node serves |
-//! | `runner` | its runs, as others see and end them |
-//! | `registry` | those that a node has had to do with |
-//! | `checkpoint` | what it keeps in the metadata store, written by the owner only; numbers of runs |
-//! | `status`, `progress` | what it does, as its owner stores it; the same right now, as its runs tell |
+//! | `desired_state` | the state that the user has requested |
+//! | `definition` | task ids and versioned definitions |
+//! | `backoff` | the delay after a failure |
+//! | `supervision` | takes over tasks that no node runs |
+//! | `runner` | the handle that observes and stops a run loop |
+//! | `registry` | the local state of each task on this node |
+//! | `checkpoint` | checkpoints and run numbers, written only by the owner |
+//! | `status`, `progress` | the stored status and the live status |
 #![warn(missing_docs)]
 
 mod backoff;

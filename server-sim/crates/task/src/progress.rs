@@ -1,45 +1,48 @@
-//! What a task does right now, as its runs tell.
+//! The live status of a task, updated by its runs.
 
 use super::status::{Activity, Position, Status, Waiting};
 use hstream_store::{ShardId, now_ms};
 use hstreamdb_proto::api::RecordId;
 use parking_lot::{Mutex, MutexGuard};
 
-/// Notes that are kept of a run, the newest ones.
+/// Number of notes kept per run. The oldest are dropped.
 const MAX_NOTES: usize = 8;
 
-/// The status of a task on the node that runs it. A run may change it with each batch or message, but not with each record.
+/// The status of a task on the node that runs it.
+///
+/// Every update takes a lock: update it per batch or message, not per record.
 #[derive(Debug, Default)]
 pub struct Progress(Mutex<ProgressState>);
 
 #[derive(Debug, Default)]
 struct ProgressState {
     status: Status,
-    /// Whether the next run begins further ahead than the present one did.
+    /// Whether the current run has advanced the checkpoint.
     has_advanced: bool,
-    /// Whether the notes are those of the present run.
+    /// Whether the notes belong to the current run.
     has_notes: bool,
 }
 
 impl Progress {
-    /// Goes on with what is known of earlier runs.
+    /// Creates the progress from the status of earlier runs.
     pub fn after(status: Status) -> Progress {
         Progress(Mutex::new(ProgressState { status, ..ProgressState::default() }))
     }
 
-    /// Goes on with what other runs have moved.
+    /// Copies the positions and the time of the last message from `before`.
     pub fn go_on_from(&self, before: &Progress) {
         let Status { positions, resumes, last_message_ms, .. } = before.status();
         let status = &mut self.state().status;
         (status.positions, status.resumes, status.last_message_ms) = (positions, resumes, last_message_ms);
     }
 
-    /// The status with everything that was told.
+    /// Returns a snapshot of the status.
     pub fn status(&self) -> Status {
         self.state().status.clone()
     }
 
-    /// What the task does from now on.
+    /// Sets the activity, clears the next start time and the wait reason, and then applies
+    /// `change`.
     pub fn begin(&self, activity: Activity, change: impl FnOnce(&mut Status)) {
         let status = &mut self.state().status;
         if status.activity != activity {
@@ -49,13 +52,14 @@ impl Progress {
         change(status);
     }
 
-    /// A new run begins. The notes of the last one stay until this one has some, or has completed.
+    /// Marks the start of a run. The previous run's notes stay until this run adds one or
+    /// completes.
     pub fn begin_run(&self) {
         let mut state = self.state();
         (state.has_advanced, state.has_notes) = (false, false);
     }
 
-    /// The present run has completed, and what users were told of earlier ones is over.
+    /// Marks the run as completed, and clears the error and the notes of earlier runs.
     pub fn complete_run(&self) {
         let mut state = self.state();
         state.status.why = None;
@@ -64,24 +68,25 @@ impl Progress {
         }
     }
 
-    /// The run has heard of what it works with, such as its program.
+    /// Records that the run has received a message, for example from its program.
     pub fn heard(&self) {
         self.state().status.last_message_ms = Some(now_ms());
     }
 
-    /// Records are durable in this stream of ours.
+    /// Counts records that are now durable in `stream`.
     pub fn stored(&self, stream: &str, records: u64, bytes: u64) {
         self.state().moved(stream, 0, records, bytes);
     }
 
-    /// What was saved covers the records in this stream of ours; the next run goes on from there.
+    /// Records that a checkpoint covers the records in `stream`. The next run resumes from it.
     pub fn state_saved(&self, stream: &str) {
         let mut state = self.state();
         state.moved(stream, 0, 0, 0).resumes = true;
         state.advances();
     }
 
-    /// So many further records of a shard, up to and including `last`, need not be read again, and that is saved.
+    /// Records that a checkpoint covers `records` more records of a shard, up to and including
+    /// `last`.
     pub fn confirmed(&self, stream: &str, last: &RecordId, records: u64, bytes: u64) {
         let mut state = self.state();
         let position = state.moved(stream, last.shard_id, records, bytes);
@@ -89,18 +94,19 @@ impl Progress {
         state.advances();
     }
 
-    /// The run waits, or what it works with does. `None` once it goes on.
+    /// Sets the reason why the run or its program is waiting. `None` clears it.
     pub fn waits(&self, waiting: Option<Waiting>) {
         self.state().status.waits_for = waiting;
     }
 
-    /// Something that a user should know of and that does not end the run, as one sentence.
+    /// Adds a note: one sentence for the user about a problem that does not end the run.
     pub fn note(&self, text: impl Into<String>) {
         let text = text.into();
         self.note_instead(|note| note == text, text.clone());
     }
 
-    /// The same in place of older notes, such as one with a smaller number.
+    /// Adds a note and removes those that match `is_older`, such as the same note with a lower
+    /// count.
     pub fn note_instead(&self, is_older: impl Fn(&str) -> bool, text: String) {
         let mut state = self.state();
         let is_first = !std::mem::replace(&mut state.has_notes, true);
@@ -110,12 +116,12 @@ impl Progress {
         notes.drain(..notes.len().saturating_sub(MAX_NOTES));
     }
 
-    /// Records and bytes that the task has moved since it was created.
+    /// Returns the records and bytes delivered since the task was created.
     pub fn delivered(&self) -> (u64, u64) {
         self.state().status.delivered()
     }
 
-    /// Whether the next run begins further ahead than the present one did.
+    /// Returns whether the current run has advanced the checkpoint.
     pub fn has_advanced(&self) -> bool {
         self.state().has_advanced
     }

@@ -1,4 +1,4 @@
-//! The tasks that a node serves, or has served since it started.
+//! The local state of the tasks that this node runs or has run.
 
 use super::runner::Runner;
 use futures::future::join_all;
@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// One of them.
+/// The local state of one task.
 pub trait TaskHandle: Sync {
-    /// Its name, which no other task of its kind has.
+    /// Returns the task's name, which is unique within its kind.
     fn name(&self) -> &str;
 
-    /// Held while it is created, started, stopped or deleted.
+    /// Returns the lock that is held while the task is created, started, stopped or deleted.
     fn turn(&self) -> &tokio::sync::Mutex<()>;
 
-    /// Its runs, if this node has started some.
+    /// Returns the runner, if this node has started the task.
     fn runner(&self) -> Option<Arc<Runner>>;
 
-    /// Drops its runner. Its status then comes from the store.
+    /// Drops the runner. The task's status then comes from the store.
     fn forget_runs(&self);
 
     /// Whether this node owns the task, and a run is in progress or scheduled.
@@ -27,7 +27,7 @@ pub trait TaskHandle: Sync {
         self.runner().is_some_and(|runner| runner.is_active() && runner.is_current())
     }
 
-    /// Ends its runs in order, within `grace`, and then all the same. What it was doing is still known afterwards.
+    /// Stops the task gracefully and aborts it after `grace`. Its status stays available.
     fn end(&self, grace: Duration) -> impl Future<Output = ()> + Send {
         async move {
             if let Some(runner) = self.runner() {
@@ -37,7 +37,7 @@ pub trait TaskHandle: Sync {
     }
 }
 
-/// See the module.
+/// The local state of all tasks of one kind, by name.
 #[derive(Debug)]
 pub struct TaskRegistry<T>(Mutex<HashMap<String, Arc<T>>>);
 
@@ -52,36 +52,36 @@ impl<T: TaskHandle> TaskRegistry<T> {
         self.0.lock()
     }
 
-    /// All of them.
+    /// Returns all registered tasks.
     pub fn all(&self) -> Vec<Arc<T>> {
         self.by_name().values().cloned().collect()
     }
 
-    /// One that this node has had to do with.
+    /// Returns a task if it is registered.
     pub fn known(&self, name: &str) -> Option<Arc<T>> {
         self.by_name().get(name).cloned()
     }
 
-    /// One by its name, whether it exists or not.
+    /// Returns a task, and registers the result of `new` if the name is unknown.
     pub fn get(&self, name: &str, new: impl FnOnce() -> T) -> Arc<T> {
         self.by_name().entry(name.to_owned()).or_insert_with(|| Arc::new(new())).clone()
     }
 
-    /// Forgets one that is not served here, unless another call is about to do something with it.
+    /// Removes a task, unless it has a runner or another caller holds it.
     pub fn forget(&self, task: &Arc<T>) {
         let mut by_name = self.by_name();
-        // The map's and the caller's.
+        // One reference is the map's and one is the caller's.
         if Arc::strong_count(task) == 2 && task.runner().is_none() {
             by_name.remove(task.name());
         }
     }
 
-    /// Ends the runs of all in order, within `grace`, and then all the same.
+    /// Stops all tasks gracefully and aborts those that are left after `grace`.
     pub async fn end(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
         let all = self.all();
         let ended = all.iter().map(async |task| {
-            // A caller may be waiting for something of it; what is started behind that ends at once.
+            // A request may hold the lock for longer. A run that it starts later ends at once.
             let _turn = timeout_at(deadline, task.turn().lock()).await;
             task.end(deadline.saturating_duration_since(Instant::now())).await;
         });

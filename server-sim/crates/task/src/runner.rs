@@ -1,4 +1,4 @@
-//! The runs of one task, as others see and end them.
+//! The handle that observes and stops the run loop of a task.
 
 use super::progress::Progress;
 use hstream_cluster::ownership::Claim;
@@ -11,22 +11,22 @@ use tokio_util::sync::CancellationToken;
 /// Delay between attempts to store a final status.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The runs of one task. Dropping it ends them at once.
+/// A handle to the run loop of one task. Dropping it aborts the loop.
 #[derive(Debug)]
 pub struct Runner {
     claim: Claim,
     progress: Arc<Progress>,
     stop_signal: StopSignal,
-    /// Cancelled once they have ended and nothing is left of them.
+    /// Cancelled once the run loop has ended and released its resources.
     ended: CancellationToken,
 }
 
-/// How runs are told to end.
+/// The tokens that tell a run loop to stop.
 #[derive(Debug, Clone)]
 pub struct StopSignal {
-    /// In order. Cancelled with the claim, too.
+    /// Requests a graceful stop. Also cancelled when the claim is lost.
     pub stop: CancellationToken,
-    /// Now.
+    /// Requests an immediate abort.
     pub cut: CancellationToken,
 }
 
@@ -45,7 +45,7 @@ impl StopSignal {
 }
 
 impl Runner {
-    /// Starts `runs`, which tell `progress` what they do and end when they are told to.
+    /// Spawns the run loop `runs`. It must report to `progress` and obey the [`StopSignal`].
     pub fn start<F: Future<Output = ()> + Send + 'static>(
         claim: Claim,
         progress: Arc<Progress>,
@@ -61,35 +61,36 @@ impl Runner {
         Runner { claim, progress, stop_signal, ended }
     }
 
-    /// What the task does.
+    /// Returns the live status of the task.
     pub fn progress(&self) -> &Progress {
         &self.progress
     }
 
-    /// Whether what it reports is still so: another node may have the task otherwise.
+    /// Returns whether the claim is still valid. If not, another node may run the task, and the
+    /// progress is stale.
     pub fn is_current(&self) -> bool {
         self.claim.is_valid()
     }
 
-    /// Whether further runs follow, or one is under way.
+    /// Returns whether a run is in progress or scheduled.
     pub fn is_active(&self) -> bool {
         !self.stop_signal.stop.is_cancelled() && !self.has_ended()
     }
 
-    /// Whether nothing of them is left.
+    /// Returns whether the run loop has ended.
     pub fn has_ended(&self) -> bool {
         self.ended.is_cancelled()
     }
 
-    /// Resolves when nothing of them is left.
+    /// Waits until the run loop has ended.
     pub async fn ended(&self) {
         self.ended.cancelled().await;
     }
 
-    /// Tells the present run to end in order and returns at once. It is cut off after `grace`.
+    /// Requests a graceful stop and returns at once. The run is aborted after `grace`.
     pub fn wind_down(&self, grace: Duration) {
         self.stop_signal.stop.cancel();
-        // Only these: the runs end with the node, and so with the last holder of this.
+        // Capture only the tokens, so that dropping the runner still aborts the run loop.
         let (ended, cut) = (self.ended.clone(), self.stop_signal.cut.clone());
         background::spawn(async move {
             if timeout(grace, ended.cancelled()).await.is_err() {
@@ -98,7 +99,7 @@ impl Runner {
         });
     }
 
-    /// Ends the present run in order, within `grace`, and then all the same. Nothing of it is left on return.
+    /// Stops the run loop gracefully, aborts it after `grace`, and waits until it has ended.
     pub async fn end(&self, grace: Duration) {
         self.stop_signal.stop.cancel();
         if timeout(grace, self.ended()).await.is_err() {

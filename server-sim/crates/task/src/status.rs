@@ -1,4 +1,4 @@
-//! What a task is doing, as its owner stores it.
+//! The stored status of a task.
 
 use super::desired_state::{DesiredState, Intent};
 use bytes::Bytes;
@@ -7,26 +7,26 @@ use hstream_store::{ShardId, StoreError, now_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a task does.
+/// The current activity of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Activity {
-    /// It waits for its first run.
+    /// Waiting for the first run.
     #[default]
     New,
-    /// It waits until others have ended: so many run at a time.
+    /// Queued, because the limit of concurrent runs is reached.
     InLine,
-    /// It runs.
+    /// A run is in progress.
     Running,
-    /// It waits for its next run, as its interval says.
+    /// Waiting for the next scheduled run.
     Resting,
-    /// Its user has paused it.
+    /// Paused by the user.
     Paused,
-    /// Its last run failed; another one follows if there is a time for it.
+    /// The last run failed. The task is retried if [`Status::next_ms`] is set.
     Failed,
-    /// It has done what it was to do.
+    /// All work is done.
     Completed,
-    /// No node can run it now. Shown and never stored.
+    /// No node can run the task now. Reported to users, but never stored.
     Stranded,
 }
 
@@ -34,72 +34,74 @@ pub enum Activity {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
-    /// The revision of the definition that it is about.
+    /// The revision of the definition that this status refers to.
     pub revision: u64,
-    /// The node of its last run.
+    /// The node of the last run.
     pub node: Option<NodeId>,
-    /// What it does.
+    /// The current activity.
     pub activity: Activity,
-    /// Since when, in milliseconds since 1970.
+    /// Start of the activity, in milliseconds since the Unix epoch.
     pub since_ms: u64,
     /// Why the last run failed, as one sentence without secrets.
     pub why: Option<String>,
-    /// Runs that failed one after the other without any progress.
+    /// Consecutive runs that failed without progress.
     pub failures: u32,
-    /// Runs that followed a failure, since its user changed something.
+    /// Restarts after a failure since the user's last request.
     pub restarts: u32,
-    /// When the next run begins, in milliseconds since 1970.
+    /// Start of the next run, in milliseconds since the Unix epoch.
     pub next_ms: Option<u64>,
-    /// When the run last heard of what it works with, in milliseconds since 1970.
+    /// Time of the last message that the run received, in milliseconds since the Unix epoch.
     pub last_message_ms: Option<u64>,
-    /// What the run waits for.
+    /// The reason why the run is waiting, if it is.
     pub waits_for: Option<Waiting>,
-    /// What users should know of, as sentences without secrets, the newest last.
+    /// Notes for the user, as sentences without secrets. The newest is last.
     pub notes: Vec<String>,
-    /// What was moved for good.
+    /// The durably delivered records, by stream and shard.
     pub positions: Positions,
-    /// Whether the next run goes on where this one was, and not at the beginning.
+    /// Whether the next run resumes from a checkpoint instead of the beginning.
     pub resumes: bool,
 }
 
-/// What a run waits for, as a clause such as "the store has no room", and until when in milliseconds since 1970, if that is known.
+/// The reason for a wait, such as "the store has no room", and its end in milliseconds since the
+/// Unix epoch, if known.
 pub type Waiting = (String, Option<u64>);
 
-/// What a task has moved for good, of one stream or one shard, since it was created.
+/// The durably delivered records of one stream or shard since the task was created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// Records; those that came again after a failure count again.
+    /// Number of records. Records that are delivered again after a failure count twice.
     pub records: u64,
     /// Bytes of these records.
     #[serde(default)]
     pub bytes: u64,
-    /// The last record, where records of ours are read.
+    /// Id of the last record, if the task reads from a stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<String>,
-    /// Whether the next run goes on from here, and not from the beginning.
+    /// Whether the next run resumes from this position instead of the beginning.
     #[serde(default)]
     pub resumes: bool,
 }
 
-/// Positions by the name of our stream and the shard; who writes has one for all shards, under 0.
+/// Positions by stream name and shard. A task that writes to a stream has one position for all
+/// shards, under shard 0.
 pub type Positions = BTreeMap<String, BTreeMap<ShardId, Position>>;
 
 impl Status {
-    /// The status as it is stored.
+    /// Encodes the status for the store.
     ///
     /// # Errors
-    /// It cannot be written as JSON.
+    /// JSON serialisation fails.
     pub fn encode(&self) -> Result<Bytes, StoreError> {
         let text = serde_json::to_vec(self);
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("the status of a task: {error}")))
     }
 
-    /// One that cannot be read says as little as none.
+    /// Decodes a stored status. An unreadable value gives the default status.
     pub fn decode(value: &[u8]) -> Status {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
-    /// Whether no run follows before its user says something.
+    /// Returns whether the task stays stopped until the user's next request.
     pub fn is_final(&self) -> bool {
         match self.activity {
             Activity::Completed => true,
@@ -108,7 +110,7 @@ impl Status {
         }
     }
 
-    /// Whether the owner of the task has something to do, if nothing runs for it.
+    /// Returns whether the owner must start or delete the task, given that it is not running.
     pub fn leaves_to_do(&self, intent: Intent) -> bool {
         match intent.wanted {
             DesiredState::Paused => false,
@@ -117,12 +119,12 @@ impl Status {
         }
     }
 
-    /// The status in the light of what the task's user has said since it was written.
+    /// Adjusts the status for user requests made after it was written.
     #[must_use]
     pub fn under(mut self, intent: Intent) -> Status {
         let (activity, waits_for) = match intent.wanted {
             DesiredState::Paused if self.activity != Activity::Completed => {
-                // Its last run may still write what it has.
+                // The last run may still be flushing.
                 let runs = self.activity == Activity::Running;
                 (Activity::Paused, self.waits_for.take().filter(|_| runs))
             }
@@ -133,13 +135,14 @@ impl Status {
         self
     }
 
-    /// The status while no node can run the task, as `why` says.
+    /// Marks the status as [`Activity::Stranded`], with the reason `why`.
     #[must_use]
     pub fn stranded(self, why: String) -> Status {
         Status { activity: Activity::Stranded, why: Some(why), next_ms: None, waits_for: None, ..self }
     }
 
-    /// The status with which a task begins after its user has said something: only what was moved counts on.
+    /// Returns the initial status for a new `revision`. It keeps the node, the positions and
+    /// the time of the last message.
     #[must_use]
     pub fn renewed(self, revision: u64) -> Status {
         let Status { node, positions, resumes, last_message_ms, .. } = self;
@@ -147,7 +150,7 @@ impl Status {
         Status { revision, node, since_ms, positions, resumes, last_message_ms, ..Status::default() }
     }
 
-    /// Records and bytes that were moved for good.
+    /// Returns the total of durably delivered records and bytes.
     pub fn delivered(&self) -> (u64, u64) {
         let all = || self.positions.values().flat_map(BTreeMap::values);
         (all().map(|position| position.records).sum(), all().map(|position| position.bytes).sum())
@@ -163,7 +166,7 @@ mod tests {
         let status = Status::decode(br#"{"activity": "failed", "colour": "blue"}"#);
         assert_eq!(status.activity, Activity::Failed);
         assert_eq!(Status::decode(br#"{"activity": "dreaming"}"#), Status::default());
-        // To the byte as earlier releases write it.
+        // Byte for byte the encoding of earlier releases.
         let text = r#"{"revision":0,"node":null,"activity":"new","since_ms":0,"why":null,"failures":0,"restarts":0,"next_ms":null,"last_message_ms":null,"waits_for":["room",5],"notes":[],"positions":{},"resumes":false}"#;
         let waits = Status { waits_for: Some(("room".to_owned(), Some(5))), ..Status::default() };
         assert_eq!(waits.encode().unwrap(), text);

@@ -1,4 +1,4 @@
-//! Taking over tasks that no node serves.
+//! The supervisor, which takes over tasks that no node runs.
 
 use async_trait::async_trait;
 use hstream_cluster::ownership::{Kind, Ownership};
@@ -10,38 +10,41 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-/// How often a node looks for tasks that are to run and do not, besides whenever it is told of a change.
+/// Interval between checks for tasks that should run but do not. Changes also trigger a check.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Tasks that are taken at the same time.
+/// Maximum number of concurrent takeovers.
 const MAX_CONCURRENT_TAKEOVERS: usize = 16;
 
-/// The tasks of one kind, on a node that may have to run some of them.
+/// The tasks of one kind, as the supervisor sees them.
 #[async_trait]
 pub trait Tasks: Send + Sync + 'static {
-    /// As what they are claimed.
+    /// The kind of resource under which the tasks are claimed.
     const KIND: Kind;
 
-    /// Who serves what.
+    /// Returns this node's view of resource ownership.
     fn ownership(&self) -> &Ownership;
 
-    /// Names of the tasks about which their owner has something to do.
+    /// Returns the names of the tasks that their owner must start or delete.
     fn to_do(&self) -> Vec<String>;
 
-    /// Claims a task that is placed here, and does what is to be done about it.
+    /// Claims a task that is placed on this node, and starts or deletes it.
     async fn take(&self, name: &str) -> Result<()>;
 
-    /// Removes what this node has of tasks that are gone.
+    /// Removes this node's local data of deleted tasks.
     async fn tidy(&self);
 }
 
-/// Runs what this node owns, until it is closed. It looks again whenever there are `changes` of the catalogue or other `news`.
+/// Takes over the tasks that are placed on this node, until `closed` is cancelled.
+///
+/// It checks periodically, after `changes` of the catalog, and when `news` is notified.
 pub async fn supervise<T: Tasks>(
     tasks: Weak<T>,
     mut changes: watch::Receiver<u64>,
     news: Arc<Notify>,
     closed: CancellationToken,
 ) {
-    // One may have to wait until its last owner certainly runs it no more, and holds up no other.
+    // Takeovers run concurrently, because one may have to wait until the previous owner has
+    // certainly stopped.
     let (mut taking, room) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TAKEOVERS)));
     let mut by_name: HashMap<String, AbortHandle> = HashMap::new();
     loop {
@@ -68,7 +71,7 @@ pub async fn supervise<T: Tasks>(
 }
 
 async fn take<T: Tasks>(tasks: Arc<T>, name: String, room: Arc<Semaphore>) {
-    // It is never closed.
+    // The semaphore is never closed.
     let _place = room.acquire().await;
     let taken = async {
         let ownership = tasks.ownership();

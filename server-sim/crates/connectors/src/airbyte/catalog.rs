@@ -1,4 +1,4 @@
-//! The streams that a source offers.
+//! The catalog of the streams that a source offers.
 
 use super::configured::{ConfiguredCatalog, ConfiguredStream};
 use super::damaged::Damaged;
@@ -11,15 +11,15 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 /// The answer to `discover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    /// In the order of the source, each once.
+    /// The streams in the source's order, without duplicates.
     pub streams: Vec<AirbyteStream>,
 }
 
 impl Catalog {
-    /// Reads the `catalog` of a message.
+    /// Parses the `catalog` field of a message.
     ///
     /// # Errors
-    /// If an entry has no name or a member of a type that it cannot have.
+    /// An entry has no name, or has a field of the wrong type.
     pub fn parse(text: &[u8]) -> Result<Catalog, Damaged> {
         #[derive(Deserialize)]
         struct Wire<'a> {
@@ -31,7 +31,8 @@ impl Catalog {
         let mut names = HashSet::with_capacity(wire.streams.len());
         for entry in wire.streams {
             let stream = AirbyteStream::parse(entry.get())?;
-            // Connectors refuse a catalog that names a stream twice, also the one that sent it.
+            // Connectors reject a catalog with duplicate streams, even one that they sent
+            // themselves.
             if names.insert(stream.name.clone()) {
                 streams.push(stream);
             }
@@ -39,13 +40,16 @@ impl Catalog {
         Ok(Catalog { streams })
     }
 
-    /// The catalog for a run that reads the streams with these names, or all of them if there are no names. A stream is read
-    /// from its cursor if it has one, otherwise as a whole.
+    /// Builds the configured catalog for the streams in `names`, or for all streams if `names` is
+    /// empty.
     ///
-    /// A name is `users`, or `public.users` where several namespaces have that stream. `sync_id` has to grow with every run.
+    /// A stream with a cursor is read incrementally, and any other stream in full. A name is
+    /// `users`, or `public.users` if several namespaces have that stream. `sync_id` must increase
+    /// with every run.
     ///
     /// # Errors
-    /// A sentence with the names that there are, if a name means no stream or several, or if the source has no streams.
+    /// A name is unknown or ambiguous, or the source has no streams. The message lists the
+    /// available names.
     pub fn select(&self, names: &[String], sync_id: u64) -> Result<ConfiguredCatalog, String> {
         if self.streams.is_empty() {
             return Err("the source offers no streams with this configuration".to_owned());
@@ -93,7 +97,7 @@ impl Catalog {
     }
 }
 
-/// Places of streams by the names that users give them.
+/// Stream indexes by short and qualified name.
 struct Index<'a> {
     short: HashMap<&'a str, Vec<usize>>,
     full: HashMap<String, Vec<usize>>,
@@ -109,7 +113,7 @@ impl<'a> Index<'a> {
         index
     }
 
-    /// What a name can mean. Where several streams have it, one that has no namespace is meant.
+    /// Returns the streams that match a name. Among several, a stream without a namespace wins.
     fn find(&self, asked: &str) -> &[usize] {
         let short = self.short.get(asked).map_or(&[][..], Vec::as_slice);
         let full = self.full.get(asked).map_or(&[][..], Vec::as_slice);

@@ -1,4 +1,6 @@
-//! The short commands: `spec`, `check` and `discover`. A program is started, prints its answer among other lines, and ends.
+//! Runs the short commands `spec`, `check` and `discover`.
+//!
+//! The program starts, prints its answer among other lines, and exits.
 
 use super::catalog::Catalog;
 use super::message::{ConnectionStatus, Cut, Message};
@@ -13,22 +15,24 @@ use std::ffi::OsString;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long a program may go on when it has given its answer. A new configuration may still come.
+/// Time that a program may keep running after its answer. It may still send a configuration update.
 const LINGER: Duration = Duration::from_secs(2);
 /// Time between SIGTERM and SIGKILL.
 const SIGTERM_GRACE: Duration = Duration::from_secs(2);
-/// Characters of a connector's own message that an error shows.
+/// Maximum characters of the program's message that an error quotes.
 const MAX_CHARS: usize = 1000;
 
-/// An answer, or why there is no good one; the failure is final if the connector refuses its configuration. Secrets that the log knows
-/// are masked. Behind it is the newest configuration if the connector has sent one, whatever it says. That is to be stored at once:
-/// the old one may hold a token that is used up.
+/// The result of a command, and the last configuration update that the program sent.
+///
+/// The failure is permanent if the program rejects its configuration. Secrets known to the log are
+/// masked. Store an update at once, even after a failure: the old configuration may hold an expired
+/// token.
 pub type Answer<T> = (Result<T, Failure>, Option<Bytes>);
 
-/// Asks a program what it wants to know.
+/// Runs `spec`, which returns the schema of the program's configuration.
 ///
 /// # Errors
-/// It could not be run, or gave no answer.
+/// The program could not be run or did not answer.
 pub async fn spec(
     launcher: &Launcher,
     program: &Program,
@@ -43,10 +47,10 @@ pub async fn spec(
     command.run(None, is_answer).await
 }
 
-/// Asks a program whether it can work with a configuration, a JSON object.
+/// Runs `check`, which tests whether the program can work with `config`, a JSON object.
 ///
 /// # Errors
-/// As [`spec`]; it cannot.
+/// As [`spec`], or the program rejects the configuration.
 pub async fn check(
     launcher: &Launcher,
     program: &Program,
@@ -59,7 +63,7 @@ pub async fn check(
         Message::ConnectionStatus(status) => Ok(status),
         other => Err(other.into()),
     };
-    // A program whose check fails ends with exit code 0 like one whose check succeeds: only the message counts.
+    // The exit code is 0 even if the check fails, so only the message counts.
     let (answer, config) = command.run(Some(config), is_answer).await;
     let checked = answer.and_then(|status| match status {
         ConnectionStatus::Succeeded => Ok(()),
@@ -73,7 +77,7 @@ pub async fn check(
     (checked, config)
 }
 
-/// Asks a source which streams it offers with a configuration, a JSON object.
+/// Runs `discover`, which lists the streams that a source offers with `config`, a JSON object.
 ///
 /// # Errors
 /// As [`check`].
@@ -98,17 +102,17 @@ struct Command<'a> {
     folder: &'a TaskFolder,
     log: &'a TaskLog,
     name: &'static str,
-    /// The type of the message that answers it.
+    /// The message type of the answer.
     answer: &'static str,
 }
 
-/// What a program has said so far.
+/// The relevant output of the program so far.
 struct CommandOutput<T> {
     answer: Option<T>,
     config: Option<Bytes>,
-    /// The first error that it reported; those behind it follow from it.
+    /// The first reported error. Later ones are usually its consequences.
     error: Option<TraceError>,
-    /// What is wrong with its answer.
+    /// The reason why the answer could not be parsed.
     damage: Option<String>,
 }
 
@@ -129,7 +133,7 @@ impl Command<'_> {
             Err(_) => return (Err(self.explain(None, None, None, None)), None),
         };
         let Process { input, mut output, group, .. } = process;
-        // These commands read nothing.
+        // These commands do not read stdin.
         drop(input);
         let exit = loop {
             match timeout_at(until, next(&mut output, &group)).await {
@@ -153,7 +157,7 @@ impl Command<'_> {
     async fn start(&self, config: Option<&[u8]>) -> std::io::Result<Process> {
         let mut arguments = vec![OsString::from(self.name)];
         if let Some(config) = config {
-            // A file of its own: a run with the configuration before this one may be reading that.
+            // Use a separate file, because a run may be reading the previous configuration.
             let path = self.folder.write(&format!("{}.json", self.name), config).await?;
             arguments.extend(["--config".into(), path.into()]);
         }
@@ -199,7 +203,7 @@ impl Command<'_> {
         }
     }
 
-    /// Why there is no answer. `exit` is missing if time was up.
+    /// Explains why there is no answer. `exit` is `None` after a timeout.
     fn explain(
         &self,
         error: Option<TraceError>,
@@ -240,7 +244,8 @@ impl Command<'_> {
         Failure::passing(self.sentence(&what, &why))
     }
 
-    /// One line. Secrets in what the program says are masked before: the server's own words may look like one.
+    /// Builds a one-line message. The caller masks the program's text first, because masking the
+    /// whole line could hide the server's own words.
     fn sentence(&self, what: &str, why: &str) -> String {
         let Program { kind, target, .. } = self.program;
         let line = why.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -255,11 +260,11 @@ enum Next {
     Exit(Exit),
 }
 
-/// The next line, or how the program has ended. Cancel safe.
+/// Returns the next line, or the program's exit. Cancel safe.
 async fn next(output: &mut Lines, group: &Group) -> Next {
     match output.next().await {
         Ok(Some(line)) => Next::Line(line),
-        // Its end says more than a pipe that cannot be read.
+        // The exit status is more informative than a read error.
         Ok(None) | Err(_) => Next::Exit(group.exit().await),
     }
 }

@@ -1,4 +1,4 @@
-//! What a run is to move, as the connector is told.
+//! The configured catalog, which tells a program the streams of a run.
 
 use super::offered::AirbyteStream;
 use super::stream_name::StreamName;
@@ -9,36 +9,36 @@ use serde_json::{Value, json};
 /// The streams of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredCatalog {
-    /// Each stream once.
+    /// The streams, without duplicates.
     pub streams: Vec<ConfiguredStream>,
 }
 
 /// One stream of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredStream {
-    /// As the source offers it, or as it was made for a destination.
+    /// The stream as the source offers it, or as built for a destination.
     pub stream: AirbyteStream,
     /// How the source reads it.
     pub sync_mode: SyncMode,
     /// How the destination writes it.
     pub destination_sync_mode: DestinationSyncMode,
-    /// At least 1. A destination may drop what it wrote for a smaller one.
+    /// At least 1. A destination may drop data of lower generations.
     pub generation_id: u64,
-    /// Grows with every run.
+    /// Increases with every run.
     pub sync_id: u64,
 }
 
-/// How a source reads a stream.
+/// The mode in which a source reads a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncMode {
-    /// All of it, in every run.
+    /// Reads the whole stream in every run.
     FullRefresh,
-    /// From where the last run has ended.
+    /// Resumes where the last run ended.
     Incremental,
 }
 
-/// How a destination writes a stream.
+/// The mode in which a destination writes a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DestinationSyncMode {
@@ -49,7 +49,7 @@ pub enum DestinationSyncMode {
 }
 
 impl ConfiguredStream {
-    /// A stream of a source: from its cursor if it has one, otherwise as a whole.
+    /// Configures a source's stream: incremental if it has a cursor, otherwise full refresh.
     pub(super) fn discovered(stream: AirbyteStream, sync_id: u64) -> ConfiguredStream {
         let has_cursor = stream.source_defined_cursor || !stream.default_cursor_field.is_empty();
         let incremental = stream.incremental && (has_cursor || !stream.full_refresh);
@@ -62,8 +62,11 @@ impl ConfiguredStream {
         }
     }
 
-    /// A stream for a destination. Most destinations lose fields that are no properties of `schema`. Records with the same
-    /// `primary_key` replace each other, and the one with the greatest `cursor_field` stays; without a key all become rows.
+    /// Configures a stream for a destination.
+    ///
+    /// Most destinations drop fields that `schema` does not declare. Of the records with the same
+    /// `primary_key`, the one with the greatest `cursor_field` stays. Without a key, every record
+    /// becomes a row.
     pub fn for_destination(
         name: StreamName,
         schema: &RawValue,
@@ -107,7 +110,8 @@ impl ConfiguredStream {
             "destination_sync_mode": destination_sync_mode,
             "cursor_field": stream.default_cursor_field,
             "primary_key": stream.primary_key,
-            // Destinations stop without these three. The minimum is 0 because nothing that was written before is void.
+            // Destinations fail without these three fields. The minimum is 0 so that all earlier
+            // data stays.
             "generation_id": generation_id,
             "minimum_generation_id": 0,
             "sync_id": sync_id,
@@ -118,14 +122,14 @@ impl ConfiguredStream {
 }
 
 impl ConfiguredCatalog {
-    /// The file for `--catalog`.
+    /// Returns the contents of the `--catalog` file.
     pub fn file(&self) -> String {
         let streams: Vec<String> = self.streams.iter().map(ConfiguredStream::text).collect();
         format!(r#"{{"streams":[{}]}}"#, streams.join(",\n"))
     }
 }
 
-/// The text of an object without its braces.
+/// Serialises an object without its braces.
 fn members(object: &Value) -> String {
     let text = object.to_string();
     text.get(1..text.len() - 1).unwrap_or_default().to_owned()

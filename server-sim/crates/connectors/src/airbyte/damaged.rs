@@ -1,12 +1,12 @@
-//! Messages that cannot be read.
+//! The error for a malformed Airbyte message.
 
-/// Why a message cannot be read.
+/// A message that cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the connector printed a {kind} message that cannot be read: {why}")]
 pub struct Damaged {
-    /// Such as `RECORD`.
+    /// The message type, such as `RECORD`.
     pub kind: &'static str,
-    /// What is wrong with it.
+    /// The reason why parsing failed.
     pub why: String,
 }
 

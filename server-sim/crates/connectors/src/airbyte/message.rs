@@ -1,4 +1,4 @@
-//! What connectors print: one JSON object a line, among lines that are no messages.
+//! Parses a program's output: one JSON message per line, mixed with lines of plain text.
 
 use super::catalog::Catalog;
 use super::damaged::Damaged;
@@ -16,7 +16,7 @@ use serde::de::{IgnoredAny, MapAccess};
 use serde_json::value::RawValue;
 use tracing::Level;
 
-/// Messages that cannot be passed over.
+/// Message types that must not be skipped.
 const ESSENTIAL_TYPES: [&str; 7] =
     ["RECORD", "STATE", "CONTROL", "SPEC", "CONNECTION_STATUS", "CATALOG", rejected::KIND];
 
@@ -25,13 +25,13 @@ const ESSENTIAL_TYPES: [&str; 7] =
 pub enum Message {
     /// One row of a source.
     Record(Record),
-    /// How far a source has read, or how far a destination has written.
+    /// A checkpoint of a source, or its acknowledgement by a destination.
     State(State),
     /// Errors, and the status of streams.
     Trace(Trace),
-    /// A record that a destination leaves out.
+    /// A record that a destination rejects.
     Rejected(Rejected),
-    /// A new configuration.
+    /// A configuration update.
     Control(Control),
     /// A line for the log.
     Log(Log),
@@ -41,60 +41,66 @@ pub enum Message {
     ConnectionStatus(ConnectionStatus),
     /// The answer to `discover`.
     Catalog(Catalog),
-    /// A message that matters and cannot be read. A run ends with it: to pass over a record is to lose it.
+    /// An essential message that cannot be parsed. It fails the run, because skipping a record
+    /// would lose it.
     Damaged(Damaged),
-    /// A message that asks for nothing.
+    /// A message that needs no action.
     Other,
 }
 
-/// The connector replaces its configuration, for example because a token can be used only once. To be stored at once: the old
-/// one may not work any more.
+/// A configuration update from the program, for example after it has used a single-use token.
+///
+/// Store it at once, because the old configuration may no longer work.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Control {
-    /// The whole configuration of the connector, a JSON object as it came.
+    /// The program's whole configuration, as the original JSON text.
     pub config: Bytes,
 }
 
-/// Without the configuration, which holds secrets.
+/// Omits the configuration, which holds secrets.
 impl std::fmt::Debug for Control {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Control").finish_non_exhaustive()
     }
 }
 
-/// A line that the connector wants in the log.
+/// A LOG message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// FATAL counts as an error, a level that does not exist as information.
+    /// The severity. `FATAL` maps to `ERROR`, and an unknown level to `INFO`.
     pub level: Level,
     /// The message, with the stack trace below it if there is one.
     pub message: String,
 }
 
-/// A message that was too long to be read, as far as its beginning tells.
+/// An oversized message, identified from the start of its line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Such as `RECORD`.
+    /// The message type, such as `RECORD`.
     pub kind: &'static str,
-    /// The stream of a record, if it is named in front of the data.
+    /// The stream of a record, if its name precedes the data.
     pub stream: Option<StreamName>,
 }
 
-/// What came of a check.
+/// The result of `check`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConnectionStatus {
     /// The configuration works.
     Succeeded,
-    /// It does not, for this reason.
+    /// The configuration does not work, for this reason.
     Failed(String),
 }
 
 impl Message {
-    /// Reads a line and writes into the log what it says to people. `None` if that was all. The text of an error is masked.
+    /// Parses a line, and logs it if it is a LOG message, an error or plain text.
+    ///
+    /// Returns `None` if logging was all that the line needed. Secrets in an error's message are
+    /// masked.
     pub fn hear(line: &Bytes, log: &TaskLog) -> Option<Message> {
         match Message::parse(line) {
             Some(Message::Trace(Trace::Error(mut error))) => {
-                // A part of it is shown later, where half a secret would be left.
+                // Mask now: later truncation could leave half a secret, which masking would not
+                // find.
                 error.message = log.mask(&error.message);
                 let detail = error.internal_message.as_deref().unwrap_or_default();
                 log.line(Level::ERROR, &format!("{}\n{detail}", error.message));
@@ -107,17 +113,20 @@ impl Message {
         None
     }
 
-    /// Reads a line. `None` if it is no message, or only the beginning of one; such a line belongs into the log.
+    /// Parses a line. Returns `None` if it is not a message or is truncated. Such a line belongs in
+    /// the log.
     pub fn parse(line: &Bytes) -> Option<Message> {
         let mut envelope = Envelope::default();
         if let Err(error) = object::read(line, &mut envelope) {
             if envelope.kind.is_none() && error.is_data() {
-                // It is JSON, and its type stands behind what has another shape. Lines of logs may have a `record`, too.
+                // Valid JSON, but a field before `type` has an unexpected shape. JSON log lines may
+                // have a `record` field, too.
                 let kind = body(line, "", "type").ok()?;
                 envelope.kind = serde_json::from_slice(kind).ok()?;
             }
             let kind = envelope.matters()?;
-            // A program that was ended leaves half a line. One with a configuration has to stay out of the log all the same.
+            // A killed program leaves a truncated line. A truncated CONTROL message holds secrets,
+            // so it must stay out of the log.
             let is_cut = is_cut(&error, line) && kind != "CONTROL";
             return (!is_cut).then(|| Message::Damaged(Damaged::new(kind, error)));
         }
@@ -125,7 +134,7 @@ impl Message {
         let message = match &*kind?.0 {
             "RECORD" => record.unwrap_or_default().finish(line).map(Message::Record),
             "STATE" => body(line, "STATE", "state").and_then(State::parse).map(Message::State),
-            // Some destinations send a state back without the message around it.
+            // Some destinations echo a state without its envelope.
             "STREAM" | "GLOBAL" | "LEGACY" => return State::parse(line).ok().map(Message::State),
             "LOG" => return Log::parse(body(line, "LOG", "log").ok()?).map(Message::Log),
             "TRACE" => return Trace::parse(body(line, "TRACE", "trace").ok()?).map(Message::Trace),
@@ -146,25 +155,25 @@ impl Message {
     }
 }
 
-/// Whether a line is only the beginning of one.
+/// Returns whether parsing failed because the line is truncated.
 fn is_cut(error: &serde_json::Error, line: &[u8]) -> bool {
-    // `1.` at the end is called a wrong number, and not a cut one.
+    // `serde_json` reports a trailing `1.` as an invalid number, not as the end of input.
     error.is_eof() || (error.column() >= line.len() && error.to_string().starts_with("invalid number"))
 }
 
 impl Cut {
-    /// Finds out what a line was that begins with `start`. `None` if nothing is lost with it: it is no message, or one for
-    /// people.
+    /// Identifies an oversized line from its `start`. Returns `None` if the line is safe to skip,
+    /// because it is not an essential message.
     pub fn of(start: &[u8]) -> Option<Cut> {
         let mut envelope = Envelope::default();
-        // It ends somewhere in the middle; what was read before counts.
+        // Parsing fails at the truncation, but the fields before it are kept.
         let _ = object::read(start, &mut envelope);
         let kind = envelope.matters()?;
         Some(Cut { kind, stream: envelope.record.and_then(Body::into_stream) })
     }
 }
 
-/// The members of a line that are read in the first pass. Records need no second one.
+/// The fields that the first pass reads. Records need no second pass.
 #[derive(Default)]
 struct Envelope<'a> {
     kind: Option<Text<'a>>,
@@ -172,7 +181,7 @@ struct Envelope<'a> {
 }
 
 impl Envelope<'_> {
-    /// The type of the message, as far as it was read, if it must not be passed over.
+    /// Returns the message type if it is known so far and is essential.
     fn matters(&self) -> Option<&'static str> {
         match &self.kind {
             Some(Text(kind)) => ESSENTIAL_TYPES.into_iter().find(|name| name == kind),
@@ -192,7 +201,7 @@ impl<'de> Members<'de> for Envelope<'de> {
     }
 }
 
-/// The text of the member `name`.
+/// Returns the JSON text of the field `name`.
 fn body<'a>(line: &'a [u8], kind: &'static str, name: &'static str) -> Result<&'a [u8], Damaged> {
     let mut body = Member { name: name.as_bytes(), value: None };
     object::read(line, &mut body).map_err(|error| Damaged::new(kind, error))?;
@@ -231,7 +240,7 @@ impl Control {
             #[serde(borrow)]
             config: Option<&'a RawValue>,
         }
-        // The error would show a value, and configurations hold secrets.
+        // The parser's error could quote a value, and configurations hold secrets.
         let wire: Wire<'_> = serde_json::from_slice(text).map_err(|error| {
             Damaged::new("CONTROL", format!("it has another shape at column {}", error.column()))
         })?;

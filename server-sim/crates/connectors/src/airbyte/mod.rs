@@ -1,19 +1,19 @@
-//! The Airbyte protocol: programs that print and read one JSON message a line.
+//! The Airbyte protocol, in which programs read and write one JSON message per line.
 //!
-//! | file | what |
+//! | module | job |
 //! | --- | --- |
-//! | `message`, `damaged` | a line as a message, and why it is none |
-//! | `record` | one row of a source, without a copy of its data |
-//! | `state`, `states` | how far a source is: one message of that, and the newest of a whole task |
-//! | `tally` | whether all records came that a source has counted |
-//! | `trace` | errors, and the status of streams |
-//! | `rejected` | a record that a destination leaves out |
-//! | `spec` | what a connector wants to know |
-//! | `catalog`, `offered`, `configured` | the streams that a source offers, one of them, and those that a run moves |
-//! | `primary_key` | the partition key of a record |
-//! | `write` | what destinations read besides records |
-//! | `command` | `spec`, `check` and `discover` |
-//! | `stream_name`, `object`, `numbers` | names of streams; reading an object member by member, and its numbers |
+//! | `message`, `damaged` | parse a line into a message; the parse error |
+//! | `record` | a zero-copy RECORD message |
+//! | `state`, `states` | a STATE message; the latest states of a task |
+//! | `tally` | checks the record counts that a source reports |
+//! | `trace` | errors and stream statuses |
+//! | `rejected` | a record that a destination rejects |
+//! | `spec` | the specification of a program |
+//! | `catalog`, `offered`, `configured` | a source's catalog; one entry; the streams of a run |
+//! | `primary_key` | derives the partition key of a record |
+//! | `write` | writes states and stream statuses for destinations |
+//! | `command` | runs `spec`, `check` and `discover` |
+//! | `stream_name`, `object`, `numbers` | stream names; parsing of objects and numbers |
 
 pub mod catalog;
 pub mod command;

@@ -1,13 +1,13 @@
-//! Numbers as connectors write them.
+//! Lenient parsing of numbers in Airbyte messages.
 
 use serde_json::value::RawValue;
 
-/// A count. Connectors write `4` and `4.0`.
+/// Parses a count. Programs write both `4` and `4.0`.
 pub(super) fn number(value: &RawValue) -> Option<f64> {
     value.get().parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-/// A time in milliseconds without its fraction.
+/// Parses a time in milliseconds and drops its fraction.
 pub(super) fn milliseconds(value: &RawValue) -> Option<i64> {
     value.get().parse().ok().or_else(|| number(value).map(|time| time as i64))
 }

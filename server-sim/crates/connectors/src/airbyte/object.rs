@@ -1,22 +1,23 @@
-//! The members of a JSON object, read in one pass and without building a value of the whole.
+//! Reads the fields of a JSON object in one pass, without building a value.
 
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 use std::borrow::Cow;
 use std::fmt;
 
-/// Receives the members of an object in the order of the text, a repeated one each time.
+/// Receives the fields of an object in text order, including duplicates.
 pub(super) trait Members<'de> {
-    /// Takes the value of the member `name` from `map`; one that is not wanted is taken as [`serde::de::IgnoredAny`]. An error
-    /// ends the reading.
+    /// Consumes the value of the field `name` from `map`. To skip it, read a
+    /// [`serde::de::IgnoredAny`]. An error stops the parser.
     fn member<A: MapAccess<'de>>(&mut self, name: &[u8], map: &mut A) -> Result<(), A::Error>;
 }
 
-/// Reads an object into `M`. What was received before an error stays there. `null` is an object without members: connectors
-/// write out the members they do not use.
+/// Deserialises an object into `M`, which keeps the fields received before an error.
+///
+/// `null` counts as an empty object, because programs write unused fields as `null`.
 pub(super) struct Object<'m, M>(pub &'m mut M);
 
-/// Reads the object that `text` holds into `members`; an error if it is anything else.
+/// Reads the object in `text` into `members`. Fails if `text` is not an object.
 pub(super) fn read<'de>(text: &'de [u8], members: &mut impl Members<'de>) -> Result<(), serde_json::Error> {
     let mut input = serde_json::Deserializer::from_slice(text);
     Object(members).deserialize(&mut input)?;
@@ -54,7 +55,7 @@ impl<'de, M: Members<'de>> Visitor<'de> for Object<'_, M> {
     }
 }
 
-/// The name of a member as bytes: half of a surrogate pair is allowed in JSON and has no place in a `str`.
+/// A field name as bytes. JSON allows an unpaired surrogate, and `str` does not.
 struct Name;
 
 impl<'de> DeserializeSeed<'de> for Name {
@@ -81,7 +82,7 @@ impl<'de> Visitor<'de> for Name {
     }
 }
 
-/// Text out of a line; a copy only where it is written with escapes.
+/// A string borrowed from a line. It is copied only if it contains escapes.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub(super) struct Text<'a>(#[serde(borrow)] pub Cow<'a, str>);

@@ -7,13 +7,13 @@ use serde::Deserialize;
 /// An entry of a catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AirbyteStream {
-    /// Its name in every message.
+    /// The name that identifies the stream in messages.
     pub name: StreamName,
-    /// Its whole entry in the catalog as it came, with the schema; the source gets it back.
+    /// The original catalog entry, including the schema. It is sent back to the source.
     pub text: String,
-    /// Whether the source can go on from a cursor.
+    /// Whether the source can resume from a cursor.
     pub incremental: bool,
-    /// Whether the source can read the stream as a whole.
+    /// Whether the source can read the stream in full.
     pub full_refresh: bool,
     /// Whether the source chooses the cursor itself.
     pub source_defined_cursor: bool,
@@ -24,10 +24,10 @@ pub struct AirbyteStream {
 }
 
 impl AirbyteStream {
-    /// Reads an entry of a catalog.
+    /// Parses a catalog entry.
     ///
     /// # Errors
-    /// If it has no name or a member of a type that it cannot have.
+    /// The entry has no name, or has a field of the wrong type.
     pub(super) fn parse(text: &str) -> Result<AirbyteStream, Damaged> {
         #[derive(Deserialize)]
         struct Wire {

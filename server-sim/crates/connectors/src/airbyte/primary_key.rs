@@ -1,4 +1,4 @@
-//! The partition key of a record: the values of its primary key.
+//! Derives the partition key of a record from its primary key.
 
 use super::object::{self, Members, Text};
 use serde::de::{Error as _, IgnoredAny, MapAccess};
@@ -7,11 +7,12 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::slice;
 
-/// Where the primary key stands in the records of a stream.
+/// The paths of the primary key columns in the records of a stream.
 ///
-/// The key of one column is its value: a text without quotes and escapes, anything else as it was written, so that 1 and 1.0
-/// are two keys. Several values are joined as a JSON array, so that no two rows share a key by chance. A value that is missing
-/// counts as null, and a column that stands in a row twice as its first value.
+/// With one column, the key is its value. A string is unquoted and unescaped. Any other value keeps
+/// its original text, so 1 and 1.0 are different keys. Several columns are joined as a JSON array,
+/// so that different rows never share a key. A missing value counts as null. Of duplicate fields,
+/// the first counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PrimaryKey {
     /// A path of names for each column.
@@ -19,13 +20,14 @@ pub struct PrimaryKey {
 }
 
 impl PrimaryKey {
-    /// The key of these columns, in this order. Without columns, all records have the empty key.
+    /// Creates the key from these columns, in order. Without columns, every record has the empty
+    /// key.
     pub fn new(columns: Vec<Vec<String>>) -> PrimaryKey {
         PrimaryKey { columns: columns.into_iter().filter(|path| !path.is_empty()).collect() }
     }
 
-    /// Writes the key of a record with these data into `key`, in place of what is there. The data are read up to the last
-    /// column of the key only.
+    /// Replaces the contents of `key` with the key of `data`. Parsing stops after the last key
+    /// column.
     pub fn read(&self, data: &str, key: &mut String) {
         key.clear();
         if let [_] = self.columns[..] {
@@ -43,7 +45,7 @@ impl PrimaryKey {
         for (place, value) in found.into_iter().enumerate() {
             let value = value.unwrap_or("null");
             key.push(if place == 0 { '[' } else { ',' });
-            // One text can be written with and without escapes.
+            // Normalise escapes, because the same string can be written with or without them.
             match text(value).filter(|_| value.contains('\\')) {
                 Some(text) => key.push_str(&Value::from(text).to_string()),
                 None => key.push_str(value),
@@ -55,7 +57,7 @@ impl PrimaryKey {
     }
 }
 
-/// The text that a JSON text means. `None` for other values, and for half of a surrogate pair, which means nothing.
+/// Decodes a JSON string. Returns `None` for other values and for an unpaired surrogate.
 fn text(value: &str) -> Option<Cow<'_, str>> {
     value.starts_with('"').then(|| serde_json::from_str(value).ok()).flatten().map(|Text(text)| text)
 }
@@ -71,9 +73,10 @@ fn find<'a>(data: &'a str, columns: &[Vec<String>], found: &mut [Option<&'a str>
     }
 }
 
-/// Finds the members that the paths of `columns` name at `depth`, in one pass.
+/// Finds the fields that the paths of `columns` name at `depth`, in one pass.
 fn level<'a>(object: &'a str, columns: &[Vec<String>], depth: usize, found: &mut [Option<&'a str>]) {
-    // The search ends with an error when it has found everything. With any other error there is no more to be found.
+    // The search stops with an error once it has found all columns. After any other error, the rest
+    // count as missing.
     let _ = object::read(object.as_bytes(), &mut Search { columns, depth, found });
 }
 

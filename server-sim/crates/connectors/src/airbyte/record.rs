@@ -1,4 +1,4 @@
-//! A RECORD: one row of a source, by far the most frequent message.
+//! The RECORD message, which carries one row of a source and is by far the most frequent.
 
 use super::damaged::Damaged;
 use super::numbers::milliseconds;
@@ -9,19 +9,22 @@ use serde::de::{IgnoredAny, MapAccess};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
-/// One row of a source. It refers to its line and copies nothing of it, so it keeps the whole line in memory.
+/// One row of a source. It shares the buffer of its line, and so keeps the whole line in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     namespace: Option<Bytes>,
     name: Bytes,
-    /// The text of the row as it came: digits, escapes, spaces and repeated members are untouched. The protocol asks for an
-    /// object; any other value, `null` too, is a row like others and has no members.
+    /// The original JSON text of the row, with digits, escapes, whitespace and duplicate fields
+    /// unchanged.
+    ///
+    /// The protocol requires an object. Any other value, including `null`, is accepted as a row
+    /// without fields.
     pub data: Bytes,
-    /// When the source read it, in milliseconds since 1970; a fraction is cut off.
+    /// The time at which the source read the row, in whole milliseconds since the Unix epoch.
     pub emitted_at: Option<i64>,
-    /// The text of `meta`: what the source had to change in the data.
+    /// The JSON text of `meta`, which lists the changes that the source had to make to the data.
     pub meta: Option<Bytes>,
-    /// Whether it stands for a file that the source has copied into the folder for files.
+    /// Whether the record refers to a file that the source has copied into the staging directory.
     pub has_file: bool,
 }
 
@@ -37,12 +40,12 @@ impl Record {
     }
 }
 
-/// All of it has been checked when the line was read.
+/// The bytes were validated as UTF-8 when the line was parsed.
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap_or_default()
 }
 
-/// What a line tells about its record while it is read.
+/// The fields of a record, collected while its line is parsed.
 #[derive(Default)]
 pub(super) struct Body<'a> {
     namespace: Option<Text<'a>>,
@@ -58,7 +61,7 @@ impl<'de> Members<'de> for Body<'de> {
         match name {
             b"namespace" => self.namespace = map.next_value()?,
             b"stream" => self.name = map.next_value()?,
-            // Not as an option: `null` is data, too.
+            // Not parsed as an `Option`, because `null` is valid data.
             b"data" => self.data = Some(map.next_value()?),
             b"emitted_at" => self.emitted_at = map.next_value()?,
             b"meta" => self.meta = map.next_value()?,
@@ -79,7 +82,7 @@ impl Body<'_> {
         Some(StreamName { namespace: self.namespace.map(|Text(namespace)| namespace.into_owned()), name })
     }
 
-    /// The record that `line` holds.
+    /// Builds the record, which shares the buffer of `line`.
     pub(super) fn finish(self, line: &Bytes) -> Result<Record, Damaged> {
         let Some(Text(name)) = self.name else {
             return Err(Damaged::new("RECORD", "it names no stream"));

@@ -1,23 +1,25 @@
-//! A record that a destination leaves out. This message is no part of the Airbyte protocol: a program sends it only if its
-//! environment has [`REPORTING`].
+//! The REJECTED message, which reports a record that a destination skips.
+//!
+//! It is an extension of the Airbyte protocol. A program sends it only if its environment has
+//! [`REPORTING`].
 
 use super::damaged::Damaged;
 use hstreamdb_proto::api::RecordId;
 use serde::Deserialize;
 use std::str::FromStr as _;
 
-/// The variable, and its value, that tell a destination that its runtime notes the records it leaves out.
+/// The environment variable and value that ask a destination to report rejected records.
 pub const REPORTING: (&str, &str) = ("HSTREAM_REJECTED_RECORDS", "report");
 
 /// The type of the message.
 pub(super) const KIND: &str = "REJECTED";
 
-/// A record that a destination leaves out, and why.
+/// A record that a destination rejects, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejected {
-    /// Its `_hstream_record_id`.
+    /// The record's `_hstream_record_id`.
     pub record: RecordId,
-    /// One sentence.
+    /// The reason, as one sentence.
     pub reason: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a connector wants to know.
+//! The SPEC message, which describes a program's configuration.
 
 use super::damaged::Damaged;
 use serde::Deserialize;
@@ -10,14 +10,14 @@ use serde_json::value::RawValue;
 pub struct Spec {
     /// The JSON Schema of its configuration, `connectionSpecification`.
     pub schema: Value,
-    /// The same as it came: the order of its members is meant for people.
+    /// The original text of the schema. It preserves the field order, which matters for display.
     pub schema_text: String,
-    /// Destinations: the ways in which they can write, such as `append_dedup`.
+    /// Destinations: the supported sync modes, such as `append_dedup`.
     pub destination_sync_modes: Vec<String>,
 }
 
 impl Spec {
-    /// Reads the `spec` of a message.
+    /// Parses the `spec` field of a message.
     pub(super) fn parse(text: &[u8]) -> Result<Spec, Damaged> {
         #[derive(Deserialize)]
         struct Wire<'a> {

@@ -1,4 +1,4 @@
-//! A STATE: how far a source has read, or what a destination has stored for good.
+//! The STATE message: a checkpoint of a source, or its acknowledgement by a destination.
 
 use super::damaged::Damaged;
 use super::numbers::number;
@@ -9,32 +9,32 @@ use serde::Deserialize;
 use serde::de::{IgnoredAny, MapAccess};
 use serde_json::value::RawValue;
 
-/// Stands in place of a cursor for a stream that has none.
+/// The marker that replaces the cursor in the state of a stream without one.
 const NO_CURSOR: &[u8] = b"__ab_no_cursor_state_message";
 
-/// One state. It covers every record before it, of its streams.
+/// A state. It covers all earlier records of its streams.
 #[derive(Clone, Debug, PartialEq)]
 pub struct State {
-    /// What it covers.
+    /// The streams that the state covers.
     pub scope: Scope,
-    /// The whole state as it came, a JSON object; nothing else is kept in memory for it.
+    /// The original JSON text of the whole state. It does not keep the rest of the line in memory.
     pub text: Bytes,
     /// Records that the source has sent since the last state.
     pub source_records: Option<f64>,
-    /// Records since the last state that the destination did not take.
+    /// Records that the destination has rejected since the last state.
     pub rejected_records: Option<f64>,
 }
 
-/// What a state covers.
+/// The streams that a state covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// One stream.
     Stream(StreamState),
-    /// All streams: what they share, and each by itself.
+    /// All streams, with a shared part and a part for each stream.
     Global {
-        /// The JSON text; `None` for null.
+        /// The JSON text of the shared part, or `None` for null.
         shared: Option<Bytes>,
-        /// One entry a stream.
+        /// One entry per stream.
         streams: Vec<StreamState>,
     },
     /// All streams, in one blob; `None` for null.
@@ -50,19 +50,19 @@ pub struct StreamState {
     pub state: Option<Bytes>,
 }
 
-/// The way in which a source speaks about its streams; it keeps to one within a run.
+/// The type of a state. A source uses only one type within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StateKind {
     /// A state for each stream.
     Stream,
-    /// One state for all, with an entry for each.
+    /// One state for all streams, with an entry for each.
     Global,
-    /// One blob for all.
+    /// One blob for all streams.
     Legacy,
 }
 
 impl StateKind {
-    /// As it is written in messages.
+    /// Returns the name in messages, such as `STREAM`.
     pub fn name(self) -> &'static str {
         match self {
             StateKind::Stream => "STREAM",
@@ -72,14 +72,14 @@ impl StateKind {
     }
 }
 
-/// What the next run could do with a state.
+/// Whether the next run can resume from a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StateUsability {
-    /// Nothing: it is empty. The next run would start at the beginning.
+    /// The state is empty, so the next run would start from the beginning.
     Empty,
-    /// Nothing: the stream has no cursor, and each run brings all of it.
+    /// The stream has no cursor, so every run reads all of it.
     NoCursor,
-    /// It goes on from here.
+    /// The next run can resume from the state.
     Cursor,
 }
 
@@ -91,7 +91,7 @@ struct Wire<'a> {
     stream: Option<WireStream<'a>>,
     #[serde(borrow)]
     global: Option<WireGlobal<'a>>,
-    /// A name that some destinations give to `global` when they send it back.
+    /// Some destinations use this name for `global` when they echo a state.
     #[serde(borrow)]
     global_: Option<WireGlobal<'a>>,
     #[serde(borrow)]
@@ -126,12 +126,13 @@ struct Stats<'a> {
 }
 
 impl State {
-    /// Reads the `state` of a message, or what [`State::text`] was when it was saved.
+    /// Parses the `state` field of a message, or a stored [`State::text`].
     ///
     /// # Errors
-    /// If it is no state.
+    /// The text is not a valid state.
     pub fn parse(text: &[u8]) -> Result<State, Damaged> {
-        // Sources send few states and runs keep them: a slice would keep the line, or the buffer that it was read into.
+        // Copy the text. States are rare and long-lived, and a slice would pin the whole read
+        // buffer.
         let text = Bytes::copy_from_slice(text);
         let damaged = |why: &dyn ToString| Damaged::new("STATE", why.to_string());
         let wire: Wire<'_> = serde_json::from_slice(&text).map_err(|error| damaged(&error))?;
@@ -146,7 +147,7 @@ impl State {
             Some("GLOBAL") => StateKind::Global,
             Some("LEGACY") => StateKind::Legacy,
             Some(other) => return Err(damaged(&format!("its type {other:?} is unknown"))),
-            // Before there were types, all states were what is now called LEGACY.
+            // States from before the `type` field was introduced are LEGACY.
             None if wire.data.is_some() => StateKind::Legacy,
             None if wire.stream.is_some() => StateKind::Stream,
             None if global.is_some() => StateKind::Global,
@@ -170,7 +171,7 @@ impl State {
         Ok(State { scope, text, source_records, rejected_records })
     }
 
-    /// The way in which it speaks about streams.
+    /// Returns the type of the state.
     pub fn kind(&self) -> StateKind {
         match self.scope {
             Scope::Stream(_) => StateKind::Stream,
@@ -179,7 +180,7 @@ impl State {
         }
     }
 
-    /// The stream that it covers; `None` if it covers all.
+    /// Returns the stream that the state covers, or `None` if it covers all.
     pub fn stream(&self) -> Option<&StreamName> {
         match &self.scope {
             Scope::Stream(part) => Some(&part.stream),
@@ -187,7 +188,7 @@ impl State {
         }
     }
 
-    /// What the next run could do with it.
+    /// Returns whether the next run can resume from this state.
     pub fn worth(&self) -> StateUsability {
         match &self.scope {
             Scope::Stream(part) => worth(part.state.as_ref()),
@@ -201,7 +202,7 @@ impl State {
 }
 
 fn worth(blob: Option<&Bytes>) -> StateUsability {
-    /// Members of a blob.
+    /// The kinds of fields found in a state blob.
     #[derive(Default)]
     struct Blob {
         no_cursor: bool,
@@ -217,7 +218,7 @@ fn worth(blob: Option<&Bytes>) -> StateUsability {
     let mut members = Blob::default();
     match blob.map(|blob| object::read(blob, &mut members)) {
         None => StateUsability::Empty,
-        // A blob should be an object; only its connector knows what another value means.
+        // A blob should be an object. Only the program can interpret any other value.
         Some(Err(_)) => StateUsability::Cursor,
         Some(Ok(())) if members.others => StateUsability::Cursor,
         Some(Ok(())) if members.no_cursor => StateUsability::NoCursor,

@@ -1,4 +1,4 @@
-//! What a source has to be told so that it goes on where it was: the newest state of each stream, or one for all.
+//! Tracks the latest states of a source, from which its next run resumes.
 
 use super::state::{Scope, State, StateKind, StateUsability};
 use super::stream_name::StreamName;
@@ -7,27 +7,29 @@ use std::collections::BTreeMap;
 use std::mem;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Values to be saved, in this order. An empty one takes the place of a state that holds no more.
+/// Keys and values to store, in order. An empty value clears an obsolete state.
 pub type Changes = Vec<(String, Bytes)>;
 
-/// The newest states of one source. Their texts are kept as they came.
+/// The latest states of one source, as their original text.
 ///
-/// For each state that is read, call [`States::check`]. Once every record before it is durable, call [`States::put`].
+/// Call [`States::check`] for each state when it is read. Call [`States::put`] once all records
+/// before it are durable.
 #[derive(Clone, Debug, Default)]
 pub struct States {
-    /// For a source that speaks of each stream by itself.
+    /// The states of a source that sends STREAM states.
     streams: BTreeMap<StreamName, Bytes>,
-    /// For a source that speaks of all streams at once.
+    /// The state of a source that sends GLOBAL or LEGACY states.
     whole: Option<State>,
-    /// What the source sends in this run.
+    /// The type of state that the source sends in this run.
     kind: Option<StateKind>,
 }
 
 impl States {
-    /// Begins the name of every value in [`Changes`].
+    /// Prefix of every key in [`Changes`].
     pub const PREFIX: &str = "state/";
 
-    /// The states that an earlier run has saved. A value that is empty or no state is left out; the stream is read again then.
+    /// Restores the states that an earlier run stored. Empty and invalid values are skipped, so
+    /// their streams are read again.
     pub fn restore(values: impl IntoIterator<Item = Bytes>) -> States {
         let mut states = States::default();
         for state in values.into_iter().filter_map(|value| State::parse(&value).ok()) {
@@ -36,11 +38,12 @@ impl States {
         states
     }
 
-    /// Looks at a state when it is read: what the next run could do with it.
+    /// Validates a state when it is read, and returns whether a run could resume from it.
     ///
     /// # Errors
-    /// A sentence, if it is of another kind than the states before it in this run, so that no one can tell which of them holds. Between
-    /// two runs the kind may change, as it does with a new release of a connector.
+    /// The state's type differs from that of earlier states in this run, so it is unclear which
+    /// state applies. The type may change between runs, for example with a new release of the
+    /// program.
     pub fn check(&mut self, state: &State) -> Result<StateUsability, String> {
         let (worth, now) = (state.worth(), state.kind());
         match self.kind {
@@ -58,8 +61,10 @@ impl States {
         Ok(worth)
     }
 
-    /// Takes over a state that covers durable records only, and says what is to be saved. One without a cursor changes nothing:
-    /// a run that began with it would begin at the beginning.
+    /// Accepts a state whose records are all durable, and returns the values to store.
+    ///
+    /// A state without a cursor changes nothing, because a run would start from the beginning
+    /// anyway.
     pub fn put(&mut self, state: &State) -> Changes {
         if state.worth() != StateUsability::Cursor {
             return Changes::new();
@@ -81,10 +86,10 @@ impl States {
         changes
     }
 
-    /// Forgets how far a stream is, and says what is to be saved.
+    /// Discards the position of a stream, and returns the values to store.
     ///
-    /// To be called for streams that are read as a whole, once a run has completed: their last state says that nothing is left
-    /// to read, and a source that gets it back reads nothing ever after.
+    /// Call it for full-refresh streams after a completed run. Their last state says that nothing
+    /// is left, so a source that gets it back would never read the stream again.
     pub fn forget(&mut self, stream: &StreamName) -> Changes {
         if self.streams.remove(stream).is_some() {
             return vec![(slot(stream), Bytes::new())];
@@ -103,10 +108,11 @@ impl States {
         vec![(whole(), self.whole.as_ref().map(|state| state.text.clone()).unwrap_or_default())]
     }
 
-    /// The file for `--state`; `None` if the source has to begin at the beginning and gets no such argument.
+    /// Returns the contents of the `--state` file, or `None` if the source starts from the
+    /// beginning without that argument.
     pub fn file(&self) -> Option<Vec<u8>> {
         let texts: Vec<&[u8]> = match &self.whole {
-            // Connectors of that age know no list.
+            // Programs with LEGACY states expect the bare blob, not a list.
             Some(State { scope: Scope::Legacy(data), .. }) => return data.as_deref().map(<[u8]>::to_vec),
             Some(state) => vec![&state.text],
             None if self.streams.is_empty() => return None,
@@ -120,13 +126,14 @@ fn whole() -> String {
     format!("{}all", States::PREFIX)
 }
 
-/// Names of streams may be longer than a store allows for a key.
+/// Returns the key of a stream's state. It is a hash, because stream names may exceed the store's
+/// key length.
 fn slot(stream: &StreamName) -> String {
     let name = serde_json::json!([stream.namespace, stream.name]).to_string();
     format!("{}stream/{:032x}", States::PREFIX, xxh3_128(name.as_bytes()))
 }
 
-/// A GLOBAL state out of the texts of its parts.
+/// Builds a GLOBAL state from the JSON text of its parts.
 fn global(shared: Option<&Bytes>, streams: &[super::state::StreamState]) -> Vec<u8> {
     let null = Bytes::from_static(b"null");
     let mut text = br#"{"type":"GLOBAL","global":{"shared_state":"#.to_vec();

@@ -1,16 +1,17 @@
-//! The name by which a connector knows one of its streams.
+//! The name and namespace of a stream in the Airbyte protocol.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Name and namespace, in every message exactly as in the catalog. A namespace that is null is one that is missing; an empty
-/// one is a namespace.
+/// A stream's name and namespace, which every message must give exactly as the catalog does.
+///
+/// A null namespace equals a missing one, but differs from an empty one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StreamName {
-    /// Such as the schema of a database.
+    /// The namespace, such as a database schema.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// Unique within its namespace.
+    /// The name, unique within its namespace.
     pub name: String,
 }
 
@@ -20,7 +21,7 @@ impl StreamName {
         StreamName { namespace: None, name: name.into() }
     }
 
-    /// The same name, borrowed.
+    /// Borrows the name.
     pub fn borrowed(&self) -> StreamRef<'_> {
         StreamRef { namespace: self.namespace.as_deref(), name: &self.name }
     }
@@ -33,17 +34,17 @@ impl fmt::Display for StreamName {
     }
 }
 
-/// A borrowed [`StreamName`], in the same order.
+/// A borrowed [`StreamName`] with the same ordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamRef<'a> {
-    /// Such as the schema of a database.
+    /// The namespace, such as a database schema.
     pub namespace: Option<&'a str>,
-    /// Unique within its namespace.
+    /// The name, unique within its namespace.
     pub name: &'a str,
 }
 
 impl StreamRef<'_> {
-    /// A name that outlives this one.
+    /// Copies the name.
     pub fn to_owned(self) -> StreamName {
         StreamName { namespace: self.namespace.map(str::to_owned), name: self.name.to_owned() }
     }

@@ -1,6 +1,6 @@
-//! Whether all records came that a source says it has sent.
+//! Checks the record counts that a source reports against the records received.
 
-/// Records of one stream, or of all if the source speaks of all at once, within one run.
+/// The record counts of one run: for one stream, or for all if the source's states cover all.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     received: u64,
@@ -8,18 +8,19 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// A record came.
+    /// Counts a received record.
     pub fn record(&mut self) {
         self.received += 1;
     }
 
-    /// A state came with [`super::State::source_records`].
+    /// Adds the [`super::State::source_records`] of a state and checks the totals.
     ///
-    /// Both sides are summed up over the run: a source that reads several parts of a stream at a time counts a record with
-    /// the state of its part, which may not be the next one. Records that no state counts are not an error.
+    /// Both counts are totals over the run. A source that reads partitions concurrently counts a
+    /// record in the state of its partition, which may not be the next state. Records that no state
+    /// counts are not an error.
     ///
     /// # Errors
-    /// A clause, if fewer records came than the source has counted: this state must not be saved.
+    /// Fewer records arrived than the source has counted. The state must not be stored.
     pub fn state(&mut self, source_records: Option<f64>) -> Result<(), String> {
         self.claimed += source_records.unwrap_or_default().max(0.0);
         let Tally { received, claimed } = *self;

@@ -1,4 +1,4 @@
-//! What connectors tell about themselves: errors, and the status of each stream.
+//! The TRACE message, which reports errors and stream statuses.
 
 use super::numbers::milliseconds;
 use super::object::Text;
@@ -11,45 +11,45 @@ use serde_json::value::RawValue;
 pub enum Trace {
     /// The connector fails, or one of its streams does.
     Error(TraceError),
-    /// How far a stream is.
+    /// The status of a stream.
     StreamStatus(StreamStatus),
     /// Estimates and analytics.
     Other,
 }
 
-/// Why a connector fails.
+/// An error that a program reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceError {
-    /// For users. It may show values of the configuration.
+    /// The message for users. It may quote values of the configuration.
     pub message: String,
     /// For developers of the connector.
     pub internal_message: Option<String>,
-    /// Whether another try can help.
+    /// The category, which determines whether a retry can help.
     pub cause: Cause,
-    /// The stream it is about, if it is about one.
+    /// The affected stream, if any.
     pub stream: Option<StreamName>,
 }
 
-/// What has to change before the connector can work.
+/// The category of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The configuration: another try fails as well.
+    /// The configuration is wrong, so a retry fails as well.
     Config,
-    /// Nothing: the other side was away or asked for patience.
+    /// The other system was unavailable or rate-limited the program.
     Transient,
-    /// Unknown.
+    /// Any other cause.
     System,
 }
 
-/// How far a stream is.
+/// A report of a stream's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamStatus {
     /// The stream.
     pub stream: StreamName,
     /// Its status.
     pub status: Status,
-    /// The source is silent until this time, in milliseconds since 1970: it has used up what the other side allows. Some sources
-    /// send 0 if they do not know the time.
+    /// The source is rate-limited until this time, in milliseconds since the Unix epoch. Some
+    /// sources send 0 if the time is unknown.
     pub quota_reset: Option<i64>,
 }
 
@@ -57,13 +57,13 @@ pub struct StreamStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Status {
-    /// Records may come.
+    /// The source has started on the stream.
     Started,
-    /// Records come.
+    /// The source is sending records.
     Running,
-    /// All records came. States may still follow.
+    /// All records were sent. States may still follow.
     Complete,
-    /// No more records come, and some are missing.
+    /// The stream ended before all records were sent.
     Incomplete,
 }
 
@@ -107,7 +107,7 @@ struct RateLimited<'a> {
 }
 
 impl Trace {
-    /// Reads the `trace` of a message; `None` if it is no error and no status, though it says so.
+    /// Parses the `trace` field of a message. Returns `None` if it is malformed.
     pub(super) fn parse(text: &[u8]) -> Option<Trace> {
         let wire: Wire<'_> = serde_json::from_slice(text).ok()?;
         match &*wire.kind.0 {

@@ -1,4 +1,7 @@
-//! What a program finds when it begins. Nothing of the server reaches it: no variable, no file, no socket, no signal mask.
+//! Sets up the environment of a new program.
+//!
+//! The program inherits no environment variable except `PATH`, and no file, socket or signal mask
+//! from the server.
 
 use super::linux::{close_at_exec, die_with_parent};
 use super::run_folder::RunFolder;
@@ -10,17 +13,19 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-/// For a server that was itself started without one.
+/// The fallback if the server has no `PATH`.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Stands for the command among the fixed arguments.
 const COMMAND_PLACEHOLDER: &str = "{}";
 
-/// What most systems start programs with. The server raises its own limit, and a high one is slow or wrong for programs that
-/// go through all numbers or call `select`; those that need more may raise it themselves.
+/// The usual soft limit of open files. The server raises its own, but a high limit slows down or
+/// breaks programs that iterate over all descriptors or call `select`. A program may raise it
+/// itself.
 const OPEN_FILES: u64 = 1024;
 
-/// The command that starts a program in the folder of a run. To be spawned by a thread that lives longer than the program.
+/// Builds the command that starts a program in a run directory. The thread that spawns it must
+/// outlive the program.
 pub(super) fn command(program: &Program, arguments: &[OsString], folder: &RunFolder) -> Command {
     let mut command = Command::new(&program.path);
     command
@@ -32,7 +37,7 @@ pub(super) fn command(program: &Program, arguments: &[OsString], folder: &RunFol
         .env("TMPDIR", folder.temporary())
         .env("AIRBYTE_STAGING_DIRECTORY", folder.staging())
         .env("LANG", "C.UTF-8")
-        // Else states and answers may stay in a buffer of the program for as long as it runs.
+        // Otherwise Python may buffer states and answers until it exits.
         .env("PYTHONUNBUFFERED", "1")
         .env("DO_NOT_TRACK", "1")
         .envs(&program.environment)
@@ -40,13 +45,15 @@ pub(super) fn command(program: &Program, arguments: &[OsString], folder: &RunFol
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let server = getpid();
-    // SAFETY: `prepare` runs in the new process before the program does, when only its own thread exists. It makes system calls
-    // and nothing else: no allocation, no lock, nothing that another thread of the server could have held at the fork.
+    // SAFETY: `prepare` runs between fork and exec, in a single-threaded process. It makes only
+    // system calls: it does not allocate or take a lock that another thread of the server could
+    // have held at the fork.
     unsafe { command.pre_exec(move || Ok(prepare(server)?)) };
     command
 }
 
-/// The fixed arguments with the command behind them, or in place of `{}`: some programs take their own options only behind it.
+/// Appends the command to the fixed arguments, or substitutes it for `{}`. Some programs accept
+/// their own options only after the command.
 fn join(fixed: &[String], command: &[OsString]) -> Vec<OsString> {
     let place = fixed.iter().position(|argument| argument == COMMAND_PLACEHOLDER);
     let (before, behind) = match place {
@@ -59,18 +66,18 @@ fn join(fixed: &[String], command: &[OsString]) -> Vec<OsString> {
 }
 
 fn prepare(server: Pid) -> Result<(), Errno> {
-    // A session of its own is a process group of its own, too, and has no terminal that could ask for a password.
+    // A new session is also a new process group, and has no terminal for password prompts.
     setsid()?;
     die_with_parent()?;
     if getppid() != Some(server) {
-        // The server ended before it could be asked to tell.
+        // The server exited before the parent-death signal was set.
         return Err(Errno::SRCH);
     }
     umask(Mode::RWXG | Mode::RWXO);
     let limit = getrlimit(Resource::Nofile);
     let current = Some(limit.maximum.unwrap_or(OPEN_FILES).min(OPEN_FILES));
     setrlimit(Resource::Nofile, Rlimit { current, ..limit })?;
-    // When the machine runs out of memory, the system is to end connectors before the server. Not every container allows it.
+    // Make the OOM killer choose connectors before the server. Some containers forbid this.
     let file = rustix::fs::open(c"/proc/self/oom_score_adj", OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty());
     if let Ok(file) = file {
         let _ = rustix::io::write(file, b"1000");

@@ -1,7 +1,7 @@
-//! The limit of the working files of a program: those in the folder of its run.
+//! Enforces the size limit of a program's run directory.
 //!
-//! It is measured, because `RLIMIT_FSIZE` holds for each file alone and for those that a destination writes elsewhere on purpose,
-//! and quotas of the disk need privileges.
+//! The size is polled. `RLIMIT_FSIZE` applies per file, and also to a destination's output
+//! elsewhere. Disk quotas need privileges.
 
 use super::group::{Group, Limit};
 use super::system::ProcessInfo;
@@ -14,18 +14,17 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Least time between two looks.
+/// Minimum interval between scans.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A look at many files takes long. The pause behind it is so many times as long, so that looking costs a twentieth of a
-/// processor at most.
+/// The delay after a scan is this multiple of its duration, so scans use at most 5% of a core.
 const IDLE_FACTOR: u32 = 20;
-/// Bytes that a file counts for at least: a disk can run out of files, too.
+/// Minimum size counted per file, because a disk can also run out of inodes.
 const MIN_FILE_BYTES: u64 = 4096;
 
 const MIB: u64 = 1 << 20;
 
-/// Ends the program when its files are larger than `limit` bytes. Looks until the result is dropped; a disk that does not answer
-/// holds up this thread and no other.
+/// Kills the program if its files exceed `limit` bytes. Polls until the result is dropped, on a
+/// separate thread that a hung disk may block.
 pub(super) fn watch(group: &Group, folder: &Path, limit: u64) -> mpsc::Sender<()> {
     let (end, ended) = mpsc::channel();
     let (group, folder) = (group.clone(), folder.to_owned());
@@ -49,13 +48,13 @@ pub(super) fn watch(group: &Group, folder: &Path, limit: u64) -> mpsc::Sender<()
     end
 }
 
-/// Bytes that the files in a folder take on the disk, and those that programs of this session have removed and hold open. Counts no
-/// further than just above `limit`.
+/// Returns the disk usage of `folder`, including deleted files that processes of `session` hold
+/// open. Stops counting once it exceeds `limit`.
 fn used(folder: &Path, session: i32, limit: u64) -> u64 {
     let mut sum = Sum::default();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
-        // Files come and go meanwhile.
+        // Ignore errors, because files may disappear during the scan.
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let Ok(data) = entry.metadata() else { continue };
             sum.add(&data);
@@ -85,7 +84,7 @@ fn used(folder: &Path, session: i32, limit: u64) -> u64 {
 #[derive(Default)]
 struct Sum {
     bytes: u64,
-    /// Files that may be met again: with several names, or open several times.
+    /// Inodes that may be seen twice: hard links, and deleted files that are open more than once.
     met: HashSet<u64>,
 }
 

@@ -1,34 +1,34 @@
-//! The line of stderr that tells why a program has ended.
+//! Finds the line of stderr that explains why a program exited.
 
 use bytes::Bytes;
 use memchr::memmem;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// An older line has nothing to do with the end. After an error some programs take a while to end.
+/// An older line is unrelated to the exit. Some programs take a while to exit after an error.
 const MAX_LINE_AGE: Duration = Duration::from_secs(30);
 
-/// Finds it while the lines come.
+/// The last informative line of stderr, and its time.
 #[derive(Debug, Default)]
 pub(super) struct ExitReason(Option<(Instant, Bytes)>);
 
 impl ExitReason {
-    /// Takes the next line.
+    /// Processes the next line.
     pub fn hear(&mut self, line: &Bytes) {
         if tells(line) {
             self.0 = Some((Instant::now(), line.clone()));
         }
     }
 
-    /// The program has ended.
+    /// Returns the line if it is recent. Call it after the program has exited.
     pub fn at_end(self) -> Bytes {
         let recent = self.0.filter(|(at, _)| at.elapsed() <= MAX_LINE_AGE);
         recent.map(|(_, line)| line).unwrap_or_default()
     }
 }
 
-/// Stack traces are indented, and the line that says what happened is not. Python warns about versions and libraries in lines such as
-/// `…/api.py:273: FutureWarning: …`.
+/// Returns whether a line is informative. Skips indented lines, which are stack frames, and Python
+/// warnings such as `…/api.py:273: FutureWarning: …`.
 fn tells(line: &[u8]) -> bool {
     line.first().is_some_and(|first| !first.is_ascii_whitespace())
         && line.iter().any(u8::is_ascii_alphabetic)

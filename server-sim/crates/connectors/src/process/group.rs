@@ -1,4 +1,4 @@
-//! A program and all its children.
+//! The process group of a program and its children.
 
 use super::system::KILL_TIMEOUT;
 use crate::task_log::{Level, TaskLog};
@@ -11,18 +11,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// How a program has ended.
+/// The exit status of a program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Exit {
     /// Its exit code, unless a signal ended it.
     pub code: Option<i32>,
     /// The signal that ended it.
     pub signal: Option<i32>,
-    /// The server has killed it, because it used more than the registry allows.
+    /// The limit for which the server killed the program, if any.
     pub exceeded: Option<Limit>,
 }
 
-/// What the registry limits.
+/// A resource that the registry limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limit {
     /// Memory of the program and its children.
@@ -74,13 +74,13 @@ fn name(signal: i32) -> Option<&'static str> {
     names.iter().find(|(known, _)| known.as_raw() == signal).map(|(_, name)| *name)
 }
 
-/// Where a program is in its life.
+/// The lifecycle stage of a program.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Stage {
     Runs,
-    /// The program has ended, children of it may run.
+    /// The program has exited, but its children may still run.
     Ended(Exit),
-    /// Nothing of it is left.
+    /// The program, its children and its files are gone.
     Gone(Exit),
 }
 
@@ -99,26 +99,26 @@ pub(super) async fn ended(stage: &mut watch::Receiver<Stage>) -> Exit {
     exit.ok().flatten().unwrap_or_default()
 }
 
-/// A program and its children. Cheap to clone; a clone keeps nothing alive.
+/// A handle to a program and its children. Cheap to clone. A clone does not keep the program alive.
 #[derive(Clone)]
 pub struct Group {
     pub(super) state: Arc<GroupState>,
 }
 
 pub(super) struct GroupState {
-    /// Number of the program, of its process group and of its session.
+    /// The pid of the program, which is also its process group id and session id.
     pub id: Pid,
     pub stage: watch::Receiver<Stage>,
-    /// The last telling line of stderr, once stderr has ended.
+    /// The last informative line of stderr, once stderr has ended.
     pub stderr: watch::Receiver<Option<Option<String>>>,
     pub log: TaskLog,
-    /// Asks the keeper to remove what the program leaves when it has ended.
+    /// Tells the reaper to clean up once the program has exited.
     pub release: mpsc::Sender<()>,
-    /// Whether children are to be killed, too, instead of awaited.
+    /// Whether the reaper kills the children instead of waiting for them.
     pub is_killed: AtomicBool,
-    /// For which limit it was killed.
+    /// The limit for which the program was killed.
     pub exceeded: OnceLock<Limit>,
-    /// Whether the number may belong to a stranger. It cannot as long as the ended program has not been collected.
+    /// Whether the program has been reaped. From then on, its pid may be reused.
     pub is_collected: Mutex<bool>,
 }
 
@@ -132,28 +132,30 @@ impl fmt::Debug for Group {
 }
 
 impl Group {
-    /// The number of the program, of its process group and of its session.
+    /// Returns the pid of the program, which is also its process group id and session id.
     pub fn id(&self) -> i32 {
         self.state.id.as_raw_pid()
     }
 
-    /// Waits until the program itself has ended, whatever its children do, and until its stderr is in the log. Cancel safe.
+    /// Waits until the program has exited and its stderr is logged. Does not wait for its children.
+    /// Cancel safe.
     pub async fn exit(&self) -> Exit {
         let exit = ended(&mut self.state.stage.clone()).await;
         let _ = self.state.stderr.clone().wait_for(Option::is_some).await;
         exit
     }
 
-    /// The line of stderr that tells most, without secrets: the last one that is not indented. `None` before [`Group::exit`]
-    /// has returned, and for a program that wrote none.
+    /// Returns the last informative, unindented line of stderr, with secrets masked.
+    ///
+    /// Returns `None` before [`Group::exit`] has returned, or if there is no such line.
     pub fn last_stderr_line(&self) -> Option<String> {
         self.state.stderr.borrow().clone().flatten()
     }
 
-    /// Ends the program and its children: SIGTERM, and SIGKILL for all that still run after `grace`. Returns when nothing is
-    /// left, or 10 seconds after SIGKILL if the system holds a process; the log says so then.
+    /// Stops the program and its children with SIGTERM, followed by SIGKILL after `grace`.
     ///
-    /// Dropped before it returns, it has sent SIGTERM and nothing else.
+    /// Returns when all have exited. If one is still there 10 seconds after SIGKILL, logs a warning
+    /// and returns. If the future is dropped early, only SIGTERM has been sent.
     pub async fn end(&self, grace: Duration) {
         self.signal(Signal::TERM);
         let _ = self.state.release.send(());
@@ -181,7 +183,7 @@ impl Group {
         let _ = self.state.release.send(());
     }
 
-    /// Kills the program and its children, because they use more than they may. `text` tells the log how much.
+    /// Kills the program and its children for exceeding `limit`, and logs `text`.
     pub(super) fn kill_for(&self, limit: Limit, text: &str) {
         if self.state.exceeded.set(limit).is_ok() {
             self.state.log.line(Level::ERROR, &format!("the server ends the program: {text}"));
@@ -196,8 +198,8 @@ impl Group {
         }
     }
 
-    /// Takes the ended program and its ended children off the system's list; from now on their numbers are free. Children are
-    /// the server's if it is the first process of a container.
+    /// Reaps the program and its exited children, which frees their pids. The server adopts the
+    /// children if it is PID 1 of a container.
     pub(super) fn collect(&self) {
         let mut is_collected = self.state.is_collected.lock();
         *is_collected = true;

@@ -4,15 +4,16 @@ use super::group::{Group, KillOnDrop};
 use super::input::Input;
 use super::lines::Lines;
 
-/// A program that runs. Dropping it kills the program and its children.
+/// A running program. Dropping it kills the program and its children.
 ///
-/// Its parts can be moved into tasks of their own, so that input and output are served at the same time:
-/// `let Process { input, output, group, .. } = process`; what is left of `process` still kills at the end of its scope.
+/// To serve input and output concurrently, move the fields into separate tasks:
+/// `let Process { input, output, group, .. } = process`. The rest of `process` still kills the
+/// program at the end of its scope.
 #[derive(Debug)]
 pub struct Process {
     /// Its stdin.
     pub input: Input,
-    /// Its stdout. The log of the task gets stderr by itself.
+    /// Its stdout. Stderr goes to the task's log automatically.
     pub output: Lines,
     /// The program and its children.
     pub group: Group,

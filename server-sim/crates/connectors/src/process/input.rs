@@ -1,4 +1,4 @@
-//! What a program reads.
+//! Writes to the stdin of a program.
 
 use super::group::{Stage, ended};
 use super::lines::PIPE_BYTES;
@@ -9,8 +9,9 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::unix::pipe::Sender;
 use tokio::sync::watch;
 
-/// The stdin of a program. A program that reads slowly holds the writer up, nothing is kept here. Its output must be read at the
-/// same time: a program that cannot write may stop reading.
+/// The stdin of a program. It is unbuffered, so a slow program applies backpressure.
+///
+/// Read the program's output concurrently: a program that cannot write may stop reading.
 #[derive(Debug)]
 pub struct Input {
     pipe: Option<Sender>,
@@ -22,11 +23,11 @@ impl Input {
         Ok(Input { pipe: Some(Sender::from_owned_fd(pipe)?), program })
     }
 
-    /// Writes all bytes. Not cancel safe: a part of them may have been written.
+    /// Writes all bytes. Not cancel safe: some bytes may have been written.
     ///
     /// # Errors
-    /// `BrokenPipe` if the program has ended or closed its stdin, also while a child of it holds the other end, and after
-    /// [`Input::close`].
+    /// `BrokenPipe` after [`Input::close`], or if the program has closed its stdin or exited, even
+    /// if a child still holds the pipe.
     pub async fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let written = self.write_some(bytes).await?;
@@ -35,8 +36,9 @@ impl Input {
         Ok(())
     }
 
-    /// Writes as many of these bytes as the program's pipe takes at once, at least one, and says how many. Cancel safe: dropped
-    /// before it returns, it has written nothing.
+    /// Writes as many bytes as the pipe accepts, at least one, and returns their number.
+    ///
+    /// Cancel safe: if the future is dropped early, nothing was written.
     ///
     /// # Errors
     /// As [`Input::write`].
@@ -49,15 +51,15 @@ impl Input {
         }
     }
 
-    /// Gives the program a pipe of 1 MiB instead of 64 KiB, for one that reads fast. What is in the pipe has to be read before the
-    /// program can end in order.
+    /// Enlarges the pipe from 64 KiB to 1 MiB, for a fast program. The program must drain the pipe
+    /// before it can stop gracefully.
     pub fn enlarge(&self) {
         if let Some(pipe) = &self.pipe {
             resize_pipe(pipe, PIPE_BYTES);
         }
     }
 
-    /// The program reads to the end of what was written, and then that this was all.
+    /// Closes the pipe. The program reads the remaining data and then the end of input.
     pub async fn close(&mut self) {
         self.pipe = None;
     }

@@ -1,4 +1,4 @@
-//! What the launching thread is told.
+//! Requests to the launcher thread.
 
 use super::memory::LimitedGroup;
 use std::io;

@@ -1,7 +1,8 @@
 //! The thread that starts all programs.
 //!
-//! A program ends with its server, also when the server is killed: the system sends it SIGKILL when the *thread* that started
-//! it ends. So it is one that ends after all programs, and not one of a pool, whose threads come and go.
+//! Programs must die with the server, even if it is killed. Linux sends the parent-death signal
+//! when the *thread* that spawned a process exits. The launcher therefore uses a dedicated thread
+//! that outlives all programs, and not a thread pool.
 
 use super::exit_reason::ExitReason;
 use super::handle::Process;
@@ -24,14 +25,16 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-/// Longest wait until a program has begun.
+/// Timeout for starting a program.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Stderr is for people: longer lines are cut.
+/// Longer lines of stderr are truncated.
 const MAX_STDERR_LINE: usize = 64 << 10;
-/// Most bytes of the line that tells why a program has ended. Far below the longest line, at whose end half a secret may stand.
+/// Size limit of the exit reason. It is far below the line limit, where truncation may leave half a
+/// secret unmasked.
 const MAX_EXIT_REASON_BYTES: usize = 8 << 10;
 
-/// Starts programs. One for each node; its thread ends when it has been dropped and all its programs have ended.
+/// Starts the programs of a node. Its thread exits once the launcher is dropped and all programs
+/// have exited.
 #[derive(Debug)]
 pub struct Launcher {
     orders: mpsc::Sender<LaunchRequest>,
@@ -41,7 +44,7 @@ impl Launcher {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The system gives no further thread.
+    /// The thread cannot be spawned.
     pub fn start() -> io::Result<Arc<Launcher>> {
         let (orders, received) = mpsc::channel();
         thread::Builder::new().name("io-launcher".to_owned()).spawn(move || serve(&received))?;
@@ -54,12 +57,15 @@ impl Launcher {
         self.orders.clone()
     }
 
-    /// Starts a program with its fixed arguments and these, in an empty working directory of its own. What it writes to stderr
-    /// goes to the log. Dropped before it returns, it leaves no program.
+    /// Starts a program in a new, empty working directory, with its fixed arguments and
+    /// `arguments`.
+    ///
+    /// Its stderr goes to `log`. If the future is dropped early, the program is killed.
     ///
     /// # Errors
-    /// One sentence that names the program's file, if the file cannot be run; whatever the disk says; `TimedOut` if the program has
-    /// not begun within a minute.
+    /// - The executable cannot be run. The message names the file.
+    /// - `TimedOut` if the program has not started within a minute.
+    /// - Any other I/O error.
     pub async fn launch(
         &self,
         program: &Program,
@@ -82,8 +88,8 @@ impl Launcher {
         let started = started.map_err(io::Error::other)??;
         let group = started.held.0.clone();
         let stage = &group.state.stage;
-        // A program that writes each line by itself, as Python does here, is held up less often: 152 MB/s instead of 100 MB/s, with
-        // a twentieth of the context switches.
+        // A large pipe blocks a program with unbuffered output, such as Python, less often: 152
+        // MB/s instead of 100 MB/s, with a twentieth of the context switches.
         resize_pipe(&started.stdout, PIPE_BYTES);
         let input = Input::new(started.stdin.into(), stage.clone())?;
         let output = Lines::new(started.stdout.into(), stage.clone())?;
@@ -104,7 +110,7 @@ fn serve(orders: &mpsc::Receiver<LaunchRequest>) {
             Ok(LaunchRequest::Start(mut command, reply)) => drop(reply.send(command.spawn())),
             Ok(LaunchRequest::Watch(limit)) => watched.push(limit),
             Err(mpsc::RecvTimeoutError::Timeout) => memory::check(&mut watched),
-            // No launcher and no program is left.
+            // The launcher is dropped and all programs have exited.
             Err(mpsc::RecvTimeoutError::Disconnected) => return,
         }
     }
@@ -118,7 +124,7 @@ async fn log_stderr(mut lines: Lines, log: TaskLog, end: watch::Sender<Option<Op
     let mut text = log.mask(&String::from_utf8_lossy(&exit_reason.at_end()));
     text.truncate(text.floor_char_boundary(MAX_EXIT_REASON_BYTES));
     end.send_replace(Some((!text.is_empty()).then_some(text)));
-    // Children that are still ending in order would be killed by their next message if nothing could take it.
+    // Keep reading, or SIGPIPE would kill children that are still stopping gracefully.
     lines.follow_children();
     while log_line(&mut lines, &log).await.is_some() {}
 }

@@ -1,4 +1,4 @@
-//! What a program writes, line by line.
+//! Reads the output of a program line by line.
 
 use super::group::{Stage, ended};
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -10,26 +10,27 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::watch;
 
-/// Longest line in bytes, without its end.
+/// Maximum line length in bytes, excluding the line terminator.
 pub const MAX_LINE: usize = 32 << 20;
-/// How much is kept of a longer one. Enough to find out what it was about.
+/// Bytes kept of an oversized line, enough to identify the message.
 const TRUNCATED_LINE_BYTES: usize = 64 << 10;
 /// Size of the pipes to and from a program.
 pub(super) const PIPE_BYTES: usize = 1 << 20;
-/// Memory for lines is taken in pieces of this size, and lines are parts of them. Larger ones are slower, because they leave the
-/// cache of the processor.
+/// Size of the read buffers, which lines share. Larger buffers are slower, because they do not fit
+/// the CPU cache.
 const READ_BUFFER_BYTES: usize = 64 << 10;
-/// The memory of lines above this size is given back at once.
+/// After a longer line, the reader replaces its buffer so that the memory is freed with the line.
 const LARGE_LINE_BYTES: usize = 1 << 20;
-/// A piece with less room than this is left to the lines in it.
+/// A buffer with less free space is not read into again.
 const MIN_READ_BYTES: usize = 16 << 10;
 
-/// A line, without its end. `Bytes` are a part of what was read at once, mostly 64 KiB, and keep all of it in memory.
+/// A line without its terminator. It shares a read buffer, usually of 64 KiB, and keeps all of it
+/// in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Line {
-    /// All of it.
+    /// A complete line.
     Whole(Bytes),
-    /// It was longer than [`MAX_LINE`] and has been skipped.
+    /// A line that was longer than [`MAX_LINE`] and was skipped.
     TooLong {
         /// Its first 64 KiB.
         start: Bytes,
@@ -47,24 +48,24 @@ impl Line {
     }
 }
 
-/// The stdout of a program. What is not read stays with the program, which waits then.
+/// A line reader for the stdout of a program. The program blocks while its output is not read.
 #[derive(Debug)]
 pub struct Lines {
     pipe: Receiver,
     program: watch::Receiver<Stage>,
-    /// Whether what children write behind the end of the program does not count.
+    /// Whether to ignore what children write after the program has exited.
     ends_with_program: bool,
-    /// Bytes that may still come, once the program has ended.
+    /// Upper bound of the bytes left to read after the program has exited.
     last_bytes: Option<usize>,
     is_at_end: bool,
     buffer: BytesMut,
-    /// Beginning of the buffer without a line end in it.
+    /// Length of the buffer's prefix that is known to contain no newline.
     searched: usize,
     longest: usize,
     skipped: Option<Skipped>,
 }
 
-/// A line that is too long, as far as it was read.
+/// An oversized line that is being skipped.
 #[derive(Debug)]
 struct Skipped {
     start: Bytes,
@@ -100,21 +101,23 @@ impl Lines {
         })
     }
 
-    /// With another limit than [`MAX_LINE`].
+    /// Replaces the line limit [`MAX_LINE`].
     pub(super) fn cut_at(self, longest: usize) -> Lines {
         Lines { longest, ..self }
     }
 
-    /// Goes on behind the end of the program, with what its children write, until all have closed the pipe.
+    /// Continues reading after the program has exited, until its children have closed the pipe.
     pub(super) fn follow_children(&mut self) {
         (self.ends_with_program, self.last_bytes, self.is_at_end) = (false, None, false);
     }
 
-    /// The next line. A last one without an end counts. `None` when all have closed the program's stdout, or when the program has
-    /// ended and everything that it wrote was read: a child of it may go on holding its stdout. Cancel safe.
+    /// Returns the next line, including an unterminated last line. Cancel safe.
+    ///
+    /// Returns `None` once the pipe is closed, or once the program has exited and its output is
+    /// read. A child may still hold the pipe then.
     ///
     /// # Errors
-    /// Whatever the system says; none is known for a pipe.
+    /// An I/O error, which is not expected for a pipe.
     pub async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
             if let Some(line) = self.take() {
@@ -127,7 +130,7 @@ impl Lines {
         }
     }
 
-    /// The next line that is in the buffer as a whole.
+    /// Takes the next complete line from the buffer.
     fn take(&mut self) -> Option<Line> {
         let Some(found) = self.buffer.get(self.searched..).and_then(|rest| memchr(b'\n', rest)) else {
             self.skip();
@@ -167,10 +170,10 @@ impl Lines {
         Line::Whole(line.freeze())
     }
 
-    /// Forgets what is in the buffer, if it belongs to a line that is too long.
+    /// Discards the buffer if it belongs to an oversized line.
     fn skip(&mut self) {
         self.searched = self.buffer.len();
-        // The last byte may be half of the line's end.
+        // The last byte may be the `\r` of a line terminator.
         if self.skipped.is_none() && self.buffer.len() > self.longest + 1 {
             let start =
                 Bytes::copy_from_slice(self.buffer.get(..TRUNCATED_LINE_BYTES).unwrap_or(&self.buffer));
@@ -193,14 +196,15 @@ impl Lines {
         if self.last_bytes.is_none() {
             tokio::select! {
                 biased;
-                // What it wrote is in the pipe now. What its children write behind that may have no end.
+                // All output of the program is in the pipe now. Its children could write
+                // indefinitely.
                 _ = ended(&mut self.program), if self.ends_with_program => self.last_bytes = Some(PIPE_BYTES),
                 read = self.pipe.read_buf(&mut self.buffer) => return Ok(read? > 0),
             }
         }
         let left = self.last_bytes.unwrap_or_default();
         let mut rest = vec![0; left.min(READ_BUFFER_BYTES)];
-        // The runtime may not know yet that there is something to read, so the system is asked.
+        // Read directly, because the runtime may not have seen the readiness event yet.
         let read = match rustix::io::retry_on_intr(|| rustix::io::read(&self.pipe, &mut rest)) {
             Err(Errno::AGAIN) => 0,
             read => read?,

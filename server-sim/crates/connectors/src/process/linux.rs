@@ -1,4 +1,6 @@
-//! The system calls that only Linux has. On other systems the registry offers no program, so nothing reaches the substitutes below.
+//! Linux-specific system calls.
+//!
+//! On other systems the registry offers no programs, so the stubs below are never called.
 
 #[cfg(target_os = "linux")]
 pub(super) use calls::{close_at_exec, die_with_parent, kill, resize_pipe};
@@ -15,12 +17,13 @@ mod calls {
     };
     use std::mem::MaybeUninit;
 
-    /// Has the system kill this process when the thread that started it ends.
+    /// Makes the kernel kill this process when the thread that spawned it exits.
     pub fn die_with_parent() -> Result<(), Errno> {
         set_parent_process_death_signal(Some(Signal::KILL))
     }
 
-    /// Files of the server close by themselves when the program begins; those that the server has inherited may not.
+    /// Sets close-on-exec on all descriptors above stderr. Those that the server inherited may lack
+    /// it.
     pub fn close_at_exec() -> Result<(), Errno> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let folder = rustix::fs::open(c"/proc/self/fd", flags, Mode::empty())?;
@@ -29,17 +32,18 @@ mod calls {
         while let Some(entry) = entries.next() {
             let number = entry?.file_name().to_str().ok().and_then(|name| name.parse().ok());
             if let Some(number) = number.filter(|number| *number > 2) {
-                // SAFETY: the system has just named it, and no other thread exists that could close it.
+                // SAFETY: `/proc` has just listed the descriptor, and no other thread exists that
+                // could close it.
                 fcntl_setfd(unsafe { BorrowedFd::borrow_raw(number) }, FdFlags::CLOEXEC)?;
             }
         }
         Ok(())
     }
 
-    /// Kills the process with this number, if `is_the_one` says that the number has not passed to another process.
+    /// Kills a process, if `is_the_one` confirms that its pid has not been reused.
     pub fn kill(pid: Pid, is_the_one: impl Fn() -> bool) {
         match pidfd_open(pid, PidfdFlags::empty()) {
-            // The descriptor belongs to one process, whose number can no longer pass to another one unseen.
+            // A pidfd refers to one process, so there is no race with pid reuse after the check.
             Ok(process) if is_the_one() => drop(pidfd_send_signal(process, Signal::KILL)),
             // Before Linux 5.3.
             Err(Errno::NOSYS) if is_the_one() => drop(kill_process(pid, Signal::KILL)),
@@ -47,7 +51,8 @@ mod calls {
         }
     }
 
-    /// Changes the size of a pipe's buffer. The system refuses this to users with many pipes; theirs stay as they are.
+    /// Resizes a pipe's buffer. Errors are ignored: the kernel refuses this to users with many
+    /// pipes.
     pub fn resize_pipe(pipe: impl AsFd, bytes: usize) {
         let _ = rustix::pipe::fcntl_setpipe_size(pipe, bytes);
     }

@@ -1,16 +1,20 @@
-//! The limit of memory of a program and its children.
+//! Enforces the memory limit of a program and its children.
 //!
-//! It is measured, because what the system offers without privileges does not fit. `RLIMIT_AS` and `RLIMIT_DATA` count reserved
-//! memory: a JVM reserves many times what it uses and does not start, each thread of Python reserves 8 MiB; and they hold for
-//! each process alone. A control group needs a part of the hierarchy that belongs to the server's user, which few machines give.
-//! A program that grows faster than the measuring is the system's business, which ends connectors before the server.
+//! Usage is polled, because the unprivileged alternatives do not fit:
+//!
+//! - `RLIMIT_AS` and `RLIMIT_DATA` apply per process and count reserved memory. A JVM reserves many
+//!   times its usage and fails to start, and each Python thread reserves 8 MiB.
+//! - A cgroup needs a subtree that is delegated to the server's user, which is rare.
+//!
+//! A program that grows faster than the polling is left to the OOM killer, which chooses connectors
+//! before the server.
 
 use super::group::{Group, Limit};
 use super::system::ProcessInfo;
 use std::fs;
 use std::time::Duration;
 
-/// Time between two looks. One takes about 6 µs for each process of the machine.
+/// Interval between checks. A check takes about 6 µs per process on the machine.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 const MIB: u64 = 1 << 20;
@@ -22,7 +26,7 @@ pub(super) struct LimitedGroup {
     pub limit: u64,
 }
 
-/// Ends the programs that use too much, and forgets those that have ended.
+/// Kills the programs that exceed their limit, and removes exited ones from `watched`.
 pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
     watched.retain(|watched| !watched.group.is_gone());
     if watched.is_empty() {
@@ -31,7 +35,8 @@ pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
     let Ok(all) = ProcessInfo::all() else { return };
     for LimitedGroup { group, limit } in &*watched {
         let of_group = || all.iter().filter(|process| process.session == group.id());
-        // What processes share counts for each of them here. The exact figure is dear, so it is asked for only in doubt.
+        // RSS counts shared pages once per process. PSS is exact but expensive, so read it only if
+        // RSS exceeds the limit.
         if of_group().map(resident).sum::<u64>() <= *limit {
             continue;
         }
@@ -43,19 +48,20 @@ pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
     }
 }
 
-/// Bytes that only the program's own data take: pages of files can be dropped and read again.
+/// Returns the anonymous, shared and swapped bytes of a process. File-backed pages can be evicted,
+/// so they do not count.
 fn resident(process: &ProcessInfo) -> u64 {
     let text = fs::read_to_string(format!("/proc/{}/status", process.pid)).unwrap_or_default();
     sum(&text, &["RssAnon", "RssShmem", "VmSwap"]).unwrap_or_default()
 }
 
-/// The same, where a page that several processes use counts once over all of them.
+/// Like [`resident`], but divides shared pages among the processes that use them (PSS).
 fn share(process: &ProcessInfo) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid)).ok()?;
     sum(&text, &["Pss_Anon", "Pss_Shmem", "SwapPss"])
 }
 
-/// Lines such as `RssAnon:  120 kB`, in bytes. `None` if the first of them is missing.
+/// Sums lines such as `RssAnon: 120 kB`, in bytes. Returns `None` if the first name is missing.
 fn sum(text: &str, names: &[&str]) -> Option<u64> {
     let value = |name: &&str| {
         let line = text.lines().find_map(|line| line.strip_prefix(*name)?.strip_prefix(':'))?;

@@ -1,20 +1,19 @@
-//! Connectors as processes: how they are started, what they are given, how they are read and written, and that none of them
-//! outlives its run.
+//! Starts, monitors and stops the processes of connectors. No process outlives its run.
 //!
-//! | file | what |
+//! | module | job |
 //! | --- | --- |
-//! | `launcher`, `launch_request` | the thread that starts all programs, and what it is told |
-//! | `command` | what a program finds when it begins: environment, folders, limits |
-//! | `reaper` | the thread that stays with one program until nothing of it is left |
+//! | `launcher`, `launch_request` | the thread that starts all programs, and its requests |
+//! | `command` | the environment, directories and limits of a new program |
+//! | `reaper` | the thread that waits for one program and cleans up after it |
 //! | `handle` | the handle of a running program |
-//! | `group` | a program and all its children: waiting for them, ending them |
-//! | `input`, `lines` | its stdin and stdout |
-//! | `exit_reason` | the line of its stderr that tells why it has ended |
-//! | `memory`, `disk` | the limits of memory and of working files |
-//! | `task_folder`, `run_folder` | the folder of a task, and the one of a single run in it |
-//! | `orphans` | ends what an earlier server process has left behind |
-//! | `system` | what `/proc` says about processes |
-//! | `linux` | the system calls that only Linux has |
+//! | `group` | waits for and stops a program and its children |
+//! | `input`, `lines` | stdin and stdout |
+//! | `exit_reason` | finds the line of stderr that explains an exit |
+//! | `memory`, `disk` | enforce the memory and disk limits |
+//! | `task_folder`, `run_folder` | the directories of a task and of one run |
+//! | `orphans` | kills the processes left by an earlier server process |
+//! | `system` | reads process information from `/proc` |
+//! | `linux` | Linux-specific system calls |
 
 mod command;
 mod disk;

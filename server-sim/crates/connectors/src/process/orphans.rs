@@ -1,8 +1,8 @@
-//! Ends what earlier runs of a task have left, also those of a server process that was killed.
+//! Kills the processes left by earlier runs of a task, including those of a killed server.
 //!
-//! The program itself ends with its server, its children do not. Two things say that a process belongs to the task: its
-//! environment, which every child inherits, names a folder of the task; or it is in the session of a program whose number and
-//! start were noted. A number alone says nothing: it may have passed to a stranger.
+//! A program dies with its server, but its children do not. A process belongs to the task if its
+//! inherited environment names a directory of the task, or if it is in the session of a program
+//! whose pid and start time were recorded. A pid alone is not enough, because pids are reused.
 
 use super::run_folder::{RUNS, Record};
 use super::system;
@@ -10,25 +10,25 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// How often a removal begins anew because files have appeared: the log, or a program that was just being started, writes them.
+/// Attempts to remove a directory in which the log or a starting program keeps creating files.
 const MAX_REMOVE_ATTEMPTS: u32 = 100;
 
-/// A task by its folder, or one of its parts.
+/// Identifies the runs of a task, or of one part of it.
 #[derive(Clone, Copy)]
 pub(super) struct Runs<'a> {
     pub task: &'a Path,
     pub part: Option<&'a str>,
 }
 
-/// Blocks until nothing is left, and removes the folders of the runs.
+/// Kills all processes of the runs, waits for them, and removes the run directories. Blocks.
 ///
 /// # Errors
-/// `/proc` cannot be read; a process does not end although it was killed.
+/// `/proc` cannot be read, or a killed process does not exit.
 pub(super) fn end(of: Runs<'_>) -> io::Result<()> {
     until_empty(|| end_once(of))
 }
 
-/// The same, and removes this folder, which holds those of the runs or files of the task.
+/// Like [`end`], and also removes `folder`, which holds the task's run directories or files.
 ///
 /// # Errors
 /// As [`end`].
@@ -37,7 +37,7 @@ pub(super) fn remove(of: Runs<'_>, folder: &Path) -> io::Result<()> {
         end_once(of)?;
         remove_folder(folder)
     })?;
-    // A program may have been started in between. From now on none can.
+    // A program may have started in the meantime. From now on, none can.
     end_once(of)
 }
 
@@ -72,7 +72,7 @@ fn end_once(of: Runs<'_>) -> io::Result<()> {
             records.extend(record.filter(|record| record.boot == boot));
         }
     }
-    // Processes of a task are found though its folders have been removed under them.
+    // Match on the parent directory, to find processes whose run directory was already removed.
     let places = if of.part.is_none() { vec![runs] } else { folders.clone() };
     system::kill_all(|process, all| {
         process.was_started_below(&places)

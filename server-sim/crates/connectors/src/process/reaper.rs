@@ -1,5 +1,6 @@
-//! The thread that stays with one program: it prepares its folder, waits for its end, and sees to it that no child and no file
-//! stays behind. It needs no runtime, so programs are cleared away while one shuts down, too.
+//! The thread that prepares a program's directory, waits for its exit and cleans up after it.
+//!
+//! It does not use the async runtime, so cleanup also works while the runtime shuts down.
 
 use super::command::command;
 use super::disk;
@@ -23,13 +24,13 @@ use std::thread;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
-/// Everything that a program is started with.
+/// The inputs for starting one program.
 pub(super) struct Reaper {
     pub program: Program,
     pub arguments: Vec<OsString>,
     pub task: TaskFolder,
     pub log: TaskLog,
-    /// The launching thread must not end before its programs: they would end with it.
+    /// Keeps the launcher thread alive, because its exit would kill the program.
     pub launcher: mpsc::Sender<LaunchRequest>,
     pub stderr: watch::Receiver<Option<Option<String>>>,
 }
@@ -43,20 +44,20 @@ pub(super) struct Started {
 }
 
 impl Reaper {
-    /// Blocks until nothing is left of the program.
+    /// Starts the program, and blocks until it has exited and is cleaned up.
     pub fn run(self, reply: oneshot::Sender<io::Result<Started>>) {
         let folder = match RunFolder::create(self.task.path()) {
             Ok(folder) => folder,
             Err(error) => return drop(reply.send(Err(error))),
         };
-        // Kept until nothing is left of the program.
+        // Held until the cleanup is complete.
         let _launcher = self.launcher.clone();
         let limit = self.program.disk;
         match self.start(&folder) {
             Ok((started, stage, released)) => {
                 let group = started.held.0.clone();
                 let _watch = limit.map(|limit| disk::watch(&group, folder.path(), limit));
-                // If the caller has given up, the answer comes back and kills the program as it is dropped.
+                // If the caller is gone, the send fails, and dropping the value kills the program.
                 drop(reply.send(Ok(started)));
                 keep(&group, &stage, &released, &folder);
             }
@@ -119,7 +120,8 @@ impl Reaper {
     }
 }
 
-/// Waits for the end of the program and, once that is wanted, of its children; then removes what it leaves.
+/// Waits for the program and, once released, for its children. Then kills any that remain and
+/// removes the directory.
 fn keep(group: &Group, stage: &watch::Sender<Stage>, released: &mpsc::Receiver<()>, folder: &RunFolder) {
     let state = &group.state;
     let exit = wait(state.id);
@@ -127,7 +129,7 @@ fn keep(group: &Group, stage: &watch::Sender<Stage>, released: &mpsc::Receiver<(
     stage.send_replace(Stage::Ended(exit));
     let _ = released.recv();
     let session = state.id.as_raw_pid();
-    // Children may need the time after SIGTERM as much as the program does.
+    // Children get the same grace period after SIGTERM as the program.
     let mut backoff = system::POLL_BACKOFF;
     while !state.is_killed.load(Ordering::Relaxed)
         && ProcessInfo::all().is_ok_and(|all| all.iter().any(|process| process.session == session))
@@ -149,7 +151,7 @@ fn keep(group: &Group, stage: &watch::Sender<Stage>, released: &mpsc::Receiver<(
     stage.send_replace(Stage::Gone(exit));
 }
 
-/// Waits for the end of the program without taking it off the system's list: its number stays its own.
+/// Waits for the program to exit without reaping it, so that its pid stays reserved.
 fn wait(id: Pid) -> Exit {
     loop {
         match waitid(WaitId::Pid(id), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
@@ -158,7 +160,7 @@ fn wait(id: Pid) -> Exit {
                 return Exit { code, signal, exceeded: None };
             }
             Err(Errno::INTR) => {}
-            // A server whose parent had it ignore the end of children is not told how they ended.
+            // No exit status is available if the server inherited an ignored SIGCHLD.
             Ok(None) | Err(_) => return Exit::default(),
         }
     }

@@ -1,4 +1,4 @@
-//! The folder of one run of a program: gone with it.
+//! The temporary directory of one run of a program.
 
 use super::system::{self, ProcessInfo};
 use rustix::process::Pid;
@@ -8,16 +8,20 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Below the folder of the task. Names are short, because programs put sockets into their temporary folder, and the path of a
-/// socket has at most 107 bytes.
+/// The parent of the run directories, inside the task directory. Names are short, because programs
+/// create sockets in their temporary directory and a socket path is limited to 107 bytes.
 pub(super) const RUNS: &str = "run";
 const PROCESS: &str = "process";
 
-/// A folder of a run is never used again by this server: another thread may still be removing the last one.
+/// Directory numbers are never reused, because another thread may still be removing the last one.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// `work`, the working directory, which is empty at the start; `tmp`; `files`, for files beside records; `process`, which
-/// tells a later server process what to end.
+/// A run directory. It contains:
+///
+/// - `work`, the working directory, initially empty;
+/// - `tmp`, for temporary files;
+/// - `files`, for files that accompany records;
+/// - `process`, which identifies the program for cleanup by a later server process.
 #[derive(Debug)]
 pub(super) struct RunFolder {
     path: PathBuf,
@@ -28,7 +32,7 @@ impl RunFolder {
         let path = loop {
             let path = task.join(RUNS).join(NEXT.fetch_add(1, Ordering::Relaxed).to_string());
             match create_private(&path) {
-                // Of an earlier server process.
+                // Left by an earlier server process.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 created => break created.map(|()| path)?,
             }
@@ -56,7 +60,7 @@ impl RunFolder {
         self.path.join("files")
     }
 
-    /// Notes which program runs here, and for which part of the task.
+    /// Records the program's process and the part of the task that it runs for.
     pub fn record(&self, pid: Pid, part: Option<&str>) -> io::Result<()> {
         let process =
             ProcessInfo::of(pid).ok_or_else(|| io::Error::other("/proc does not show the new process"))?;
@@ -75,12 +79,12 @@ impl RunFolder {
     }
 }
 
-/// A folder that only this user can look into.
+/// Creates a directory that only this user can access.
 pub(super) fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
-/// What [`RunFolder::record`] has noted.
+/// The contents of the file that [`RunFolder::record`] writes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub pid: i32,
@@ -91,7 +95,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// `None` if the run has none, or half of one: its server was killed while it began.
+    /// Returns `None` if the file is missing or incomplete, because the server was killed during
+    /// the start.
     pub fn read(run: &Path) -> Option<Record> {
         let text = fs::read_to_string(run.join(PROCESS)).ok()?;
         let mut words = text.strip_suffix('\n')?.splitn(4, ' ');

@@ -1,4 +1,4 @@
-//! What `/proc` says about the processes of this machine.
+//! Reads process information from `/proc`.
 
 use super::linux;
 use hstream_store::Backoff;
@@ -9,29 +9,30 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-/// Longest time that the end of killed processes takes, unless a disk or a network file system holds them.
+/// Time to wait for killed processes. Only a hung disk or network file system delays them longer.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delays between checks whether processes have exited.
 pub(super) const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 
-/// Variables that name a folder of the run, in every process that a program starts.
+/// Environment variables that name a run directory. A program's children inherit them.
 pub(super) const FOLDER_VARIABLES: [&str; 3] = ["HOME", "TMPDIR", "AIRBYTE_STAGING_DIRECTORY"];
 
-/// A process at the moment of a look.
+/// A snapshot of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ProcessInfo {
     pub pid: Pid,
-    /// The number of the process that began its session. A program begins one, and its children stay in it unless they leave.
+    /// The session id. Each program starts a session, which its children inherit.
     pub session: i32,
-    /// When it started, in ticks since the machine did: numbers come again, pairs of number and start do not.
+    /// Start time in clock ticks since boot. Pids are reused, but a pid with its start time is
+    /// unique.
     pub started: u64,
-    /// It has ended, and its parent has not looked yet.
+    /// Whether the process is a zombie.
     pub is_dead: bool,
 }
 
 impl ProcessInfo {
-    /// The process with this number; `None` if there is none.
+    /// Returns the process with this pid, if it exists.
     pub fn of(pid: Pid) -> Option<ProcessInfo> {
         ProcessInfo::parse(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
@@ -55,7 +56,7 @@ impl ProcessInfo {
         None
     }
 
-    /// All processes that run and can be seen.
+    /// Returns all visible processes, except zombies.
     ///
     /// # Errors
     /// `/proc` cannot be read.
@@ -69,12 +70,12 @@ impl ProcessInfo {
         Ok(found)
     }
 
-    /// Whether it still runs: this one, and not another one with its number.
+    /// Returns whether this process still runs. A new process with the same pid does not count.
     pub fn is_alive(&self) -> bool {
         ProcessInfo::of(self.pid).is_some_and(|now| now.started == self.started && !now.is_dead)
     }
 
-    /// Whether it, or a process it descends from, was started as a connector in one of these folders.
+    /// Returns whether the process or an ancestor was started as a connector in one of `folders`.
     pub fn was_started_below(&self, folders: &[impl AsRef<Path>]) -> bool {
         let environment = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
         environment.split(|byte| *byte == 0).any(|variable| {
@@ -99,10 +100,11 @@ fn is_below(path: &Path, folders: &[impl AsRef<Path>]) -> bool {
     folders.iter().any(|folder| path.starts_with(folder))
 }
 
-/// Kills all processes that belong to something, and those they start meanwhile, and waits until none is left.
+/// Kills all processes that match `belongs`, including newly forked ones, and waits until none is
+/// left.
 ///
 /// # Errors
-/// `/proc` cannot be read; a process does not end although it was killed.
+/// `/proc` cannot be read, or a killed process does not exit.
 pub(super) fn kill_all(belongs: impl Fn(&ProcessInfo, &[ProcessInfo]) -> bool) -> io::Result<()> {
     let deadline = Instant::now() + KILL_TIMEOUT;
     let mut backoff = POLL_BACKOFF;
@@ -128,7 +130,7 @@ pub(super) fn kill_all(belongs: impl Fn(&ProcessInfo, &[ProcessInfo]) -> bool) -
     }
 }
 
-/// The number of this start of the machine, made by chance.
+/// Returns the random id of the current boot.
 ///
 /// # Errors
 /// `/proc` cannot be read.

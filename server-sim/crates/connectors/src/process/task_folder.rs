@@ -1,4 +1,4 @@
-//! The folder of one task.
+//! The directory of one task.
 
 use super::orphans::{self, Runs};
 use super::run_folder::{RUNS, create_private};
@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 const FILES: &str = "files";
 
-/// `<tasks path>/<task>`: `files/` with configuration, catalog and state, `run/` with a folder for each running program, `log/`.
-/// Only the user of this server can look into it. Cheap to clone.
+/// The directory `<tasks path>/<task>`, accessible only to the server's user. Cheap to clone.
+///
+/// `files/` holds the configuration, catalog and state, `run/` a directory per running program, and
+/// `log/` the log.
 #[derive(Debug, Clone)]
 pub struct TaskFolder {
     path: Arc<Path>,
@@ -19,15 +21,16 @@ pub struct TaskFolder {
 }
 
 impl TaskFolder {
-    /// Opens the folder of a task, which is created if there is none.
+    /// Opens the directory of a task, and creates it if necessary.
     ///
     /// # Errors
-    /// `InvalidInput` for a task whose name is no name of a file; whatever the disk says.
+    /// `InvalidInput` if `task` is not a valid file name, or an I/O error.
     pub async fn open(root: &Path, task: &str) -> io::Result<TaskFolder> {
         let (root, task) = (root.to_owned(), file_name(task)?);
         blocking(move || {
             DirBuilder::new().recursive(true).mode(0o700).create(&root)?;
-            // Later server processes must find the same path in the environment of what they end, however it was written.
+            // Canonicalise, because later server processes match this path against the environment
+            // of orphans.
             let path = root.canonicalize()?.join(task);
             for folder in [path.clone(), path.join(FILES), path.join(RUNS)] {
                 create_if_missing(&folder)?;
@@ -37,8 +40,10 @@ impl TaskFolder {
         .await
     }
 
-    /// A part with files and programs of its own, for a task that runs several programs side by side. What is said here about a
-    /// task holds for its parts; what is done to the task itself includes them.
+    /// Opens a part with its own files and programs, for a task that runs several programs
+    /// concurrently.
+    ///
+    /// All methods also work on a part. Cleaning up or removing the task includes its parts.
     ///
     /// # Errors
     /// As [`TaskFolder::open`].
@@ -49,7 +54,7 @@ impl TaskFolder {
         Ok(part)
     }
 
-    /// The absolute path of the task's folder, for a part, too.
+    /// Returns the absolute path of the task's directory, even for a part.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -67,25 +72,27 @@ impl TaskFolder {
         self.part.as_ref().map_or(files.clone(), |part| files.join(&**part))
     }
 
-    /// Kills every process that runs of this task have left, also those of an earlier server process, and removes their
-    /// folders. Programs of this task that run on purpose are killed, too.
+    /// Kills all processes of this task's runs and removes the run directories.
+    ///
+    /// This includes orphans of an earlier server process, and programs that are still meant to
+    /// run.
     ///
     /// # Errors
-    /// `TimedOut` if a killed process does not end within 10 seconds, and whatever the disk says.
+    /// `TimedOut` if a killed process does not exit within 10 seconds, or an I/O error.
     pub async fn end_leftovers(&self) -> io::Result<()> {
         let folder = self.clone();
         blocking(move || orphans::end(folder.runs())).await
     }
 
-    /// Writes a file that only this user can read, whole or not at all, over the one that had its name.
+    /// Atomically writes or replaces a file that only this user can read.
     ///
     /// # Errors
-    /// `InvalidInput` for what is no name of a file; whatever the disk says.
+    /// `InvalidInput` if `name` is not a valid file name, or an I/O error.
     pub async fn write(&self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
         let (folder, name, content) = (self.files(), file_name(name)?, content.to_vec());
         blocking(move || {
             let path = folder.join(name);
-            // Every run writes its files anew, so they need not survive a loss of power.
+            // No fsync: every run rewrites its files.
             let mut file = tempfile::NamedTempFile::new_in(folder)?;
             file.write_all(&content)?;
             file.persist(&path)?;
@@ -94,7 +101,7 @@ impl TaskFolder {
         .await
     }
 
-    /// Ends what is left of the task and removes the folder with all that is in it.
+    /// Kills the task's processes and removes the directory recursively.
     ///
     /// # Errors
     /// As [`TaskFolder::end_leftovers`].
@@ -122,7 +129,7 @@ fn create_if_missing(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Names come from tasks and callers; none of them may lead out of the folder.
+/// Rejects names that could escape the directory.
 fn file_name(name: &str) -> io::Result<String> {
     let mut parts = Path::new(name).components();
     match (parts.next(), parts.next()) {

@@ -1,7 +1,8 @@
-//! How programs write a secret: as it is, or encoded.
+//! The encodings in which a secret may appear in a program's output.
 //!
-//! Encodings that leave most letters alone are many, and programs mix them: `%2f` and `%2F`, `\/` and `\u002f`. So the text is
-//! decoded and the secret is looked for in it. Base64 and hex change every letter; there the encoded secret is looked for.
+//! Escaping has many variants, and programs mix them: `%2f` and `%2F`, `\/` and `\u002f`. Such text
+//! is therefore decoded before the search. Base64 and hex change every character, so the search
+//! uses the encoded secret instead.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -10,10 +11,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::Write as _;
 use std::ops::Range;
 
-/// Left as they are by programs that write URLs.
+/// The characters that URL encoders escape.
 const IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// What is left of a secret when the text around it is decoded.
+/// Returns the forms that a secret may have in decoded text.
 pub(super) fn plain(secret: &str) -> [Vec<u8>; 4] {
     let narrow = secret.chars().flat_map(|letter| match u8::try_from(letter) {
         // `\xe4` in Python's `ascii`, `%E4` in old URLs.
@@ -23,22 +24,24 @@ pub(super) fn plain(secret: &str) -> [Vec<u8>; 4] {
     [
         secret.into(),
         narrow.collect(),
-        // In forms.
+        // In form encoding.
         secret.replace(' ', "+").into(),
         // In SQL and YAML.
         secret.replace('\'', "''").into(),
     ]
 }
 
-/// A secret in hex, and in base64 wherever it begins in what is encoded, as in `Authorization: Basic`. A letter of base64 that
-/// holds a part of what stands beside the secret is left out.
+/// Returns a secret in hex, and in base64 at each of the three alignments, as in
+/// `Authorization: Basic`.
+///
+/// Base64 characters that also depend on neighbouring bytes are omitted.
 pub(super) fn changed(secret: &str) -> Vec<Vec<u8>> {
     let mut hex = String::with_capacity(secret.len() * 2);
     for byte in secret.bytes() {
         let _ = write!(hex, "{byte:02x}");
     }
     let mut all = vec![hex.to_ascii_uppercase(), hex];
-    // OAuth encodes id and secret for URLs before it makes them one.
+    // OAuth percent-encodes the id and the secret before it joins them.
     for text in [secret, &utf8_percent_encode(secret, IN_URLS).to_string()] {
         for before in 0..3 {
             let encoded = STANDARD_NO_PAD.encode([&vec![0; before], text.as_bytes()].concat());
@@ -50,21 +53,21 @@ pub(super) fn changed(secret: &str) -> Vec<Vec<u8>> {
     all.into_iter().map(String::into_bytes).collect()
 }
 
-/// A letter of base64, for URLs or not.
+/// Returns whether `byte` is in the standard or URL-safe base64 alphabet.
 pub(super) fn is_base64(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'-' | b'_')
 }
 
-/// A text as it was before it was encoded.
+/// Decoded text, with a mapping back to the original.
 #[derive(Default)]
 pub(super) struct Decoded {
     pub text: Vec<u8>,
-    /// Where each byte of it comes from.
+    /// The original range of each decoded byte.
     places: Vec<Range<usize>>,
 }
 
 impl Decoded {
-    /// Where a part of it comes from.
+    /// Maps a range of the decoded text to the original.
     pub fn place(&self, part: Range<usize>) -> Range<usize> {
         let places = self.places.get(part).unwrap_or_default();
         places.first().map_or(0, |place| place.start)..places.last().map_or(0, |place| place.end)
@@ -76,7 +79,8 @@ impl Decoded {
     }
 }
 
-/// The text without the encoding that `one` reads, which begins with `sign`. `None` if nothing is encoded.
+/// Decodes the escapes that start with `sign`, using `one` to read each. Returns `None` if there
+/// are none.
 fn decode(text: &[u8], sign: u8, one: fn(&[u8]) -> Option<(Letter, usize)>) -> Option<Decoded> {
     memchr(sign, text)?;
     let (mut decoded, mut at, mut found) = (Decoded::default(), 0, false);
@@ -94,13 +98,13 @@ fn decode(text: &[u8], sign: u8, one: fn(&[u8]) -> Option<(Letter, usize)>) -> O
     found.then_some(decoded)
 }
 
-/// What an escape stands for.
+/// The value of an escape.
 enum Letter {
     Byte(u8),
     Char(char),
 }
 
-/// The text without `%2F`.
+/// Decodes percent escapes such as `%2F`.
 pub(super) fn without_percents(text: &[u8]) -> Option<Decoded> {
     decode(text, b'%', |text| {
         let byte = u8::try_from(number(text.get(1..3)?, 16)?).ok()?;
@@ -108,7 +112,7 @@ pub(super) fn without_percents(text: &[u8]) -> Option<Decoded> {
     })
 }
 
-/// The text without backslashes, as JSON, Python, Rust, Go and C write them.
+/// Decodes the backslash escapes of JSON, Python, Rust, Go and C.
 pub(super) fn without_backslashes(text: &[u8]) -> Option<Decoded> {
     decode(text, b'\\', |text| {
         let kind = *text.get(1)?;
@@ -135,7 +139,7 @@ fn escape(kind: u8, text: &[u8]) -> Option<(Letter, usize)> {
             if let Some(letter) = char::from_u32(first) {
                 return Some((Letter::Char(letter), 6));
             }
-            // One letter in two halves.
+            // A surrogate pair.
             let second = text.get(6..8).filter(|begin| *begin == b"\\u").and_then(|_| hex(8..12))?;
             let halves = [u16::try_from(first).ok()?, u16::try_from(second).ok()?];
             Some((Letter::Char(char::decode_utf16(halves).next()?.ok()?), 12))

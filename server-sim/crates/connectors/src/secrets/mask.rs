@@ -1,4 +1,4 @@
 //! The placeholder for secrets.
 
-/// What is shown in place of every secret.
+/// The text that replaces every secret.
 pub const MASK: &str = "**********";

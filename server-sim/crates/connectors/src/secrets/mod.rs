@@ -1,15 +1,15 @@
-//! What must not be seen: in configurations, which answers and status show, and in texts such as logs and errors.
+//! Masks secrets in configurations, logs and errors.
 //!
-//! The program's specification says which members of a configuration are secret. They are shown as [`MASK`], whatever their
-//! length, and a configuration that comes back as it was shown means the values that were there. A password in a URL is secret
-//! whatever the specification says.
+//! The program's specification marks the secret fields of its configuration. They are shown as
+//! [`MASK`], regardless of their length. A configuration that is sent back exactly as shown keeps
+//! its original values. A password in a URL is always secret.
 //!
-//! | file | what |
+//! | module | job |
 //! | --- | --- |
 //! | `mask` | the placeholder for secrets |
-//! | `texts` | finds secrets in texts |
-//! | `encoded` | how programs write a secret |
-//! | `urls` | passwords in URLs |
+//! | `texts` | finds and masks secrets in text |
+//! | `encoded` | the encodings of a secret |
+//! | `urls` | finds passwords in URLs |
 
 mod encoded;
 mod mask;
@@ -25,28 +25,28 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Secrets that an error names.
+/// Maximum number of secrets that an error lists.
 const MAX_NAMES: usize = 10;
-/// Levels and places of a specification that are looked at; it may refer to itself.
+/// Limits for traversing a specification, which may be recursive.
 const MAX_SPEC_DEPTH: usize = 24;
 const MAX_SPEC_NODES: usize = 50_000;
-/// Stands for every member and every element.
+/// A path segment that matches any field or array element.
 const ANY: &str = "*";
-/// Members that hold a secret unless the specification says something about them.
+/// A field whose name ends in one of these is secret, unless the specification describes it.
 const SECRET_FIELD_NAMES: [&str; 8] =
     ["password", "passwd", "passphrase", "secret", "token", "apikey", "privatekey", "accesskey"];
 
-/// Where in a configuration its secrets are.
+/// The locations of the secrets in a configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretPaths {
-    /// Paths of names.
+    /// The paths of the secret fields.
     paths: BTreeSet<Vec<String>>,
-    /// Names that the specification knows, secret or not.
+    /// All field names that the specification describes, secret or not.
     described: BTreeSet<String>,
 }
 
 impl SecretPaths {
-    /// The places that a specification, a JSON Schema, marks as secret.
+    /// Collects the fields that a specification, a JSON Schema, marks as secret.
     pub fn of(specification: &Value) -> SecretPaths {
         let mut places = SecretPaths::default();
         let mut budget = MAX_SPEC_NODES;
@@ -110,7 +110,7 @@ impl SecretPaths {
         }
     }
 
-    /// The configuration with the mask in place of every secret.
+    /// Returns the configuration with every secret masked.
     pub fn masked(&self, config: &Members) -> Members {
         match self.mask(&Value::Object(config.clone()), &self.begin()) {
             Value::Object(masked) => masked,
@@ -118,20 +118,22 @@ impl SecretPaths {
         }
     }
 
-    /// The configuration `old` after a change: members replace those of the same name, `null` takes one away. `seen` is what `old`
-    /// looked like to its user; a change that leaves it as it is changes nothing.
+    /// Applies `change` to `old`. Fields replace those of the same name, and `null` removes one.
     ///
-    /// Any other change has to bring all secrets. Else a user who changes the host is sent a password that only its owner knew. A
-    /// member that leads a secret elsewhere cannot be told from others: it may be a host, a proxy, a URL that is itself secret, an
-    /// alternative of a list.
+    /// `seen` is `old` as it was shown to the user. A change that leaves `seen` unchanged does
+    /// nothing.
+    ///
+    /// Any other change must include all secrets. Otherwise a user could change the host and
+    /// receive a password that only its owner knew. The server cannot tell which fields redirect a
+    /// secret: a host, a proxy, a secret URL or another alternative of the schema may all do so.
     ///
     /// # Errors
-    /// One sentence that names the secrets that are missing.
+    /// A sentence that lists the missing secrets.
     pub fn change(&self, old: &Members, seen: &Members, change: Members) -> Result<Members, String> {
         let after = |change: Members| {
             let mut members = seen.clone();
             merge(&mut members, change);
-            // A member that is `null` is as good as none.
+            // `null` counts as absent.
             members.retain(|_, value| !value.is_null());
             members
         };
@@ -151,7 +153,7 @@ impl SecretPaths {
         ))
     }
 
-    /// The secrets of a configuration, to be masked in texts.
+    /// Returns the secret values of a configuration, for masking text.
     pub fn secrets(&self, config: &Members) -> Secrets {
         let mut found = BTreeSet::new();
         self.find(&Value::Object(config.clone()), &self.begin(), &mut found);
@@ -165,7 +167,7 @@ impl SecretPaths {
     fn is_secret(&self, name: &str, below: &Below<'_>, value: &Value) -> bool {
         let nothing = matches!(value, Value::Null) || value.as_str() == Some("");
         let is_described = self.described.contains(name);
-        // A password may stand where the object with the password belongs.
+        // A user may put the password itself where an object with the password is expected.
         let in_place_of_object = (value.is_string() || value.is_number())
             && (below.has_secrets || (below.may_have_secrets && !is_described));
         let by_name = value.is_string() && !is_described && tells(name);
@@ -207,12 +209,12 @@ impl SecretPaths {
     }
 }
 
-/// What the paths say about one member.
+/// The result of matching one field against the secret paths.
 struct Below<'a> {
     is_secret: bool,
-    /// Its own members or elements are secret.
+    /// A path through this field's name leads to a secret.
     has_secrets: bool,
-    /// Those of every member beside it are.
+    /// A wildcard path through this field leads to a secret.
     may_have_secrets: bool,
     paths: Vec<&'a [String]>,
 }
@@ -232,10 +234,10 @@ impl<'a> Below<'a> {
     }
 }
 
-/// Refuses masks in a configuration that has nothing they could stand for.
+/// Rejects masks in a new configuration, which has no earlier values for them to stand for.
 ///
 /// # Errors
-/// One sentence that names them.
+/// A sentence that lists the masked fields.
 pub fn check_new(config: &Members) -> Result<(), String> {
     match &masks(config)[..] {
         [] => Ok(()),
@@ -246,7 +248,7 @@ pub fn check_new(config: &Members) -> Result<(), String> {
     }
 }
 
-/// Where a configuration has the mask, as `hosts[0].password`.
+/// Returns the paths of the masked values, such as `hosts[0].password`.
 fn masks(config: &Members) -> Vec<String> {
     fn find(value: &Value, place: &str, found: &mut Vec<String>) {
         match value {
@@ -275,20 +277,20 @@ fn named(places: &[String]) -> String {
     named.join(", ") + &more
 }
 
-/// Whether a name says that what it names is secret.
+/// Returns whether a field name suggests a secret.
 fn tells(name: &str) -> bool {
     let plain: String =
         name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     SECRET_FIELD_NAMES.iter().any(|word| plain.ends_with(word))
 }
 
-/// All texts that a secret value has.
+/// Collects all strings and numbers in a secret value.
 fn texts(value: &Value, found: &mut BTreeSet<String>) {
     match value {
         Value::String(text) => {
             found.insert(text.clone());
             in_urls(text, found);
-            // The key file of a service account, as text.
+            // The string may be JSON, such as the key file of a service account.
             if let Ok(Value::Object(inner)) = serde_json::from_str::<Value>(text) {
                 for (_, value) in inner.iter().filter(|(name, _)| tells(name)) {
                     texts(value, found);
@@ -304,7 +306,7 @@ fn texts(value: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-/// The passwords of URLs in a text, as the program gets them and as it writes them.
+/// Collects the passwords of the URLs in `text`, both encoded and decoded.
 fn in_urls(text: &str, found: &mut BTreeSet<String>) {
     for password in urls::passwords_of(text) {
         found.insert(percent_decode_str(password).decode_utf8_lossy().into_owned());

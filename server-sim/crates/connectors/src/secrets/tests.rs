@@ -1,3 +1,5 @@
+//! Tests of secret masking in configurations and text.
+
 use super::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -102,7 +104,7 @@ fn a_change_does_not_take_secrets_along() {
         json!({"host": null}),
         json!({"proxy": "evil"}),
         json!({"host": ["h"]}),
-        // Another alternative, and the members of it that go with it.
+        // Another alternative of the schema, with its fields.
         json!({"credentials": {"title": "login", "token": MASK}}),
         json!({"credentials": {"title": "token", "token": MASK, "url": "evil"}}),
         json!({"credentials": {"title": "login", "login": {"code": MASK}}}),
@@ -141,7 +143,7 @@ fn a_change_that_brings_all_secrets_is_made() {
     assert_eq!(changed, Ok(members(json!({"host": "new", "port": 1}))));
 }
 
-/// After an upgrade of the program its specification marks other members.
+/// After an upgrade, the program's specification may mark different fields.
 #[test]
 fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
     let (before, now) = (places(), SecretPaths::of(&json!({"properties": {"password": {}, "host": {}}})));
@@ -159,7 +161,7 @@ fn a_secret_in_place_of_the_object_that_holds_it_is_masked() {
     let refusal = "'t0ken' is not of type 'object'";
     let expected = format!("'{MASK}' is not of type 'object'");
     assert_eq!(places().secrets(&members(wrong)).mask(refusal), expected);
-    // Every member may be an object with a password, except those that are described.
+    // Any undescribed field may be an object with a password.
     let places = SecretPaths::of(&json!({
         "properties": {"host": {"type": "string"}},
         "additionalProperties": {"properties": {"password": {"airbyte_secret": true}}},
@@ -229,14 +231,14 @@ fn secrets_are_masked_in_base64_wherever_they_begin() {
         let plain = format!("{user}:{secret}");
         for encoded in [STANDARD.encode(&plain), URL_SAFE_NO_PAD.encode(&plain)] {
             let masked = mask(secret, &format!("Authorization: Basic {encoded}; next"));
-            // Whole letters of the user's name are left, and what fills the end up.
+            // The characters that encode only the user name stay, and so does the padding.
             let (begin, end) = masked.split_once(MASK).unwrap();
             let name = begin.strip_prefix("Authorization: Basic ").unwrap();
             assert!(encoded.starts_with(name) && name.len() * 6 <= (user.len() + 1) * 8, "{masked}");
             assert_eq!(end.trim_start_matches('='), "; next");
         }
     }
-    // What OAuth makes of it: each part is encoded for URLs first.
+    // OAuth percent-encodes each part first.
     let oauth = STANDARD.encode("id:a%2Fb%3Dsecret");
     assert!(mask("a/b=secret", &oauth).contains(MASK));
 }
@@ -298,12 +300,12 @@ fn a_log_is_masked_in_time_that_grows_with_its_length_only() {
         let text = text.repeat((64 << 10) / text.len());
         let begin = Instant::now();
         let _ = secrets.mask(&text);
-        // Without optimisation it takes some 50 ms; what grows with the square takes minutes.
+        // A debug build takes about 50 ms. A quadratic algorithm would take minutes.
         assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
     }
 }
 
-/// How a program may write a secret, by number.
+/// Encodes a secret in the encoding selected by `way`.
 fn written(secret: &str, way: usize) -> String {
     let percent = |byte: u8, capital: bool| match byte {
         _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
@@ -362,7 +364,8 @@ proptest! {
         behind in "[G-Z ]{0,9}",
     ) {
         prop_assume!(secret.trim() == secret);
-        // Letters beside base64 and hex may belong to it.
+        // Parentheses separate the secret, because adjacent characters may be masked with base64 or
+        // hex.
         let text = format!("{before}({}){behind}", written(&secret, way));
         let masked = mask(&secret, &text);
         prop_assert_eq!(masked, format!("{before}({MASK}){behind}"), "{}", text);
@@ -381,7 +384,8 @@ proptest! {
         prop_assert_eq!(places().change(&config, &shown, shown.clone()), Ok(config));
     }
 
-    /// What is stored after a change was there before as a whole, or its user knew it: they sent it or were shown it.
+    /// After a change, either the whole configuration is unchanged, or the user has sent or seen
+    /// every value.
     #[test]
     fn no_change_has_a_secret_that_its_user_did_not_know(old in config(), sent in config()) {
         let shown = places().masked(&old);

@@ -1,4 +1,4 @@
-//! Secrets in texts, such as logs and errors.
+//! Finds and masks secrets in text, such as logs and errors.
 
 use super::mask::MASK;
 use super::{encoded, urls};
@@ -9,18 +9,20 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Shorter secrets are left in texts: masking each "1" of a log would hide the log and tell the secret.
+/// Shorter secrets are not masked: masking every "1" would garble the log and reveal the secret.
 const MIN_SECRET_BYTES: usize = 3;
-/// Shortest line of a secret of several lines that is masked by itself.
+/// Minimum length at which a line of a multi-line secret is masked on its own.
 const MIN_LINE_BYTES: usize = 8;
-/// Bytes of the shortest secret that is looked for in base64 and hex. Less of them looks like an ordinary word or number.
+/// Minimum length of a secret that is searched in base64 and hex. Shorter encodings look like
+/// ordinary words or numbers.
 const MIN_ENCODED_SECRET_BYTES: usize = 5;
-/// Most bytes that are looked for. The newest secrets come first; a service account's key with all its forms has 100 KB.
+/// Limit for the total size of all patterns. The newest secrets take priority. A service account
+/// key takes 100 KB in all its forms.
 const MAX_BYTES: usize = 512 << 10;
-/// Encodings around each other that are seen through, as of a URL in JSON.
+/// Maximum depth of nested encodings, such as a URL in JSON.
 const MAX_ENCODING_LAYERS: usize = 2;
 
-/// Secrets, however a text holds them. Cheap to clone.
+/// A set of secrets that can be masked in text, in any supported encoding. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Secrets(Arc<Known>);
 
@@ -28,13 +30,13 @@ pub struct Secrets(Arc<Known>);
 struct Known {
     /// Newest first.
     plain: Vec<String>,
-    /// One automaton for all, so that a text is read once however many there are.
+    /// One automaton for all forms, so that a text is scanned only once.
     forms: Option<AhoCorasick>,
-    /// Number of the first form that is in base64 or hex.
+    /// Index of the first base64 or hex pattern.
     first_changed: usize,
 }
 
-/// Shows none of them.
+/// Prints only the number of secrets.
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Secrets({})", self.0.plain.len())
@@ -45,7 +47,7 @@ impl Secrets {
     pub(super) fn new(plain: Vec<String>) -> Secrets {
         let (mut known, mut left) = (HashSet::new(), MAX_BYTES);
         let mut is_new = |form: &Vec<u8>| {
-            // What is found in the mask would be masked again and again.
+            // Skip substrings of the mask, which would be masked again on every pass.
             let is_new = !is_in_mask(form) && form.len() <= left && known.insert(form.clone());
             left -= if is_new { form.len() } else { 0 };
             is_new
@@ -57,13 +59,13 @@ impl Secrets {
         let first_changed = forms.len();
         let long = whole().filter(|text| text.len() >= MIN_ENCODED_SECRET_BYTES);
         forms.extend(long.flat_map(encoded::changed).filter(&mut is_new));
-        // The other kinds take many times the memory. This one fails above 2^31 states only.
+        // The other automaton kinds use much more memory. This one fails only above 2^31 states.
         let automaton = AhoCorasick::builder().kind(Some(AhoCorasickKind::ContiguousNFA)).build(&forms);
         let forms = automaton.ok().filter(|_| !forms.is_empty());
         Secrets(Arc::new(Known { plain, forms, first_changed }))
     }
 
-    /// These and those, which are newer: what was a secret stays one, also after it was replaced.
+    /// Returns the union with `newer`. A replaced secret stays secret.
     #[must_use]
     pub fn and(&self, newer: &Secrets) -> Secrets {
         let (old, new) = (&self.0.plain, &newer.0.plain);
@@ -74,8 +76,8 @@ impl Secrets {
         Secrets::new(new.iter().chain(old).cloned().collect())
     }
 
-    /// The text with the mask in place of every secret and of every password in a URL. It takes memory of some twenty times the
-    /// text.
+    /// Masks every secret and every URL password in `text`. Uses memory of about twenty times the
+    /// text's size.
     pub fn mask<'a>(&self, text: &'a str) -> Cow<'a, str> {
         let mut found = Vec::new();
         self.find(text.as_bytes(), MAX_ENCODING_LAYERS, &|place| place, &mut found);
@@ -86,7 +88,7 @@ impl Secrets {
         let (mut masked, mut end) = (String::with_capacity(text.len()), None);
         for Range { start, end: stop } in found {
             let start = text.floor_char_boundary(start);
-            // One that begins in the one before, or right behind it, goes on with the same mask.
+            // Overlapping and adjacent matches share one mask.
             if end.is_none_or(|end| start > end) {
                 masked.push_str(text.get(end.unwrap_or_default()..start).unwrap_or_default());
                 masked.push_str(MASK);
@@ -97,7 +99,8 @@ impl Secrets {
         Cow::Owned(masked)
     }
 
-    /// Finds secrets in a text and in what it says once it is decoded. `place` says where a part of it stands in the whole.
+    /// Finds secrets in `text` and in its decoded forms. `place` maps a range of `text` to the
+    /// original.
     fn find(
         &self,
         text: &[u8],
@@ -108,7 +111,7 @@ impl Secrets {
         for form in self.0.forms.iter().flat_map(|forms| forms.find_overlapping_iter(text)) {
             let (mut start, mut end) = (form.start(), form.end());
             if form.pattern().as_usize() >= self.0.first_changed {
-                // The letters beside it may hold a part of the secret.
+                // The adjacent base64 characters may encode bits of the secret.
                 let is_base64 = |at: usize| text.get(at).is_some_and(|byte| encoded::is_base64(*byte));
                 start -= usize::from(start > 0 && is_base64(start - 1));
                 end += usize::from(is_base64(end));
@@ -125,7 +128,7 @@ impl Secrets {
     }
 }
 
-/// Adds a place, which most often goes on with the last one.
+/// Adds a range, and merges it with the last one if they touch.
 fn add(found: &mut Vec<Range<usize>>, place: Range<usize>) {
     match found.last_mut() {
         Some(last) if place.start <= last.end && last.start <= place.end => {

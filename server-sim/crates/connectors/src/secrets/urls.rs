@@ -1,21 +1,21 @@
-//! Passwords in URLs: what stands between `://user:` and `@`.
+//! Finds passwords in URLs, between `://user:` and `@`.
 
 use super::mask::MASK;
 use memchr::memmem;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// What ends a URL among other words. Escapes are looked at once they are decoded.
+/// Returns whether `byte` ends a URL in running text. Escapes are checked again after decoding.
 pub(super) fn ends_in_text(byte: u8) -> bool {
     byte.is_ascii_whitespace() || byte.is_ascii_control() || matches!(byte, b'"' | b'<' | b'>' | b'\\' | b'`')
 }
 
-/// What ends a URL that is a value of a configuration. Programs accept passwords that are not encoded.
+/// Returns whether `byte` ends a URL in a configuration value. Programs accept unencoded passwords.
 fn ends_in_value(byte: u8) -> bool {
     byte.is_ascii_control()
 }
 
-/// Where the passwords of URLs stand.
+/// Returns the ranges of the URL passwords in `text`.
 pub(super) fn passwords(text: &[u8], is_end: fn(u8) -> bool) -> impl Iterator<Item = Range<usize>> {
     const BEGIN: &[u8] = b"://";
     let find = |text: Option<&[u8]>| text.and_then(|text| memmem::find(text, BEGIN));
@@ -25,7 +25,7 @@ pub(super) fn passwords(text: &[u8], is_end: fn(u8) -> bool) -> impl Iterator<It
             let begin = next? + BEGIN.len();
             let rest = text.get(begin..)?;
             next = find(Some(rest)).map(|found| begin + found);
-            // Each part of the text is looked at once, however many URLs there are.
+            // Stop at the next URL, so that the scan stays linear.
             let url = rest.get(..next.map_or(rest.len(), |next| next - begin))?;
             let url = url.split(|byte| is_end(*byte)).next()?;
             if let Some(Range { start, end }) = password(url) {
@@ -35,7 +35,7 @@ pub(super) fn passwords(text: &[u8], is_end: fn(u8) -> bool) -> impl Iterator<It
     })
 }
 
-/// The password in what stands behind `://`.
+/// Finds the password in the part of a URL after `://`.
 fn password(url: &[u8]) -> Option<Range<usize>> {
     let colon = url.iter().position(|byte| matches!(byte, b':' | b'/' | b'?' | b'#' | b'['))?;
     let (b':', behind) = url.get(colon..)?.split_first()? else { return None };
@@ -49,25 +49,25 @@ fn password(url: &[u8]) -> Option<Range<usize>> {
         Some(at) => at,
         // `http://host:8080/users/a@b`
         None if authority.len() <= 5 && authority.iter().all(u8::is_ascii_digit) => return None,
-        // Some programs take a password with a slash as it is.
+        // Some programs accept an unencoded slash in a password.
         None => last_at(behind.iter().position(|byte| *byte == b'@')?)?,
     };
     (length > 0).then_some(colon + 1..colon + 1 + length)
 }
 
-/// The passwords in a value of a configuration, as they are written there.
+/// Returns the URL passwords in a configuration value, without decoding them.
 pub(super) fn passwords_of(value: &str) -> impl Iterator<Item = &str> {
     let places = passwords(value.as_bytes(), ends_in_value);
     places.filter_map(|place| value.get(place)).filter(|password| *password != MASK)
 }
 
-/// Whether a value of a configuration has the mask in place of a password.
+/// Returns whether a URL password in a configuration value is masked.
 pub(super) fn has_mask(value: &str) -> bool {
     passwords(value.as_bytes(), ends_in_value)
         .any(|place| value.get(place).is_some_and(|found| found.contains(MASK)))
 }
 
-/// A value of a configuration with the mask in place of every password.
+/// Masks every URL password in a configuration value.
 pub(super) fn masked(value: &str) -> Cow<'_, str> {
     let (mut masked, mut end) = (String::new(), 0);
     for place in passwords(value.as_bytes(), ends_in_value) {

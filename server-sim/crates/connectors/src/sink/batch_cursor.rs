@@ -1,11 +1,11 @@
-//! A batch whose records go out one after the other.
+//! A cursor over the records of a stored batch.
 
 use super::pending_states::ShardOffset;
 use bytes::Bytes;
 use hstream_records::decoder;
 use hstream_store::{Lsn, ShardId, StoredBatch};
 
-/// The records of a batch, from the first to the last.
+/// A decoded batch and the index of its next record.
 #[derive(Debug)]
 pub(super) struct BatchCursor {
     pub shard: ShardId,
@@ -18,32 +18,32 @@ pub(super) struct BatchCursor {
 }
 
 impl BatchCursor {
-    /// Takes a batch apart and begins behind the first `skip` records.
+    /// Decodes a batch and skips its first `skip` records.
     ///
     /// # Errors
-    /// Why that is not possible, now or ever.
+    /// The batch cannot be decoded. The failure is permanent.
     pub async fn open(shard: ShardId, batch: StoredBatch, skip: u32) -> Result<BatchCursor, String> {
         let (lsn, time_ms) = (batch.lsn, batch.time_ms);
         let batch = decoder::Unpacked::open_aside(batch).await?;
         Ok(BatchCursor { shard, lsn, time_ms, latest_ms: time_ms, batch, next: skip })
     }
 
-    /// The next record and its place in the batch; it stays the next one until [`BatchCursor::pass`].
+    /// Returns the next record and its index, without advancing. [`BatchCursor::pass`] advances.
     pub fn next(&self) -> Option<(u32, &Bytes)> {
         Some((self.next, self.get(self.next)?))
     }
 
-    /// The record at this place.
+    /// Returns the record at `index`.
     pub fn get(&self, index: u32) -> Option<&Bytes> {
         self.batch.records().get(index as usize)
     }
 
-    /// Goes on to the record behind the next one.
+    /// Advances by one record.
     pub fn pass(&mut self) {
         self.next += 1;
     }
 
-    /// How far the shard is once everything before the next record was sent.
+    /// Returns the shard offset that covers all records before the next one.
     pub fn reached(&self) -> ShardOffset {
         let whole = self.next().is_none();
         ShardOffset { lsn: self.lsn, index: self.next.saturating_sub(1), whole, latest_ms: self.latest_ms }

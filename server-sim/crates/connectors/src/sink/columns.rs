@@ -1,32 +1,34 @@
-//! Which members records have, and of which types: learned from the records themselves.
+//! Infers the fields and types of records.
 //!
-//! Typed destinations write what is declared and drop the rest without an error, so every record is held against what was
-//! declared. Types only ever widen: a number beside integers makes numbers, a mix of anything else makes texts, which hold all.
+//! Typed destinations silently drop undeclared fields, so every record is checked against the
+//! declared columns. Types only widen: integers mixed with other numbers become numbers, and any
+//! other mix becomes a string.
 
 use super::json_fields::{Malformed, elements, members};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 
-/// Most members of a record. Beyond it names are data, and no table has so many columns.
+/// Maximum number of columns. With more, the field names are probably data, and no table could hold
+/// them.
 pub(super) const MAX_COLUMNS: usize = 1000;
-/// Most members of an object inside a record that are declared one by one.
+/// Maximum number of individually declared fields in a nested object.
 const MAX_NESTED_FIELDS: usize = 200;
-/// Levels of objects and arrays inside a record that are declared member by member.
+/// Maximum nesting depth of individually declared fields.
 const MAX_DECLARED_DEPTH: u32 = 6;
 
-/// What a member holds besides null.
+/// The type of a field. Every type is nullable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Type {
     Boolean,
-    /// Of 64 bits.
+    /// A 64-bit integer.
     Integer,
     Number,
-    /// Also what holds values of several types.
+    /// A string, or values of mixed types.
     Text,
     Object(Columns),
-    /// An object whose members are not declared.
+    /// An object whose fields are not declared.
     AnyObject,
     Array(Box<Type>),
     /// An array whose elements are not declared.
@@ -35,7 +37,7 @@ enum Type {
     EmptyArray,
 }
 
-/// The members of an object, in the order in which they were first seen.
+/// The fields of an object, in order of first appearance.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(String, Type)>", into = "Vec<(String, Type)>")]
 pub(super) struct Columns {
@@ -56,7 +58,8 @@ impl From<Columns> for Vec<(String, Type)> {
     }
 }
 
-/// Looks the members of one object up. Those of most objects come in the order of the ones before.
+/// Looks up the fields of one object. It tries the next column first, because most objects have the
+/// same field order.
 #[derive(Debug)]
 pub(super) struct Lookup<'a> {
     columns: &'a Columns,
@@ -64,7 +67,8 @@ pub(super) struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    /// Whether a member with this value is declared. Null is no news: nothing is lost with it.
+    /// Returns whether the declared type covers this field's value. Null is always covered, as
+    /// dropping it loses nothing.
     pub(super) fn covers(&mut self, name: &str, value: &str) -> bool {
         let Columns { columns, places } = self.columns;
         let place = match columns.get(self.expected) {
@@ -80,7 +84,7 @@ impl Lookup<'_> {
 }
 
 impl Columns {
-    /// Columns of text with these names.
+    /// Creates string columns with these names.
     pub(super) fn texts(names: &[&str]) -> Columns {
         names.iter().map(|name| ((*name).to_owned(), Type::Text)).collect::<Vec<_>>().into()
     }
@@ -102,20 +106,20 @@ impl Columns {
         self.columns.len()
     }
 
-    /// Whether all members of this object are declared.
+    /// Returns whether all fields of this object are declared.
     fn cover(&self, object: &str) -> Result<bool, Malformed> {
         let (mut lookup, mut covered) = (self.lookup(), true);
         members(object, |name, value| covered = covered && lookup.covers(name, value))?;
         Ok(covered)
     }
 
-    /// Declares the members of an object, which is valid JSON, but not `own`.
+    /// Declares the fields of `object`, which must be valid JSON, except the field named `own`.
     pub(super) fn learn(&mut self, object: &str, own: &str) {
         self.widen(object, Some(own), MAX_DECLARED_DEPTH);
     }
 
     fn widen(&mut self, object: &str, own: Option<&str>, levels: u32) {
-        // Its members were read before.
+        // The object was validated earlier.
         let _ = members(object, |name, value| {
             if own == Some(name) {
                 return;
@@ -132,7 +136,7 @@ impl Columns {
         });
     }
 
-    /// Declares what other columns declare.
+    /// Adds the columns of `more` that are not declared yet.
     pub(super) fn add(&mut self, more: Columns) {
         for (name, kind) in more.columns {
             if !self.has(&name) {
@@ -142,7 +146,7 @@ impl Columns {
         }
     }
 
-    /// Ends the learning: what showed nothing of its content takes any from now on.
+    /// Finishes inference. Arrays and objects that were always empty now accept any content.
     pub(super) fn settle(&mut self) {
         self.columns.iter_mut().for_each(|(_, kind)| kind.settle());
     }
@@ -177,7 +181,7 @@ impl Type {
         })
     }
 
-    /// Whether a destination that was told this type keeps the value.
+    /// Returns whether a destination keeps `value` in a column of this type.
     fn covers(&self, value: &str) -> bool {
         match (self, value.as_bytes().first()) {
             (_, None | Some(b'n')) | (Type::Text, _) => true,
@@ -213,7 +217,7 @@ impl Type {
             (Type::Array(_) | Type::EmptyArray, Some(b'[')) => {
                 let array = std::mem::replace(self, Type::EmptyArray);
                 let mut of = if let Type::Array(of) = array { Some(*of) } else { None };
-                // Its elements were read before.
+                // The array was validated earlier.
                 let _ = elements(value, |element| match &mut of {
                     Some(of) => of.widen(element, levels.saturating_sub(1)),
                     None => of = Type::of(element, levels.saturating_sub(1)),
@@ -230,7 +234,7 @@ impl Type {
         match self {
             Type::EmptyArray => *self = Type::AnyArray,
             Type::Array(of) => of.settle(),
-            // Declared without any member, it would lose all that come later.
+            // With no declared fields, the destination would drop all later ones.
             Type::Object(columns) if columns.columns.is_empty() => *self = Type::AnyObject,
             Type::Object(columns) => columns.settle(),
             _ => {}
@@ -255,7 +259,7 @@ impl Type {
     }
 }
 
-/// Whether a number is written as an integer of 64 bits.
+/// Returns whether a JSON number is a 64-bit integer literal.
 fn is_integer(number: &str) -> bool {
     let digits = number.strip_prefix('-').unwrap_or(number);
     digits.bytes().all(|byte| byte.is_ascii_digit()) && (digits.len() < 19 || number.parse::<i64>().is_ok())
@@ -390,7 +394,7 @@ mod tests {
             for object in &objects {
                 prop_assert_eq!(stored.cover(object), Ok(true), "{} by {:?}", object, columns);
             }
-            // Learning it again changes nothing: a run that has declared them does not end for them.
+            // Inference is idempotent, so the same records never cause a second restart.
             let mut again = columns.clone();
             objects.iter().for_each(|object| again.learn(object, "_id"));
             again.settle();

@@ -1,17 +1,18 @@
-//! What the sinks of a store have delivered, for a log that may have lost its end.
+//! Reports the offsets that sinks have delivered, to recover from a truncated log.
 
 use super::offsets::key;
 use super::pending_states::Offsets;
 use hstream_store::{Lsn, MetaStore, ShardId, StoreError};
 use hstream_task::checkpoint;
 
-/// The last batch of each shard that the sink has delivered whose task keeps what it has under this prefix.
+/// Returns the last delivered batch of each shard, for the sink whose key prefix is `task`.
 ///
-/// For [`LogStore::outgrow`](hstream_store::LogStore::outgrow) when a node starts. If the log has lost its end, new records would get
-/// LSNs that the sink is past, and it would never deliver them.
+/// A starting node passes the result to [`LogStore::outgrow`](hstream_store::LogStore::outgrow).
+/// Otherwise, if the log has lost its tail, new records would reuse LSNs that the sink has passed,
+/// and the sink would skip them.
 ///
 /// # Errors
-/// What the store reports.
+/// An error of the store.
 pub async fn delivered(meta: &dyn MetaStore, task: &str) -> Result<Vec<(ShardId, Lsn)>, StoreError> {
     let stored = match checkpoint::list(meta, task, &key("")).await {
         // The next run of the sink reports it.

@@ -1,4 +1,4 @@
-//! A stream on its way to its destination, whose processes come and go.
+//! Delivers one stream to a sequence of destination processes.
 
 use super::batch_cursor::BatchCursor;
 use super::columns::Columns;
@@ -16,16 +16,16 @@ use hstream_store::ReadLimits;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long the first records are waited for that come behind the very first.
+/// Time to wait for more records when sampling for the schema.
 const SAMPLE_LINGER: Duration = Duration::from_secs(1);
-/// Longest look at records before a start.
+/// Maximum duration of the sampling before a program starts.
 const MAX_SAMPLE_TIME: Duration = Duration::from_secs(10);
 
 impl StreamContext {
-    /// Delivers the stream until it is told to stop.
+    /// Delivers the stream until the run is stopped.
     ///
     /// # Errors
-    /// Why it cannot go on. What was confirmed until then is kept.
+    /// Delivery cannot continue. The offsets confirmed so far are kept.
     pub async fn deliver(&self) -> Result<(), Failure> {
         let mut schema = Schema::new(&self.run.settings.schema, self.primary_key(), self.columns().await?);
         if !schema.is_unknown() {
@@ -33,7 +33,7 @@ impl StreamContext {
         }
         let mut throttle = SchemaThrottle::default();
         loop {
-            // A process takes 100 MB: none runs before there is something to send.
+            // A process takes 100 MB, so start it only when there are records to send.
             let mut shards = self.shards(IN_BULK)?;
             self.waits(Some(Wait::NoRecords(None)));
             tokio::select! {
@@ -71,7 +71,7 @@ impl StreamContext {
         }
     }
 
-    /// What tells records from each other, if the destination can use it.
+    /// Returns the primary key if the destination can deduplicate, and otherwise an empty one.
     fn primary_key(&self) -> &[String] {
         let Run { settings, sync_modes, log, .. } = &*self.run;
         if settings.primary_key.is_empty() || sync_modes.iter().any(|mode| mode == "append_dedup") {
@@ -84,7 +84,7 @@ impl StreamContext {
         &[]
     }
 
-    /// The stream from behind what was confirmed.
+    /// Opens the shards after the confirmed offsets.
     fn shards(&self, limits: ReadLimits) -> Result<Followers, Failure> {
         let offsets = self.confirmed.pending_states().offsets().clone();
         let shards =
@@ -96,16 +96,16 @@ impl StreamContext {
         format!("columns/{}", self.stream.name)
     }
 
-    /// What earlier runs have learned.
+    /// Loads the columns that earlier runs inferred.
     async fn columns(&self) -> Result<Columns, Failure> {
         let Some(stored) = self.run.saved.get(&self.columns_key()).await? else {
             return Ok(Columns::default());
         };
-        // They can be learned again.
+        // Unreadable columns are inferred again.
         Ok(serde_json::from_slice(&stored).unwrap_or_default())
     }
 
-    /// Looks at records that are still to be sent, as many as there are now or come in a moment.
+    /// Infers the schema from up to `sample` undelivered records. Waits only briefly for new ones.
     async fn learn(&self, schema: &mut Schema, sample: usize) -> Result<(), Failure> {
         let mut shards = self.shards(IN_TURNS)?;
         let began = Instant::now();
@@ -122,7 +122,7 @@ impl StreamContext {
                 },
             };
             let Found::Batch { shard, batch, skip } = found else { continue };
-            // The feed will tell of it.
+            // The feed reports the corrupt batch later.
             let Ok(mut batch) = BatchCursor::open(shard, batch, skip).await else { continue };
             while records < sample
                 && let Some((_, record)) = batch.next()

@@ -1,4 +1,4 @@
-//! What a destination gets: records, states between them, and a last word before the end of its input.
+//! Writes a destination's input: records, periodic states and a final stream status.
 
 use super::batch_cursor::BatchCursor;
 use super::limits::Limits;
@@ -16,38 +16,39 @@ use hstream_store::{ShardId, StoredBatch, now_ms};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
 
-/// Most bytes of lines that are written at once, one longer line aside.
+/// Maximum size of one write. A single longer line may exceed it.
 const MAX_WRITE_BYTES: usize = 256 * 1024;
-/// The same for a destination that is slow: what was begun has to be written to its end before the input can end.
+/// Write size for a slow destination. A write must finish before the input can be closed.
 const MIN_WRITE_BYTES: usize = 4 * 1024;
-/// Writes that take longer get smaller, and those that take a tenth of it larger.
+/// The write size halves after a slower write, and doubles after one that takes a tenth of this.
 const SLOW_WRITE: Duration = Duration::from_millis(100);
-/// What an idle destination's pipe takes at once. Only what comes behind it shows how fast the destination reads.
+/// Capacity of an idle destination's pipe. Only writes beyond it reveal how fast the destination
+/// reads.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Why the input of a destination has ended.
+/// The reason why a destination's input ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FeedEnd {
     /// The run was told to stop.
     Stopped,
-    /// This process has had enough; another one goes on.
+    /// The process reached its rotation limit, and a new one takes over.
     Rotated,
-    /// The next record has something that the destination was not told of.
+    /// The next record has a field or type that the schema does not declare.
     Undeclared,
-    /// The destination reads no more, or this node may not write to it any more.
+    /// The destination stopped reading, or this node lost the claim.
     Refused,
 }
 
-/// What there was to write.
+/// The result of filling the buffer.
 enum Filled {
-    /// There is more.
+    /// More records may be available.
     Full,
-    /// Nothing more is there now.
+    /// No more records are available now.
     Dry,
     Undeclared,
 }
 
-/// The records of a stream on their way into one process.
+/// Feeds the records of one stream to one process.
 pub(super) struct Feed<'a> {
     stream_context: &'a StreamContext,
     schema: &'a Schema,
@@ -57,21 +58,21 @@ pub(super) struct Feed<'a> {
     lines: Lines,
     batch: Option<BatchCursor>,
     buffer: Vec<u8>,
-    /// Bytes of lines that are written at once.
+    /// The current write size in bytes.
     at_once: usize,
-    /// Bytes that were written without a pause.
+    /// Bytes written since the feed last waited for records.
     in_a_row: usize,
-    /// How far each shard was sent.
+    /// The offset of the last sent record of each shard.
     reached: Offsets,
-    /// What was sent since the last state.
+    /// The progress since the last state.
     moved: StreamProgress,
     since_state: Sent,
     all: Sent,
-    /// Since when there is no new record.
+    /// The time since which no new record has arrived.
     dry: Option<Instant>,
 }
 
-/// An amount, and when the first of it was sent.
+/// An amount of sent records, and the time of the first.
 #[derive(Debug, Clone, Copy, Default)]
 struct Sent {
     amount: Amount,
@@ -112,10 +113,11 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// Writes records until there is a reason to end, then the last state, the status of the stream and the end of input.
+    /// Writes records until the feed ends. Then writes the last state and the stream status, and
+    /// closes the input.
     ///
     /// # Errors
-    /// The stream cannot be read. The destination has got the end of its input all the same.
+    /// The stream cannot be read. The input is still closed.
     pub async fn run(mut self, input: &mut Input) -> Result<FeedEnd, Failure> {
         let fed = self.records(input).await;
         if fed == Ok(FeedEnd::Refused) {
@@ -124,7 +126,7 @@ impl<'a> Feed<'a> {
         self.state();
         let status = if fed.is_ok() { Status::Complete } else { Status::Incomplete };
         self.lines.status(status, now_ms(), &mut self.buffer);
-        // From here on it is waited for until it ends.
+        // The stall timer now runs until the program exits.
         self.stall_timer.begins();
         let written = self.is_owner() && input.write(&self.buffer).await.is_ok();
         input.close().await;
@@ -242,12 +244,12 @@ impl<'a> Feed<'a> {
         self.lines.state(mark, &self.reached, &mut self.buffer);
     }
 
-    /// Whether this node still owns the connector. To be asked right before anything leaves.
+    /// Returns whether this node still owns the connector. Check it immediately before each write.
     fn is_owner(&self) -> bool {
         self.stream_context.run.claim.is_valid()
     }
 
-    /// Writes the buffer; false if that is not possible any more.
+    /// Writes the buffer. Returns false if the pipe is closed or the claim is lost.
     async fn write(&mut self, input: &mut Input) -> bool {
         let began = Instant::now();
         self.stall_timer.begins();
@@ -255,7 +257,7 @@ impl<'a> Feed<'a> {
         self.stall_timer.ends();
         self.in_a_row = self.in_a_row.saturating_add(self.buffer.len());
         self.buffer.clear();
-        // A long line is rare.
+        // Free the memory of an unusually long line.
         self.buffer.shrink_to(2 * MAX_WRITE_BYTES);
         let took = began.elapsed();
         if took > SLOW_WRITE {

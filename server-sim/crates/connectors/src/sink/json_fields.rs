@@ -1,21 +1,21 @@
-//! The members of a JSON object as the text they were written in.
+//! Iterates over JSON objects and arrays without converting their values.
 //!
-//! Records pass through as they came, so their text is looked at and never rebuilt: a number keeps its digits.
+//! Records pass through as their original text, so numbers keep all their digits.
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 
-/// Deepest nesting that is passed on as JSON. Python's reader stops at 1,000 levels, and destinations pass over a line that
-/// they cannot read.
+/// Maximum nesting depth that is passed on as JSON. Python's parser stops at 1,000 levels, and
+/// destinations skip lines that they cannot parse.
 const MAX_DEPTH: usize = 500;
 
-/// The text is no JSON, or not of the wanted kind.
+/// The text is not JSON, or not of the expected type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Malformed;
 
-/// Calls `each` with the name and the text of every member of an object, in their order.
+/// Calls `each` with the name and text of every field of an object, in order.
 ///
 /// # Errors
 /// [`Malformed`], possibly after some calls.
@@ -33,11 +33,11 @@ pub(super) fn elements<'a>(array: &'a str, each: impl FnMut(&'a str)) -> Result<
     text.deserialize_seq(Elements(each)).and_then(|()| text.end()).map_err(|_| Malformed)
 }
 
-/// Whether every reader of JSON takes this text, which one of them has taken: some refuse half of a surrogate pair, and all
-/// have a limit of depth.
+/// Returns whether all JSON parsers accept this valid text. Some reject unpaired surrogates, and
+/// all limit the depth.
 pub(super) fn is_portable(json: &str) -> bool {
     let escapes = json.as_bytes().contains(&b'\\');
-    // So many levels take at least so many bytes.
+    // Each level takes two bytes, so a shorter text cannot be too deep.
     (!escapes || surrogates_have_partners(json)) && (json.len() < 2 * MAX_DEPTH || depth(json) <= MAX_DEPTH)
 }
 
@@ -47,7 +47,7 @@ fn surrogates_have_partners(json: &str) -> bool {
     while let Some(at) = rest.find('\\') {
         let escape = rest.get(at + 1..).unwrap_or_default();
         let code = escape.strip_prefix('u').and_then(|code| u16::from_str_radix(code.get(..4)?, 16).ok());
-        // The second half follows at once.
+        // A low surrogate must immediately follow a high one.
         let (high, low) = match code {
             Some(0xD800..=0xDBFF) => (true, false),
             Some(0xDC00..=0xDFFF) => (false, true),

@@ -1,23 +1,23 @@
-//! When a destination is asked to confirm, and when a new one takes its place.
+//! Decides when a sink sends a state and when it restarts its destination.
 
 use super::pending_states::{Amount, PendingStates};
 use crate::settings::WorkLimit;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A state covers at most this much, unless the user says otherwise.
+/// Default limit for the records that one state covers.
 const STATE_LIMIT: Limit = Limit { records: 10_000, bytes: 64 << 20, time: Duration::from_secs(5) };
-/// A process gets at most this much. Many destinations show what they have only at the end of their input.
+/// Default limit for one process. Many destinations make data visible only at the end of input.
 const PROCESS_LIMIT: Limit = Limit { records: u64::MAX, bytes: u64::MAX, time: Duration::from_secs(3600) };
-/// What a destination may leave unconfirmed before its input ends, so that it has to confirm.
+/// Limit for unconfirmed records. Beyond it the input is closed, which forces a confirmation.
 const UNCONFIRMED_LIMIT: Limit = Limit { records: u64::MAX, bytes: 1 << 30, time: Duration::from_secs(900) };
-/// The same in states, each of which is kept in memory.
+/// Limit for unconfirmed states, which are kept in memory.
 const MAX_UNCONFIRMED_STATES: usize = 1000;
-/// The input of a destination that leaves states unanswered ends when there was no new record for so long: it may write at the end of
-/// its input only.
+/// The input is closed after this long without new records if states are unconfirmed, because the
+/// destination may write only at the end of input.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How much is enough; one of the three suffices.
+/// A limit that is reached when any one of its fields is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Limit {
     records: u64,
@@ -44,7 +44,7 @@ impl Limit {
 pub(super) struct Limits {
     state: Limit,
     process: Limit,
-    /// The user has said how long a process runs, also one that confirms nothing before its end.
+    /// Whether the user has set the rotation time. It then applies even with unconfirmed states.
     is_timed: bool,
 }
 
@@ -57,18 +57,21 @@ impl Limits {
         }
     }
 
-    /// Records that may follow before a state or the end of input is due, if so much was sent since the last state and in all.
+    /// Returns the number of records that may follow before a state or the end of input is due.
+    /// `all` is the amount sent to this process.
     pub fn room(&self, since_state: Amount, all: Amount) -> u64 {
         let state = self.state.records.saturating_sub(since_state.records);
         state.min(self.process.records.saturating_sub(all.records))
     }
 
-    /// When a state is due for what was sent since the last one, the first of it at `began`.
+    /// Returns when the next state is due. `amount` was sent since the last state, starting at
+    /// `began`.
     pub fn state_due(&self, amount: Amount, began: Instant) -> Instant {
         if self.state.is_reached(amount) { began } else { began + self.state.time }
     }
 
-    /// When the input of a process has to end that got so much, the first of it at `began`. Since `dry` there was no new record.
+    /// Returns when the input must be closed. The process has received `amount` since `began`, and
+    /// no new record has arrived since `dry`.
     pub fn end_due(
         &self,
         amount: Amount,
@@ -143,7 +146,7 @@ mod tests {
             "more came meanwhile"
         );
         assert_eq!(limits.end_due(few, now, None, &pending_states), now + 15 * minute + 5 * SECOND);
-        // A user who wants large files says so.
+        // A user who wants large files sets the rotation time.
         let hours = WorkLimit { time: Some(120 * minute), ..WorkLimit::default() };
         let timed = Limits::new(&WorkLimit::default(), &hours);
         assert_eq!(timed.end_due(few, now, Some(now), &pending_states), now + 120 * minute);

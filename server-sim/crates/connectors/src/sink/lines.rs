@@ -1,5 +1,6 @@
-//! The messages that a destination gets: RECORD, STATE and the status of its stream, one JSON object a line. Nothing else goes
-//! in, because some destinations break on it.
+//! Encodes a destination's input: records, states and stream statuses, one JSON object per line.
+//!
+//! No other message is sent, because some destinations fail on them.
 
 use super::pending_states::{Offsets, StateId};
 use super::schema::{DATA, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
@@ -16,15 +17,16 @@ use std::io::Write as _;
 #[derive(Debug)]
 pub(super) struct Lines {
     stream: StreamName,
-    /// Records get a member by which later ones are told from earlier ones.
+    /// Whether records get the [`ORDER`] field.
     ordered: bool,
-    /// What the record lines of one batch have in common, up to the end of the record's id without its index.
+    /// The prefix that all record lines of a batch share. It ends before the index in the record
+    /// id.
     head: Vec<u8>,
-    /// Where in it the data begins.
+    /// Offset of the data in `head`.
     data: usize,
-    /// Where in it the id begins.
+    /// Offset of the record id in `head`.
     id: usize,
-    /// The batch, as the greatest part of [`ORDER`].
+    /// The batch's prefix of the [`ORDER`] field.
     order: String,
     scratch: Vec<u8>,
 }
@@ -42,7 +44,7 @@ impl Lines {
         }
     }
 
-    /// Goes on with the records of this batch. `latest_ms` is the highest time of the shard up to it.
+    /// Starts a batch. `latest_ms` is the highest append time of the shard up to this batch.
     pub fn batch(&mut self, shard: ShardId, lsn: Lsn, time_ms: u64, latest_ms: u64) {
         self.head.clear();
         self.head.extend_from_slice(br#"{"type":"RECORD","record":{"stream":"#);
@@ -53,7 +55,8 @@ impl Lines {
         self.id = self.head.len();
         put(&mut self.head, format_args!("{shard}-{lsn}-"));
         if self.ordered {
-            // Times of a shard may step back, its order may not. Numbers of a fixed length compare as text does.
+            // Append times may go backwards, but the order must not. Zero-padded numbers sort
+            // correctly as text.
             self.order = format!(r#""{ORDER}":"{latest_ms:013}-{lsn:019}-"#);
         }
     }
@@ -61,7 +64,7 @@ impl Lines {
     /// Appends the record at `index` of the batch.
     ///
     /// # Errors
-    /// [`Undeclared`]; nothing is appended then.
+    /// [`Undeclared`]. Nothing is appended.
     pub fn record(
         &mut self,
         index: u32,
@@ -74,7 +77,7 @@ impl Lines {
         let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
         if let Form::Object(text, Some(place)) = form {
             out.extend_from_slice(envelope);
-            // The object begins behind white space, if at all.
+            // Copy the text before the old id, including any leading whitespace.
             put_line(out, text.get(..place.start).unwrap_or_default());
             out.push(b'"');
             out.extend_from_slice(id);
@@ -95,7 +98,7 @@ impl Lines {
         }
         match form {
             Form::Object(text, _) => {
-                // Behind its brace; an empty object has nothing but the other one.
+                // Skip the opening brace. An empty object needs no comma.
                 let rest = text.trim_ascii().get(1..).unwrap_or_default().trim_ascii_start();
                 if rest != "}" {
                     out.push(b',');
@@ -127,25 +130,25 @@ impl Lines {
         let mut text = format!(r#"{{"run":{run},"state":{state},"shards":{{"#);
         for (place, (shard, reached)) in offsets.iter().enumerate() {
             let comma = if place == 0 { "" } else { "," };
-            // A text takes everything.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, r#"{comma}"{shard}":"{}""#, reached.record(*shard));
         }
         text.push_str("}}");
         write::state(out, &self.stream, Json::parse(text.as_bytes()).unwrap_or(Json::EMPTY));
     }
 
-    /// Appends the last word about the stream.
+    /// Appends the final status of the stream.
     pub fn status(&self, status: Status, now_ms: u64, out: &mut Vec<u8>) {
         write::stream_status(out, &self.stream, status, i64::try_from(now_ms).unwrap_or(i64::MAX));
     }
 }
 
 fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
-    // A vector takes everything.
+    // Writing to a `Vec` cannot fail.
     let _ = out.write_fmt(text);
 }
 
-/// Digits without the detour over formatting, which is slow for one number a record.
+/// Appends a decimal number without `fmt`, which is too slow to call for every record.
 fn number(out: &mut Vec<u8>, mut number: u32) {
     let mut digits = [b'0'; 10];
     let mut from = digits.len();
@@ -161,7 +164,7 @@ fn number(out: &mut Vec<u8>, mut number: u32) {
 }
 
 fn json_text(out: &mut Vec<u8>, text: &str) {
-    // A vector takes everything, and every text has a JSON form.
+    // Serialising a string into a `Vec` cannot fail.
     let _ = serde_json::to_writer(out, text);
 }
 

@@ -1,23 +1,25 @@
-//! A run of a destination: from streams into the `write` of an Airbyte destination.
+//! Runs a sink, which delivers streams to the `write` command of an Airbyte destination.
 //!
-//! Each stream has a process of its own. It gets the records as lines, and states between them; a state that it gives back
-//! confirms all records before it. Offsets follow these echoes only, so a record is sent again until it was confirmed.
+//! Each stream has its own process, which receives records and periodic states. The destination
+//! echoes a state to confirm all records before it. Offsets advance only on these echoes, so
+//! delivery is at least once.
 //!
-//! | file | what |
+//! | module | job |
 //! | --- | --- |
-//! | `delivery` | one stream: waits for records, learns their schema, lets one process follow the other |
-//! | `stream_context` | what these processes share, and what is told of the stream |
-//! | `session` | one process, from its start to its end |
-//! | `stream_selection` | the streams that the settings name |
-//! | `rejected` | records that the destination does not take |
-//! | `feed`, `state_acks` | what goes in; what comes out |
-//! | `pending_states` | the states that were sent, and how far their echoes confirm them |
-//! | `offsets`, `delivered` | the same in the metadata store; that of all sinks when a node starts |
-//! | `batch_cursor` | a batch whose records go out one after the other |
-//! | `lines` | the lines that the destination gets |
-//! | `schema`, `columns`, `json_fields` | what the destination is told about records; what they have; their text |
-//! | `limits`, `schema_throttle`, `stall_timer` | when states, new processes and new schemas are due; when a destination has stalled |
-//! | `waits` | what is told of a sink that sends nothing |
+//! | `delivery` | delivers one stream: infers its schema and restarts its process |
+//! | `stream_context` | the state and status reports of one stream |
+//! | `session` | runs one process from start to exit |
+//! | `stream_selection` | validates the configured streams |
+//! | `rejected` | reports records that the destination rejects |
+//! | `feed`, `state_acks` | write the input; read the output |
+//! | `pending_states` | tracks unconfirmed states |
+//! | `offsets`, `delivered` | store confirmed offsets; read them at node start |
+//! | `batch_cursor` | iterates over the records of a batch |
+//! | `lines` | encodes the input messages |
+//! | `schema`, `columns`, `json_fields` | the declared schema; type inference; JSON iteration |
+//! | `limits`, `schema_throttle` | schedule states, restarts and schema changes |
+//! | `stall_timer` | detects a stalled destination |
+//! | `waits` | describes why a sink is idle |
 
 mod batch_cursor;
 mod columns;
@@ -54,10 +56,12 @@ use tokio::task::JoinSet;
 #[deprecated(note = "renamed to `MAX_STREAMS`")]
 pub const MOST_STREAMS: usize = MAX_STREAMS;
 
-/// Delivers the streams of a connector until the run is told to stop. Processes that have had their share are replaced meanwhile.
+/// Delivers the connector's streams until the run is stopped. Restarts a process when it reaches
+/// its rotation limit.
 ///
 /// # Errors
-/// Why one of the streams cannot go on; the others have ended in order then. What was confirmed is kept.
+/// One of the streams cannot continue. The others are stopped gracefully, and confirmed offsets are
+/// kept.
 pub async fn run(run: Run) -> Result<End, Failure> {
     let run = Arc::new(run);
     let names = &run.settings.streams;

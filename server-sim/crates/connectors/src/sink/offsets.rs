@@ -1,4 +1,4 @@
-//! Where a stream goes on: the offsets that destinations have confirmed, kept for the next run.
+//! Stores the confirmed offsets of a sink, from which its next run resumes.
 
 use super::pending_states::{Offsets, PendingStates, ShardOffset, StreamProgress};
 use crate::run::Failure;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-/// Time between two writes. Destinations may confirm a thousand times a second.
+/// Minimum interval between writes. A destination may confirm a thousand times a second.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
 
@@ -20,12 +20,14 @@ pub(super) fn key(stream: &str) -> String {
     format!("offsets/{stream}")
 }
 
-/// Keeps where the streams of a new connector end now, if it is to begin there. To be called before its creation is answered:
-/// what is appended from then on belongs to it, whenever its first run begins. Streams that have an offset keep it, and one that
-/// does not exist yet will be delivered as a whole.
+/// Stores the current tail of each stream, if the sink starts at the latest record.
+///
+/// Call it before responding to the create request, so that the sink delivers all later appends
+/// whenever its first run starts. Streams that have an offset keep it. A stream that does not exist
+/// yet will be delivered in full.
 ///
 /// # Errors
-/// What the stores report.
+/// A store fails.
 pub async fn begin(
     saved: &CheckpointStore,
     log: &dyn LogStore,
@@ -58,10 +60,10 @@ async fn ends(log: &dyn LogStore, stream: &Stream) -> Result<Offsets, StoreError
         .collect()
 }
 
-/// Reads how far a stream was delivered; shards without an offset begin with their first record.
+/// Loads the confirmed offsets of a stream. A shard without an offset starts at its first record.
 ///
 /// # Errors
-/// What the store reports.
+/// An error of the store.
 pub(super) async fn load(
     saved: &CheckpointStore,
     log: &dyn LogStore,
@@ -74,10 +76,11 @@ pub(super) async fn load(
             stream.name
         ))
     })?;
-    // A stream of the same name may have been deleted. Its shards never come back.
+    // Drop the offsets of a deleted stream of the same name. Shard ids are never reused.
     offsets.retain(|shard, _| stream.shard(*shard).is_some());
     for (shard, reached) in offsets.iter_mut().filter(|(_, reached)| reached.latest_ms == 0) {
-        // Release 0.6 did not keep it. Its times never stepped back: the last one was the highest.
+        // Release 0.6 did not store this field. Its append times never went backwards, so the last
+        // is the highest.
         let chunk = log.read(*shard, reached.lsn, ONE_BATCH).await?;
         let last = chunk.batches.first().filter(|batch| batch.lsn == reached.lsn);
         reached.latest_ms = last.map_or(0, |batch| batch.time_ms);
@@ -85,13 +88,13 @@ pub(super) async fn load(
     Ok(offsets)
 }
 
-/// What is saved of a stream.
+/// Encodes the offsets of a stream as a checkpoint entry.
 fn change(stream: &str, offsets: &Offsets) -> Vec<(String, Bytes)> {
-    // Keys are numbers, so it always has a JSON text.
+    // Serialising a map with numeric keys cannot fail.
     vec![(key(stream), serde_json::to_vec(offsets).unwrap_or_default().into())]
 }
 
-/// The ledger of a stream, written down as it moves.
+/// The pending states of a stream, and the writer that stores their offsets.
 #[derive(Debug)]
 pub(super) struct Confirmed {
     pending_states: Mutex<PendingStates>,
@@ -107,15 +110,15 @@ impl Confirmed {
         self.pending_states.lock()
     }
 
-    /// The ledger has moved.
+    /// Wakes the writer after the offsets have advanced.
     pub fn notify(&self) {
         self.moved.notify_one();
     }
 
-    /// Writes offsets as they move, until `end` resolves and the last ones are written.
+    /// Stores the offsets as they advance. When `end` resolves, stores the last ones and returns.
     ///
     /// # Errors
-    /// The offsets cannot be written: another node owns the connector, or the store fails for a minute.
+    /// Another node owns the connector, or the store keeps failing for a minute.
     pub async fn keep(
         &self,
         saved: &CheckpointStore,

@@ -1,8 +1,8 @@
-//! The states that a destination was sent, and how far its echoes confirm them.
+//! Tracks the states sent to a destination, and advances offsets when they are echoed.
 //!
-//! Every state has a number of ours inside `stream_state`, the only part that every destination passes back whole. An echo
-//! confirms the records before its state, so also those of all earlier states: destinations may echo late, twice, out of order
-//! or only the last one. Offsets follow echoes and nothing else, and never go back.
+//! Each state carries a sequence number in `stream_state`, the only part that all destinations echo
+//! intact. Echoes are cumulative, because destinations may echo late, twice, out of order, or only
+//! the last state. Offsets advance only on echoes and never go back.
 
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::RecordId;
@@ -10,42 +10,42 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use tokio::time::Instant;
 
-/// How far a shard was delivered: every record up to this one.
+/// The last delivered record of a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ShardOffset {
     /// The batch of the record.
     pub lsn: Lsn,
-    /// The record's place in it.
+    /// The record's index in the batch.
     pub index: u32,
-    /// It is the last one of its batch.
+    /// Whether the record is the last of its batch.
     pub whole: bool,
-    /// The highest append time up to here; 0 if it was not kept. What comes later is ordered behind it, also if its own time is lower
-    /// because a clock had been ahead.
+    /// The highest append time up to this record, or 0 if it was not stored. Later records sort
+    /// after it, even if a clock was set back and their own time is lower.
     #[serde(default)]
     pub latest_ms: u64,
 }
 
 impl ShardOffset {
-    /// Where reading goes on: at this batch, without so many records of it.
+    /// Returns the LSN at which reading resumes, and the number of its records to skip.
     pub fn next(self) -> (Lsn, u32) {
         if self.whole { (self.lsn.saturating_add(1), 0) } else { (self.lsn, self.index.saturating_add(1)) }
     }
 
-    /// The record as clients name it.
+    /// Returns the record id.
     pub fn record(self, shard_id: ShardId) -> RecordId {
         RecordId { shard_id, batch_id: self.lsn, batch_index: self.index }
     }
 }
 
-/// How far a stream was delivered, by shard.
+/// The delivered offsets of a stream, by shard.
 pub(super) type Offsets = BTreeMap<ShardId, ShardOffset>;
 
-/// What a state of ours is known by when it comes back.
+/// The id that matches an echo to its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StateId {
     /// The run of the connector that sent it.
     pub run: u32,
-    /// Its number among the states of that run, from 1 on.
+    /// The sequence number within the run, starting at 1.
     pub state: u64,
 }
 
@@ -72,25 +72,25 @@ impl Amount {
     }
 }
 
-/// What was delivered of one shard.
+/// The progress of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ShardProgress {
-    /// Up to here.
+    /// The offset reached.
     pub to: ShardOffset,
     pub amount: Amount,
 }
 
-/// The same, by shard.
+/// The progress of a stream, by shard.
 pub(super) type StreamProgress = BTreeMap<ShardId, ShardProgress>;
 
-/// Adds what was delivered later.
+/// Adds later progress of a shard.
 pub(super) fn add(movement: &mut StreamProgress, shard: ShardId, later: ShardProgress) {
     let moved = movement.entry(shard).or_insert(ShardProgress { to: later.to, amount: Amount::default() });
     moved.to = moved.to.max(later.to);
     moved.amount.add(later.amount);
 }
 
-/// A state that has not come back.
+/// A state that has not been echoed.
 #[derive(Debug)]
 struct Sent {
     state: u64,
@@ -98,22 +98,22 @@ struct Sent {
     moved: StreamProgress,
 }
 
-/// The states of one run and what came back of them.
+/// The unconfirmed states and confirmed offsets of one run.
 #[derive(Debug)]
 pub(super) struct PendingStates {
     run: u32,
     newest: u64,
-    /// In the order in which they were sent.
+    /// The unconfirmed states, oldest first.
     open: VecDeque<Sent>,
-    /// What the open ones cover.
+    /// The amount that the unconfirmed states cover.
     unconfirmed: Amount,
     offsets: Offsets,
-    /// What was confirmed and is not saved.
+    /// Progress that is confirmed but not yet stored.
     unsaved: StreamProgress,
 }
 
 impl PendingStates {
-    /// Nothing was sent yet; earlier runs came as far as `offsets`.
+    /// Creates an empty tracker that starts from the `offsets` of earlier runs.
     pub fn new(run: u32, offsets: Offsets) -> Self {
         PendingStates {
             run,
@@ -125,7 +125,7 @@ impl PendingStates {
         }
     }
 
-    /// Notes a state before it is sent; it covers what was delivered since the one before.
+    /// Registers a state before it is sent. `moved` is the progress since the previous state.
     pub fn send(&mut self, moved: StreamProgress) -> StateId {
         self.newest += 1;
         moved.values().for_each(|moved| self.unconfirmed.add(moved.amount));
@@ -133,10 +133,10 @@ impl PendingStates {
         StateId { run: self.run, state: self.newest }
     }
 
-    /// Takes an echo; false if it confirms nothing that was not confirmed before.
+    /// Applies an echo. Returns false if it confirms nothing new.
     ///
     /// # Errors
-    /// [`NeverSent`]; nothing has changed then.
+    /// [`NeverSent`]. Nothing is changed.
     pub fn echo(&mut self, mark: StateId) -> Result<bool, NeverSent> {
         if mark.run > self.run || (mark.run == self.run && mark.state > self.newest) || mark.state == 0 {
             return Err(NeverSent);
@@ -155,33 +155,35 @@ impl PendingStates {
         Ok(news)
     }
 
-    /// Forgets the states of a destination that has ended: what they cover is sent again.
+    /// Discards the unconfirmed states after the destination has exited. Their records are sent
+    /// again.
     pub fn forget_open(&mut self) {
         self.open.clear();
         self.unconfirmed = Amount::default();
     }
 
-    /// States that have not come back.
+    /// Returns the number of unconfirmed states.
     pub fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// When the oldest of them was sent.
+    /// Returns when the oldest unconfirmed state was sent.
     pub fn oldest(&self) -> Option<Instant> {
         self.open.front().map(|sent| sent.at)
     }
 
-    /// What these states cover.
+    /// Returns the amount that the unconfirmed states cover.
     pub fn unconfirmed(&self) -> Amount {
         self.unconfirmed
     }
 
-    /// How far the destination has confirmed.
+    /// Returns the confirmed offsets.
     pub fn offsets(&self) -> &Offsets {
         &self.offsets
     }
 
-    /// What was confirmed since the last call, for the one who saves [`PendingStates::offsets`].
+    /// Takes the progress confirmed since the last call, for the writer of
+    /// [`PendingStates::offsets`].
     pub fn take_unsaved(&mut self) -> StreamProgress {
         std::mem::take(&mut self.unsaved)
     }
@@ -197,8 +199,8 @@ mod tests {
         [(shard, ShardProgress { to, amount: Amount { records, bytes: 10 * records } })].into()
     }
 
-    /// Each state of a script moves one of three shards by some batches of one record; each echo names a state by its distance
-    /// from the newest one, which may be one that was never sent.
+    /// A step of a test script. `Send` advances one of three shards by some one-record batches.
+    /// `Echo` names a state relative to the newest, and may name one that was never sent.
     #[derive(Debug, Clone, Copy)]
     enum Step {
         Send(ShardId, u64),
@@ -224,7 +226,8 @@ mod tests {
         ) {
             let mut pending_states = PendingStates::new(7, Offsets::new());
             let mut sent: BTreeMap<ShardId, Lsn> = BTreeMap::new();
-            // What was sent up to each state of the destination that runs, and what came back.
+            // The model: the offsets sent with each state of the current process, and those
+            // confirmed.
             let mut states: BTreeMap<u64, BTreeMap<ShardId, Lsn>> = BTreeMap::new();
             let mut confirmed: BTreeMap<ShardId, Lsn> = BTreeMap::new();
             let mut saved: BTreeMap<ShardId, u64> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Records that a destination does not take and names one by one: the error stream gets them, and the rest goes on.
+//! Writes the records that a destination rejects to the error stream, so that delivery can
+//! continue.
 
 use super::batch_cursor::BatchCursor;
 use super::stream_context::StreamContext;
@@ -11,20 +12,22 @@ use hstream_store::ReadLimits;
 use hstreamdb_proto::api::RecordId;
 use serde_json::json;
 
-/// Records that are noted together. They wait for the next state that comes back: what it does not cover comes again.
+/// Maximum number of buffered rejections. They wait for the next echoed state, because records that
+/// it does not cover are sent again.
 pub(super) const MAX_WAITING: usize = 1000;
-/// Bytes of records that are in memory for their notes.
+/// Maximum bytes of records held in memory for error stream entries.
 const MAX_BYTES: usize = 1 << 20;
-/// Characters of a reason that are kept.
+/// Longer reasons are truncated.
 const MAX_CHARS: usize = 1000;
 const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
 
 impl StreamContext {
-    /// Writes these records into the error stream and returns once they are durable there. To be called before a state counts
-    /// that covers them.
+    /// Writes rejected records to the error stream and returns once they are durable. Call it
+    /// before applying a state that covers them.
     ///
     /// # Errors
-    /// There is no error stream, or it cannot be written; the destination names a record that is not of this stream.
+    /// The error stream is not configured or cannot be written, or a record is not from this
+    /// stream.
     pub async fn leave_out(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
         let Some(first) = rejected.first() else { return Ok(()) };
         let reason = |reason: &str| self.run.log.mask(&reason.chars().take(MAX_CHARS).collect::<String>());
@@ -56,7 +59,8 @@ impl StreamContext {
         Ok(())
     }
 
-    /// Repeats a record in its note, if the log still has it. Returns how long it is. `batch` is the one of the record before.
+    /// Adds a record's content to its entry, if the log still has it, and returns its size. `batch`
+    /// caches the previous record's batch.
     async fn repeat(
         &self,
         record: &RecordId,

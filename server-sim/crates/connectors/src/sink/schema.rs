@@ -1,4 +1,4 @@
-//! What a destination is told about the records of a stream.
+//! The schema that a sink declares to its destination.
 
 use super::columns::{Columns, MAX_COLUMNS};
 use super::json_fields::{Malformed, is_portable, members};
@@ -7,39 +7,39 @@ use hstream_records::content::Content;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 
-/// Member that every record gets: its id, as clients write it. A member of that name is replaced.
+/// The field that holds the record id in every record. It replaces a field of the same name.
 pub(super) const RECORD_ID: &str = "_hstream_record_id";
-/// Member that records get where they replace each other: text that is greater for a later record.
+/// The cursor field for deduplication: a string that is greater for a later record.
 pub(super) const ORDER: &str = "_hstream_order";
-/// What a record holds that is no JSON object.
+/// The field that holds a payload that is not a JSON object.
 pub(super) const PAYLOAD: &str = "_payload";
-/// `base64` if the payload is no text.
+/// The field that is `base64` if the payload is not text.
 pub(super) const ENCODING: &str = "_payload_encoding";
-/// The record in the mode of a single column.
+/// The field that holds the record in single-column mode.
 pub(super) const DATA: &str = "data";
 
 /// The schema of one stream.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Schema {
     kind: Kind,
-    /// What was learned; of the other kinds only members of ours.
+    /// The inferred columns. For the other kinds, only the fields that the server adds.
     columns: Columns,
-    /// Members that tell records from each other.
+    /// The fields that identify a record.
     primary_key: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 enum Kind {
     Learned,
-    /// By the user, with `properties`.
+    /// A schema from the user, with `properties`.
     Given(Map<String, Value>),
     SingleColumn,
 }
 
-/// How a record is written as the `data` of a message.
+/// The representation of a record in the `data` of a message.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Form<'a> {
-    /// The object as it is, and where the value is in it that our id replaces.
+    /// The unchanged object, and the range of an existing [`RECORD_ID`] value to replace.
     Object(&'a str, Option<Range<usize>>),
     /// The object inside [`DATA`].
     Inside(&'a str),
@@ -49,12 +49,12 @@ pub(super) enum Form<'a> {
     Binary(&'a [u8]),
 }
 
-/// The destination was not told of a member that a record has, or of its type: it would lose it.
+/// A record has a field or type that the schema does not declare, so the destination would drop it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Undeclared;
 
 impl Schema {
-    /// The schema that the settings ask for, with what earlier runs have learned.
+    /// Creates the schema from the settings and the columns that earlier runs inferred.
     pub fn new(wanted: &settings::Schema, primary_key: &[String], learned: Columns) -> Schema {
         let kind = match wanted {
             settings::Schema::Learned => Kind::Learned,
@@ -69,22 +69,22 @@ impl Schema {
         Schema { kind, columns, primary_key: primary_key.to_vec() }
     }
 
-    /// Whether the records have to be looked at before the destination can be told of them.
+    /// Returns whether records must be sampled before the schema can be declared.
     pub fn is_unknown(&self) -> bool {
         self.kind == Kind::Learned && self.columns.len() == 0
     }
 
-    /// What was learned, to be kept for the next run; `None` if nothing is to be learned.
+    /// Returns the inferred columns to store for the next run, or `None` if inference is off.
     pub fn learned(&self) -> Option<&Columns> {
         (self.kind == Kind::Learned).then_some(&self.columns)
     }
 
-    /// Members that tell records from each other; empty if all records stay.
+    /// Returns the fields that identify a record. Empty if records are not deduplicated.
     pub fn primary_key(&self) -> &[String] {
         &self.primary_key
     }
 
-    /// How to write a record.
+    /// Chooses the representation of a record.
     ///
     /// # Errors
     /// [`Undeclared`].
@@ -111,7 +111,7 @@ impl Schema {
         let mut own = None;
         members(text, |name, value| {
             if name == RECORD_ID {
-                // A slice of the text. Readers take the last member of a name.
+                // `value` is a slice of `text`. Of duplicate fields, parsers take the last.
                 let start = value.as_ptr() as usize - text.as_ptr() as usize;
                 own = Some(start..start + value.len());
             } else if let Some(lookup) = &mut lookup {
@@ -128,7 +128,7 @@ impl Schema {
         })
     }
 
-    /// Declares what a record has.
+    /// Declares the fields of a record.
     pub fn learn(&mut self, content: Content<'_>) {
         if self.form(content).is_ok() {
             return;
@@ -140,10 +140,11 @@ impl Schema {
         }
     }
 
-    /// Ends the learning.
+    /// Finishes inference.
     ///
     /// # Errors
-    /// Why the records cannot be declared, as a sentence: the user has to change the settings.
+    /// There are too many columns, or the primary key is not among them. The user must change the
+    /// settings.
     pub fn settle(&mut self) -> Result<(), String> {
         self.columns.settle();
         if self.columns.len() > MAX_COLUMNS {
@@ -181,7 +182,7 @@ impl Schema {
         properties
     }
 
-    /// As JSON Schema.
+    /// Returns the JSON Schema.
     pub fn json(&self) -> Value {
         let mut schema = match &self.kind {
             Kind::Given(schema) => schema.clone(),
@@ -270,7 +271,7 @@ mod tests {
         assert_eq!(schema.json()["title"], "t");
         assert_eq!(schema.json()["properties"]["a"]["format"], "date");
         assert_eq!(names(&schema), [ID, "a"]);
-        // Which members a destination gets is the user's choice, but nothing vanishes as a whole.
+        // The user chooses the fields, but a whole record is never dropped.
         assert_eq!(schema.form(Content::Object(r#"{"b":1}"#)), Ok(Form::Object(r#"{"b":1}"#, None)));
         assert_eq!(schema.form(Content::Text("x")), Err(Undeclared));
         schema.learn(Content::Text("x"));

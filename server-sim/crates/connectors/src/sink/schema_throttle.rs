@@ -1,20 +1,20 @@
-//! How fast a schema may grow: each time costs a start of the destination.
+//! Throttles schema changes, because each one restarts the destination.
 
 use hstream_store::Backoff;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Records that are looked at before the first start.
+/// Sample size before the first start.
 pub(super) const FIRST_SAMPLE_RECORDS: usize = 1000;
-/// Most records that are looked at.
+/// Maximum sample size.
 const MAX_SAMPLE_RECORDS: usize = 1_000_000;
 /// Delays before the second and later restarts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-/// A schema that stood for so long grows at once again.
+/// The back-off resets after the schema has been stable for this long.
 const RESET_AFTER: Duration = Duration::from_secs(600);
 
-/// A schema that grows again and again: each time more records are looked at, and after a longer pause, in which more of them
-/// come.
+/// Back-off for repeated schema changes. Each change waits longer, so that more records arrive, and
+/// samples more of them.
 #[derive(Debug, Default)]
 pub(super) struct SchemaThrottle {
     times: u32,
@@ -22,7 +22,7 @@ pub(super) struct SchemaThrottle {
 }
 
 impl SchemaThrottle {
-    /// The schema has to grow: after which pause, and by how many records.
+    /// Registers a schema change, and returns the delay and the sample size.
     pub fn grow(&mut self, now: Instant) -> (Duration, usize) {
         if self.last.is_none_or(|last| now >= last + RESET_AFTER) {
             self.times = 0;

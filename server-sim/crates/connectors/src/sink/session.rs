@@ -1,7 +1,7 @@
-//! One process of a destination, from its start to its end.
+//! Runs one destination process from start to exit.
 //!
-//! What goes in, what comes out and what is kept of it never wait for each other. At the end the input ends first, then the
-//! destination has time to confirm, and signals come last.
+//! Writing input, reading output and storing offsets run concurrently. To stop the process, the
+//! session closes its input, gives it time to confirm, and only then sends signals.
 
 use super::feed::{Feed, FeedEnd};
 use super::schema::{ORDER, RECORD_ID, Schema};
@@ -22,18 +22,20 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Longest time between the end of input and the end of output: some destinations load everything then.
+/// Timeout from the end of input to the end of output. Some destinations load all data at that
+/// point.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1800);
-/// Longest time between the end of output and the end of the process.
+/// Timeout from the end of output to the exit of the process.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest time between SIGTERM and SIGKILL.
+/// Time between SIGTERM and SIGKILL.
 const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 
-/// Starts a destination, gives it what `shards` have, and returns when it has ended and its confirmations are kept.
+/// Starts a destination and feeds it from `shards`. Returns once it has exited and its confirmed
+/// offsets are stored.
 ///
 /// # Errors
-/// The destination failed or did not confirm what it got, the stream cannot be read, or another node has the connector. Nothing
-/// of the process is left.
+/// The destination failed or left records unconfirmed, the stream cannot be read, or another node
+/// owns the connector. The process is stopped in every case.
 pub(super) async fn session(
     stream_context: &StreamContext,
     schema: &Schema,
@@ -96,8 +98,8 @@ async fn launch(stream_context: &StreamContext, schema: &Schema) -> Result<Proce
     started.await.map_err(|error| Failure::passing(format!("the destination cannot be started: {error}")))
 }
 
-/// Writes, reads and keeps offsets at the same time, until the output ends. The first result is absent if the input had not ended
-/// by then.
+/// Writes input, reads output and stores offsets concurrently, until the output ends. The first
+/// result is `None` if the feed had not ended by then.
 async fn talk(
     stream_context: &StreamContext,
     schema: &Schema,
@@ -130,7 +132,7 @@ async fn talk(
             }
             () = stream_context.stop.cancelled(), if !stopping => {
                 stopping = true;
-                // What is not confirmed by then comes again in the next run.
+                // The next run resends the records that are unconfirmed by then.
                 due = Some(Instant::now() + run.program.end_within);
             }
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
@@ -146,21 +148,21 @@ async fn talk(
     Ok((fed, said?))
 }
 
-/// What is known of a destination that has ended.
+/// The observations about a destination that has exited.
 #[derive(Debug)]
 struct Outcome {
-    /// Why its input ended; `None` if it did not wait for that.
+    /// The reason why the input ended, or `None` if the destination exited first.
     fed: Option<Result<FeedEnd, Failure>>,
-    /// Why it fails, as it says.
+    /// The failure that the destination reported.
     said: Option<Failure>,
     exit: Option<Exit>,
     exit_reason: Option<String>,
-    /// Records without a confirmation.
+    /// Number of unconfirmed records.
     unconfirmed: u64,
 }
 
 impl Outcome {
-    /// Whether another process can go on where this one has ended.
+    /// Decides whether a new process can continue, or the run has failed.
     fn judge(self) -> Result<FeedEnd, Failure> {
         let Outcome { fed, said, exit, exit_reason, unconfirmed } = self;
         if let Some(failure) = said {

@@ -1,33 +1,33 @@
-//! Whether a destination has stalled: only time counts in which it had something to do.
+//! Detects a stalled destination. Only time in which it has work counts.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Since when a destination is waited for, if it is.
+/// The time since which the sink has waited for the destination, if it is waiting.
 #[derive(Debug, Default)]
 pub(super) struct StallTimer(Mutex<Option<Instant>>);
 
 impl StallTimer {
-    /// It has to read what is written, or to end.
+    /// Starts the timer, because the destination must read input or exit.
     pub fn begins(&self) {
         *self.since() = Some(Instant::now());
     }
 
-    /// There is nothing for it to do.
+    /// Stops the timer, because the destination has no work.
     pub fn ends(&self) {
         *self.since() = None;
     }
 
-    /// It has sent a message.
+    /// Restarts a running timer after a message from the destination.
     pub fn lives(&self) {
         if let Some(since) = &mut *self.since() {
             *since = Instant::now();
         }
     }
 
-    /// Resolves when it was waited for so long without a message; never without a limit.
+    /// Resolves once the timer has run for `limit`. Without a limit, never resolves.
     pub async fn stalled(&self, limit: Option<Duration>) {
         let Some(limit) = limit else { return pending().await };
         loop {

@@ -1,4 +1,4 @@
-//! What a destination says: its echoes move the offsets, the rest is for people.
+//! Reads a destination's output and applies its echoed states.
 
 use super::pending_states::{NeverSent, StateId};
 use super::rejected::MAX_WAITING;
@@ -11,15 +11,16 @@ use crate::task_log::Level;
 use bytes::Bytes;
 use serde::Deserialize;
 
-/// Why a destination fails, in its own words.
+/// Converts an error that the destination reported.
 pub(super) fn failure(TraceError { message, cause, .. }: TraceError) -> Failure {
     Failure { why: format!("the destination fails: {message}"), final_: cause == Cause::Config }
 }
 
-/// Reads everything that a destination prints, until it closes its output. Returns why it fails, if it has said so.
+/// Reads a destination's output to the end. Returns the failure that it reported, if any.
 ///
 /// # Errors
-/// An echo that answers nothing that was sent: what such a destination confirms means nothing.
+/// The destination echoed a state that was never sent, so its confirmations cannot be trusted. Also
+/// fails if the output cannot be read or a rejection cannot be reported.
 pub(super) async fn listen(
     stream_context: &StreamContext,
     output: &mut Lines,
@@ -51,14 +52,14 @@ pub(super) async fn listen(
                     stream_context.leave_out(std::mem::take(&mut rejected)).await?;
                 }
             }
-            // The first one is the cause of those behind it.
+            // Keep the first error, which usually causes the later ones.
             Some(Message::Trace(Trace::Error(error))) => drop(said.get_or_insert(failure(error))),
             Some(Message::Control(control)) => stream_context.configure(control.config).await,
-            // To pass over it would be to lose a record.
+            // Skipping it would lose a record.
             Some(Message::Damaged(damaged)) if damaged.kind == "REJECTED" => {
                 return Err(Failure::passing(stream_context.run.log.mask(&damaged.to_string())));
             }
-            // An echo that cannot be read confirms nothing; the next one may.
+            // An unreadable echo is harmless, because the next one covers it.
             Some(Message::Damaged(damaged)) => stream_context.run.log.line(Level::WARN, &damaged.to_string()),
             _ => {}
         }
@@ -86,7 +87,8 @@ async fn echo(stream_context: &StreamContext, state: &State) -> Result<(), Failu
     Ok(())
 }
 
-/// Which state of ours this is. Destinations change what is around `stream_state`, and write its numbers in their own way.
+/// Extracts the id from an echoed state. Destinations may change the envelope around `stream_state`
+/// and reformat its numbers.
 fn mark(stream: &str, state: &State) -> Option<StateId> {
     #[derive(Deserialize)]
     struct Wire {

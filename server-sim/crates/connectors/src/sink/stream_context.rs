@@ -1,4 +1,4 @@
-//! One stream of a connector on its way to its destination: what its processes share, and what is told of it.
+//! The state and status reports of one stream of a sink, shared by its successive processes.
 
 use super::offsets::{self, Confirmed};
 use super::pending_states::PendingStates;
@@ -24,22 +24,22 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct StreamContext {
     pub run: Arc<Run>,
     pub stream: Arc<Stream>,
-    /// Ends this stream in order.
+    /// Cancelled to stop this stream gracefully.
     pub stop: CancellationToken,
-    /// For the files of its processes.
+    /// The directory for the files of its processes.
     pub folder: TaskFolder,
     pub confirmed: Confirmed,
     shared: Arc<SinkContext>,
     notes: ErrorStream,
     rejected: AtomicU64,
-    /// Records that the program got behind the last state.
+    /// Records sent since the last state.
     behind_state: AtomicU64,
 }
 
-/// What the streams of one run have in common.
+/// The state that all streams of a run share.
 #[derive(Debug)]
 pub(super) struct SinkContext {
-    /// The connector's own configuration. Any process may replace it.
+    /// The program's configuration, which any process may update.
     config: Mutex<Bytes>,
     waits: Waits,
     fencing: Arc<Fencing>,
@@ -52,10 +52,10 @@ impl SinkContext {
 }
 
 impl StreamContext {
-    /// The stream `name`, from where earlier runs have brought it.
+    /// Opens the stream `name` at the offsets that earlier runs confirmed.
     ///
     /// # Errors
-    /// There is no such stream; what the store reports.
+    /// The stream does not exist, or the store fails.
     pub async fn open(
         run: Arc<Run>,
         name: &str,
@@ -86,20 +86,20 @@ impl StreamContext {
         })
     }
 
-    /// Nothing is sent from now on for this reason, or something is again.
+    /// Reports why this stream is idle, or with `None` that it is sending again.
     pub fn waits(&self, wait: Option<Wait>) {
         self.shared.waits.set(&self.stream.name, wait, self.unconfirmed());
         self.report_waits();
     }
 
-    /// The destination has confirmed some records.
+    /// Wakes the offset writer and updates the status after a confirmation.
     pub fn has_confirmed(&self) {
         self.confirmed.notify();
         self.shared.waits.confirmed(&self.stream.name, self.unconfirmed());
         self.report_waits();
     }
 
-    /// The program got so many records behind the last state.
+    /// Sets the number of records sent since the last state.
     pub fn sent_behind_state(&self, records: u64) {
         self.behind_state.store(records, Ordering::Relaxed);
     }
@@ -113,12 +113,12 @@ impl StreamContext {
         run.progress.waits(shared.waits.told(run.settings.streams.len()));
     }
 
-    /// Whether there is an error stream.
+    /// Returns whether an error stream is configured.
     pub fn keeps_notes(&self) -> bool {
         self.notes.are_kept()
     }
 
-    /// Writes notes and returns once they are durable.
+    /// Writes entries to the error stream and returns once they are durable.
     ///
     /// # Errors
     /// The error stream cannot be written.
@@ -126,19 +126,19 @@ impl StreamContext {
         self.notes.put_all(reason, notes).await.map_err(Failure::passing)
     }
 
-    /// The connector's own configuration as it is now.
+    /// Returns the program's current configuration.
     pub fn config(&self) -> Bytes {
         self.shared.config.lock().clone()
     }
 
-    /// Replaces the configuration: an older one may not work any more.
+    /// Applies and stores a configuration update.
     pub async fn configure(&self, config: Bytes) {
         *self.shared.config.lock() = config.clone();
-        // A run whose owner listens no more is about to end.
+        // If the receiver is gone, the run is about to end.
         let _ = self.run.controls.send(config).await;
     }
 
-    /// The stream cannot be read.
+    /// Converts an error from reading the stream.
     pub fn unreadable(&self, error: StoreError) -> Failure {
         let name = &self.stream.name;
         match error {
@@ -149,7 +149,7 @@ impl StreamContext {
         }
     }
 
-    /// The destination did not take some of the records that it has just confirmed.
+    /// Reports that the destination rejected some of the records that it has just confirmed.
     pub async fn rejected(&self, records: u64) {
         self.count_rejected(records);
         let offsets = self.confirmed.pending_states().offsets().clone();
@@ -165,7 +165,7 @@ impl StreamContext {
         .await;
     }
 
-    /// Tells how many records the destination has rejected.
+    /// Adds to the count of rejected records in the status.
     pub fn count_rejected(&self, records: u64) {
         let all = self.rejected.fetch_add(records, Ordering::Relaxed) + records;
         let (begins, name) = ("the destination has rejected ", &self.stream.name);
@@ -175,7 +175,7 @@ impl StreamContext {
         self.run.progress.note_instead(is_older, format!("{begins}{records}{ends}"));
     }
 
-    /// Records cannot be delivered because they are gone.
+    /// Reports records that cannot be delivered because they were trimmed or lost.
     pub async fn missing(&self, shard: ShardId, gap: Gap) {
         let (from, to) = (id(shard, gap.from, 0), id(shard, gap.to, 0));
         let (reason, what) = match gap.kind {
@@ -187,7 +187,7 @@ impl StreamContext {
         self.tell(reason, &text, json!({"from": from, "to": to})).await;
     }
 
-    /// A batch cannot be delivered because it cannot be read.
+    /// Reports a batch that cannot be delivered because it cannot be decoded.
     pub async fn damaged(&self, shard: ShardId, lsn: Lsn, records: u32, why: &str) {
         let from = id(shard, lsn, 0);
         let text = format!("{records} records from {from} on cannot be taken out of their batch: {why}");

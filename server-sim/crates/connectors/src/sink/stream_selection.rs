@@ -1,4 +1,4 @@
-//! The streams that the settings of a sink name.
+//! Validates and looks up the streams in a sink's settings.
 
 use crate::run::Failure;
 use crate::settings::Settings;
@@ -7,14 +7,16 @@ use hstream_streams::error::Result;
 use hstream_streams::stream::{Stream, Streams};
 use std::sync::Arc;
 
-/// Most streams of one connector: each takes a process of 100 MB.
+/// Maximum number of streams per sink. Each needs a process of 100 MB.
 pub const MAX_STREAMS: usize = 8;
 
-/// Why a sink with these settings would not deliver, as a sentence: it names too many streams, or one that does not exist. Streams that
-/// `before` has are not looked for: a sink that exists waits for its streams. The sentence names streams only that are `visible`.
+/// Returns the reason to reject a sink's settings: too many streams, or one that does not exist.
+///
+/// Streams in `before` are not checked, because an existing sink waits for its streams. The message
+/// suggests only streams that are `visible`.
 ///
 /// # Errors
-/// What the store reports.
+/// An error of the store.
 pub async fn objection(
     streams: &Streams,
     settings: &Settings,
@@ -36,10 +38,10 @@ pub(super) fn too_many() -> String {
     format!("a connector takes at most {MAX_STREAMS} streams; create another one for the rest")
 }
 
-/// The stream of that name.
+/// Looks up a stream.
 ///
 /// # Errors
-/// There is none; what the store reports.
+/// The stream does not exist, or the store fails.
 pub(super) async fn find(streams: &Streams, name: &str) -> std::result::Result<Arc<Stream>, Failure> {
     let found = streams.find(name).await.map_err(|error| Failure::passing(error.to_string()))?;
     found.ok_or_else(|| Failure::passing(missing(streams, name, |_| true)))

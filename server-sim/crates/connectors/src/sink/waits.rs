@@ -1,4 +1,4 @@
-//! What a sink waits for, over all of its streams.
+//! Combines the wait reasons of a sink's streams into one status.
 
 use crate::status::grouped;
 use hstream_task::Waiting;
@@ -6,30 +6,30 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Why nothing of a stream is sent now.
+/// The reason why a stream is idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// There are no new records. If a program runs: what it gets next, and when at the latest.
+    /// There are no new records. If a program runs, holds its next input and the deadline for it.
     NoRecords(Option<(SystemTime, Next)>),
-    /// The input of the program has ended, and it still writes.
+    /// The program's input is closed, and the program is still flushing.
     InputEnded,
 }
 
-/// What a program gets when there are no new records.
+/// The next input for a program if no new records arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Next {
-    /// A state, which it gives back once it has written the records before it.
+    /// A state, which the program echoes once it has written the records before it.
     State,
     /// The end of its input.
     End,
 }
 
-/// The streams that wait, each with the number of records that its program has not confirmed.
+/// The idle streams, each with its number of unconfirmed records.
 #[derive(Debug, Default)]
 pub(super) struct Waits(Mutex<BTreeMap<String, (Wait, u64)>>);
 
 impl Waits {
-    /// The stream waits from now on, or goes on.
+    /// Sets or clears the wait reason of a stream.
     pub fn set(&self, stream: &str, wait: Option<Wait>, unconfirmed: u64) {
         let mut waits = self.waits();
         match wait {
@@ -38,14 +38,14 @@ impl Waits {
         }
     }
 
-    /// The program of the stream has confirmed some records.
+    /// Updates the number of unconfirmed records of an idle stream.
     pub fn confirmed(&self, stream: &str, unconfirmed: u64) {
         if let Some((_, before)) = self.waits().get_mut(stream) {
             *before = unconfirmed;
         }
     }
 
-    /// What the connector waits for, if all of its `streams` do.
+    /// Returns the connector's wait reason, if all of its `streams` are idle.
     pub fn told(&self, streams: usize) -> Option<Waiting> {
         let waits = self.waits();
         if waits.len() < streams {

@@ -1,4 +1,4 @@
-//! One batch into the log.
+//! Appends the batches of a source to the log.
 
 use crate::run::Failure;
 use hstream_cluster::ownership::Claim;
@@ -9,7 +9,7 @@ use hstream_streams::stream::Stream;
 use hstream_task::Progress;
 use std::sync::Arc;
 
-/// Where batches go, and what allows it.
+/// The log that a source appends to, and the claim that allows it.
 #[derive(Debug)]
 pub(super) struct Destination {
     pub log: Arc<dyn LogStore>,
@@ -18,11 +18,11 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// Appends a batch and returns once it is durable. After an unclear failure the same stamp goes again, so the log has the
-    /// batch once.
+    /// Appends a batch and returns once it is durable. Retries reuse the producer stamp, so the log
+    /// stores the batch only once.
     ///
     /// # Errors
-    /// It was not stored, or that is not known.
+    /// The batch was not stored, or the outcome is unknown.
     pub async fn append(self: Arc<Self>, parcel: Parcel<Arc<Stream>>) -> Result<LaneId, Failure> {
         let Parcel { lane, owner: stream, shard, batch } = parcel;
         let mut tries = Tries::default();
@@ -32,7 +32,7 @@ impl Destination {
             }
             let Err(error) = self.log.append(shard, batch.clone()).await else { break };
             match error {
-                // An earlier try has stored it.
+                // An earlier attempt has stored the batch.
                 StoreError::Stamp(StampError::TooOld { .. }) => break,
                 StoreError::Stamp(StampError::Fenced { .. }) => return Err(Failure::lost()),
                 StoreError::ShardNotFound(_) => {

@@ -1,4 +1,4 @@
-//! What the task of a source keeps between runs, beside the states of the source.
+//! The data that a source's task stores between runs, apart from the source's states.
 
 use super::name::Names;
 use crate::airbyte::Catalog;
@@ -11,25 +11,25 @@ use std::time::Duration;
 
 const RUNS: &str = "runs";
 const OFFERED: &str = "offered";
-/// After this time the source is asked for its streams again. Their schemas may have changed.
+/// Maximum age of the cached catalog, whose schemas may change.
 const DISCOVER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// What earlier runs have left for this one. Written at the start of each run, and at the end of one that has completed.
+/// Bookkeeping across runs. Written at the start of each run and at the end of a completed run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Checkpoint {
     /// Whether the last run has completed.
     pub completed: bool,
-    /// Counts how often the streams without a cursor were read from their beginning.
+    /// The number of times that the full-refresh streams were read from the beginning.
     pub generation: u64,
-    /// Names of our streams.
+    /// The names of the target streams.
     pub names: Names,
-    /// The cursors that the user has named, by the source's name of the stream.
+    /// The user's cursor fields, by the source's stream name.
     pub cursors: BTreeMap<String, String>,
 }
 
 impl Checkpoint {
-    /// What was saved last.
+    /// Loads the checkpoint, or returns the default before the first run.
     pub async fn load(saved: &CheckpointStore) -> Result<Checkpoint, Failure> {
         let Some(stored) = saved.get(RUNS).await? else { return Ok(Checkpoint::default()) };
         let unreadable =
@@ -37,25 +37,25 @@ impl Checkpoint {
         serde_json::from_slice(&stored).map_err(unreadable)
     }
 
-    /// As it is saved.
+    /// Encodes the checkpoint as a key and a value.
     pub fn change(&self) -> (String, Bytes) {
-        // It has text keys only, so it always has a JSON text.
+        // Serialising maps with string keys cannot fail.
         (RUNS.to_owned(), serde_json::to_vec(self).unwrap_or_default().into())
     }
 }
 
-/// The streams that the source has offered when it was asked last.
+/// The cached result of the last `discover`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DiscoveredStreams {
-    /// Stands for the program and the configuration that were asked.
+    /// A fingerprint of the program and its configuration.
     pub asked: String,
-    /// In milliseconds since 1970.
+    /// Time of the `discover`, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     pub catalog: Catalog,
 }
 
 impl DiscoveredStreams {
-    /// The last answer, if it still holds for this program and configuration. One that cannot be read is as good as none.
+    /// Returns the cached catalog if it is readable, recent and matches the fingerprint `asked`.
     pub async fn load(saved: &CheckpointStore, asked: &str, now_ms: u64) -> Result<Option<Catalog>, Failure> {
         let stored = saved.get(OFFERED).await?;
         let offered = stored.and_then(|stored| DiscoveredStreams::parse(&stored));
@@ -70,12 +70,12 @@ impl DiscoveredStreams {
         Ok(saved.put(vec![(OFFERED.to_owned(), self.text().into())]).await?)
     }
 
-    /// The change after which the next run asks the source again.
+    /// Returns the entry that clears the cache, so that the next run calls `discover`.
     pub fn forget() -> (String, Bytes) {
         (OFFERED.to_owned(), Bytes::new())
     }
 
-    /// The catalog as the source wrote it, with two members more.
+    /// Encodes the original catalog with the two extra fields.
     fn text(&self) -> String {
         let streams: Vec<&str> = self.catalog.streams.iter().map(|stream| stream.text.as_str()).collect();
         let (at_ms, streams) = (self.at_ms, streams.join(","));

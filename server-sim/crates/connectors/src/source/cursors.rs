@@ -1,14 +1,15 @@
-//! The cursors that the user of a connector names. Sources of databases leave that choice to their users.
+//! Applies the user's cursor fields. Database sources leave this choice to the user.
 
 use crate::airbyte::{ConfiguredCatalog, SyncMode};
 use crate::settings::Cursor;
 use crate::suggestions::list;
 use std::collections::BTreeMap;
 
-/// Has streams read on from their cursor, where the source lets the user choose one. Returns these by the source's names.
+/// Makes streams incremental on the user's cursor, where the source allows that. Returns the
+/// applied cursors by the source's stream name.
 ///
 /// # Errors
-/// One sentence, if a cursor is named for a stream that is not read.
+/// A cursor is set for a stream that is not read.
 pub(super) fn set(
     catalog: &mut ConfiguredCatalog,
     cursor: &Cursor,

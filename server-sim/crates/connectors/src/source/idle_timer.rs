@@ -1,5 +1,4 @@
-//! How long a source has been silent for no reason. The time in which it was held back does not count, nor the time in which it
-//! waits for a quota.
+//! Detects a stalled source. Time under backpressure or a rate limit does not count.
 
 use hstream_store::now_ms;
 use hstream_task::{Progress, Waiting};
@@ -7,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// For a quota without a time: until the source speaks again.
+/// The wait for a rate limit without a reset time. The next message ends it.
 const INDEFINITE: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The silence of one source.
+/// Measures the time since a source's last message.
 #[derive(Debug)]
 pub(super) struct IdleTimer {
     limit: Option<Duration>,
-    /// From here on silence counts.
+    /// The start of the idle period.
     since: Instant,
     excuse: Exemption,
     progress: Arc<Progress>,
@@ -28,19 +27,19 @@ enum Exemption {
 }
 
 impl IdleTimer {
-    /// Of a source that may be silent for this long.
+    /// Creates a timer that expires after `limit`, or never.
     pub fn new(limit: Option<Duration>, progress: Arc<Progress>) -> IdleTimer {
         IdleTimer { limit, since: Instant::now(), excuse: Exemption::None, progress }
     }
 
-    /// The source has sent something.
+    /// Restarts the timer after a message from the source.
     pub fn broken(&mut self) {
         self.since = Instant::now();
         self.progress.heard();
         self.excuse(Exemption::None, None);
     }
 
-    /// Whether the source is held back now.
+    /// Sets whether the source is under backpressure.
     pub fn held_back(&mut self, held: bool) {
         if held {
             let what = "the store takes records more slowly than the source sends them".to_owned();
@@ -51,7 +50,7 @@ impl IdleTimer {
         }
     }
 
-    /// The source waits until this time, in milliseconds since 1970, because it may ask no more before.
+    /// Suspends the timer until a rate limit resets, in milliseconds since the Unix epoch.
     pub fn quota(&mut self, reset_ms: i64) {
         let reset = u64::try_from(reset_ms).ok().map(Duration::from_millis);
         let left = reset.and_then(|reset| reset.checked_sub(Duration::from_millis(now_ms())));
@@ -61,7 +60,7 @@ impl IdleTimer {
         self.excuse(Exemption::Quota, Some((what, until)));
     }
 
-    /// Resolves when the source has been silent for too long.
+    /// Resolves when the source has been idle for too long.
     pub async fn too_long(&self) {
         match self.limit {
             Some(limit) if self.excuse != Exemption::HeldBack => sleep_until(self.since + limit).await,
@@ -117,7 +116,7 @@ mod tests {
         assert!(ends(&idle_timer, 2 * MINUTE).await);
         idle_timer.broken();
         assert_eq!(waiting(), None);
-        // Without a time it waits until it speaks.
+        // Without a reset time, the exemption lasts until the next message.
         idle_timer.quota(0);
         assert_eq!(waiting().unwrap().1, None);
         advance(100 * MINUTE).await;

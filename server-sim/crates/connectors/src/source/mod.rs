@@ -1,19 +1,19 @@
-//! A run of a source: its records into streams, and its states behind them.
+//! Runs a source: appends its records to streams and stores its states.
 //!
-//! A state is saved once every record before it is durable; what is lost with a crash comes again from there. So records are
-//! delivered at least once, and none is left out.
+//! A state is stored only after all records before it are durable. After a crash the source resumes
+//! from that state, so delivery is at least once.
 //!
-//! | file | what |
+//! | module | job |
 //! | --- | --- |
-//! | `plan` | what is read, and from where |
-//! | `cursors` | where the user says by what a stream is read on |
-//! | `checkpoint` | what the task keeps from run to run |
-//! | `name`, `target` | the names of our streams; where the records of each stream go |
-//! | `reading` | what becomes of the messages |
-//! | `append` | a batch into the log |
-//! | `pending_states`, `saver` | states that wait until the records before them are durable; states on their way into the store |
-//! | `idle_timer` | whether a source has stalled |
-//! | `outcome` | whether a run has completed |
+//! | `plan` | selects the streams and their start states |
+//! | `cursors` | applies the user's cursor fields |
+//! | `checkpoint` | bookkeeping across runs |
+//! | `name`, `target` | name and open the target streams |
+//! | `reading` | processes the source's messages |
+//! | `append` | appends a batch to the log |
+//! | `pending_states`, `saver` | hold states until their records are durable; store them |
+//! | `idle_timer` | detects a stalled source |
+//! | `outcome` | decides whether a run has completed |
 
 mod append;
 mod checkpoint;
@@ -42,22 +42,22 @@ use std::time::Duration;
 use target::Targets;
 use tokio::time::sleep;
 
-/// Longest time between the end of output and the end of the process.
+/// Timeout from the end of output to the exit of the process.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest time between SIGTERM and SIGKILL.
+/// Time between SIGTERM and SIGKILL.
 const SIGTERM_GRACE: Duration = Duration::from_secs(10);
-/// Longest time for storing what was read when a run ends early. What is not stored by then comes again in the next run.
+/// Time to store buffered data when a run ends early. The next run reads the rest again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Runs a source once: until it has ended and everything it sent is durable, or until it is told to stop.
+/// Runs a source once, until it has exited and its output is durable, or until it is stopped.
 ///
 /// # Errors
-/// The source failed, a stream was deleted, a store does not take something, or another node has the
-/// connector. What is durable by then is covered by the saved states as far as they came, and nothing of the program is left.
+/// The source failed, a stream was deleted, a write to a store failed, or another node owns the
+/// connector. The stored states cover only durable records, and the program is stopped.
 pub async fn run(run: Run) -> Result<End, Failure> {
     let ended = tokio::select! {
         biased;
-        // Its program is killed with it.
+        // Dropping the run kills its program.
         () = run.claim.lost().cancelled() => return Err(Failure::lost()),
         ended = conduct(&run) => ended,
     };
@@ -83,7 +83,7 @@ async fn conduct(run: &Run) -> Result<End, Failure> {
 
     let stopping = async {
         run.stop.cancelled().await;
-        // Its output ends with it, and what it has sent by then counts.
+        // This ends the output. The messages sent until then are still processed.
         group.end(SIGTERM_GRACE).await;
         sleep(FLUSH_TIMEOUT).await;
     };
@@ -131,7 +131,7 @@ async fn conduct(run: &Run) -> Result<End, Failure> {
     if let Some(warning) = warning {
         run.log.line(Level::WARN, &warning);
         run.progress.note(warning);
-        // It may have skipped a stream that it offers no more.
+        // The source may have skipped a stream that it no longer offers.
         changes.push(DiscoveredStreams::forget());
     }
     reading.save(changes).await?;

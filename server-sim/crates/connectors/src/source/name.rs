@@ -1,24 +1,25 @@
-//! Which stream of ours takes the records of which stream of a connector.
+//! Assigns a target stream name to each stream of a source.
 //!
-//! The name is prefix, namespace, `_` and name, with `_` for every character of the last two outside `A-Z a-z 0-9 _ -`. A stream
-//! keeps its name: the names are stored with the task, so one that joins later never takes the place of another.
+//! The name is the prefix, the namespace, `_` and the source's name. In the last two, every
+//! character outside `A-Z a-z 0-9 _ -` becomes `_`. Assignments are stored with the task, so a new
+//! stream never takes the name of an existing one.
 
 use crate::airbyte::StreamName;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Longest name of a stream.
+/// Maximum length of a stream name.
 const MAX_CHARS: usize = 255;
 
-/// The names that a task has given.
+/// The names that a task has assigned.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Names {
-    /// Names under another prefix are given anew.
+    /// The prefix of the names. A different prefix discards the assignments.
     prefix: String,
     streams: Vec<Named>,
 }
 
-/// One stream of the connector under our name.
+/// A stream of the source and the name of its target stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Named {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -28,17 +29,17 @@ struct Named {
 }
 
 impl Names {
-    /// The names given so far, or none if they had another prefix.
+    /// Keeps the assignments if they use `prefix`, and otherwise starts with none.
     pub fn under(self, prefix: &str) -> Names {
         if self.prefix == prefix { self } else { Names { prefix: prefix.to_owned(), streams: Vec::new() } }
     }
 
-    /// Whether the task has written no stream yet.
+    /// Returns whether no name has been assigned yet.
     pub fn is_empty(&self) -> bool {
         self.streams.is_empty()
     }
 
-    /// The name of a stream, given now if it has none.
+    /// Returns the target name of a stream, and assigns one if necessary.
     pub fn name(&mut self, stream: &StreamName) -> String {
         if let Some(known) = self.find(stream) {
             return known.stream.clone();
@@ -68,7 +69,7 @@ impl Names {
     }
 }
 
-/// The name that a stream has unless another one has it, or it is too long.
+/// Returns the preferred name. It gets a hash suffix if it is taken or too long.
 fn plain(prefix: &str, stream: &StreamName) -> String {
     let allowed = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
     let mut name = prefix.to_owned();
@@ -115,7 +116,7 @@ mod tests {
         assert_eq!(names.name(&stream(None, "a.b")), "a_b");
         let marked = names.name(&stream(Some("a"), "b"));
         assert!(marked.starts_with("a_b_") && marked.len() == 12, "{marked}");
-        // Also where the first one is not written any more, or comes later.
+        // The names stay even if the first stream is no longer read, or comes later.
         let stored = serde_json::to_string(&names).unwrap();
         let mut again: Names = serde_json::from_str(&stored).unwrap();
         assert_eq!(again.name(&stream(Some("a"), "b")), marked);

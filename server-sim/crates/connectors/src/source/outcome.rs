@@ -1,18 +1,18 @@
-//! How a run of a source ended, by its exit code and what it said.
+//! Decides the outcome of a source's run from its exit code and its messages.
 
 use super::target::Targets;
 use crate::airbyte::{Cause, Status, StreamName, TraceError};
 use crate::process::Exit;
 use crate::run::Failure;
 
-/// Errors that are kept of a run. The first ones tell most.
+/// Number of errors kept per run. The first ones are the most informative.
 const MAX_ERRORS: usize = 16;
-/// Characters of a connector's message that a failure shows.
+/// Maximum characters of the program's message that a failure quotes.
 const MAX_CHARS: usize = 500;
-/// Streams that a warning names.
+/// Maximum number of streams that a warning lists.
 const MAX_NAMES: usize = 5;
 
-/// What a source said about errors.
+/// The errors that a source has reported.
 #[derive(Debug, Default)]
 pub(super) struct Errors(Vec<TraceError>);
 
@@ -23,25 +23,28 @@ impl Errors {
         }
     }
 
-    /// The first error as a clause, and whether a further try makes no sense.
+    /// Returns the text of the first error, and whether the failure is permanent.
     fn tell(&self) -> Option<(String, bool)> {
         let first = self.0.first()?;
         let message: String = first.message.chars().take(MAX_CHARS).collect();
         let of = first.stream.as_ref().map(|stream| format!("stream {stream}: ")).unwrap_or_default();
-        // Python sources end with an error that repeats those of their streams and always blames the configuration.
+        // Permanent only if all errors agree: Python sources end with a summary error that always
+        // blames the configuration.
         let is_final = self.0.iter().all(|error| error.cause == Cause::Config);
         Some((format!("{of}{message}"), is_final))
     }
 }
 
-/// Judges a source that has ended by itself. `words` is the last telling line of its stderr. Returns the streams that the source
-/// left incomplete.
+/// Decides the outcome of a source that exited by itself, and returns its incomplete streams.
+/// `words` is the last informative line of its stderr.
 ///
-/// As on the Airbyte platform, the exit code decides and not the status of a stream: many sources report a stream as INCOMPLETE
-/// if they skip it, for a missing permission or an empty parent, and exit with code 0. Another run would skip it again.
+/// As on the Airbyte platform, the exit code decides, not the stream status. Many sources skip a
+/// stream with a missing permission or an empty parent, report it as INCOMPLETE and exit with
+/// code 0. A retry would skip it again.
 ///
 /// # Errors
-/// The source exited with another code or not at all, or it reported an error and left a stream incomplete.
+/// The source exited with another code or not at all, or it reported an error and left a stream
+/// incomplete.
 pub(super) fn judge<'a>(
     streams: &[(&'a StreamName, Option<Status>)],
     errors: &Errors,
@@ -74,7 +77,7 @@ pub(super) fn judge<'a>(
     Ok(if silent { Vec::new() } else { incomplete })
 }
 
-/// A warning about these streams, as one sentence.
+/// Returns a warning about incomplete streams, if there are any.
 pub(super) fn warning(incomplete: &[&StreamName]) -> Option<String> {
     let named: Vec<_> = incomplete.iter().take(MAX_NAMES).map(ToString::to_string).collect();
     let streams = match (incomplete.len(), incomplete.len().saturating_sub(MAX_NAMES)) {
@@ -89,7 +92,7 @@ pub(super) fn warning(incomplete: &[&StreamName]) -> Option<String> {
 }
 
 impl Targets {
-    /// What the source has said last of each stream.
+    /// Returns the last reported status of each stream.
     pub fn statuses(&self) -> Vec<(&StreamName, Option<Status>)> {
         self.iter().map(|target| (&target.name, target.status)).collect()
     }
@@ -153,7 +156,7 @@ mod tests {
     #[test]
     fn only_a_wrong_configuration_is_final() {
         let failed = Exit { code: Some(1), ..ENDED };
-        // As Python sources end whatever happened to their streams.
+        // Python sources end with this error, whatever the cause.
         let sum = error("these streams did not sync: users", Cause::Config, None);
         for (cause, expected) in [(Cause::Config, true), (Cause::Transient, false), (Cause::System, false)] {
             let errors = vec![error("wrong token", cause, Some("users")), sum.clone()];

@@ -1,18 +1,18 @@
-//! States that may not be saved yet, because records before them are not durable.
+//! Holds a source's states until the records before them are durable.
 
 use std::collections::BTreeMap;
 
-/// States of a run by what they are about, a stream or all streams.
+/// The pending states of a run, keyed by scope: one stream or all streams.
 ///
-/// Of each two are kept: the next that can be saved, and the newest. One state alone would not do: a source that sends them
-/// faster than the log takes records would replace it again and again, and none would ever be saved.
+/// Each key keeps two states: the next to become durable, and the newest. With only one, a source
+/// that outpaces the log would keep replacing it, and no state would ever be stored.
 #[derive(Debug)]
 pub(super) struct PendingStates<K, S> {
     states: BTreeMap<K, (PendingState<S>, Option<PendingState<S>>)>,
     held: usize,
 }
 
-/// A state and what has to be durable first.
+/// A state and the number of the last record that it covers.
 #[derive(Debug)]
 struct PendingState<S> {
     record: u64,
@@ -27,7 +27,7 @@ impl<K: Ord + Clone, S> Default for PendingStates<K, S> {
 }
 
 impl<K: Ord + Clone, S> PendingStates<K, S> {
-    /// Adds a state of so many bytes, which covers everything up to this record.
+    /// Adds a state of size `bytes` that covers all records up to `record`.
     pub fn push(&mut self, about: K, record: u64, state: S, bytes: usize) {
         let at = PendingState { record, state, bytes };
         self.held += bytes;
@@ -43,7 +43,8 @@ impl<K: Ord + Clone, S> PendingStates<K, S> {
         self.held -= replaced.map_or(0, |replaced| replaced.bytes);
     }
 
-    /// Takes the newest state of each that can be saved once everything up to this record is durable.
+    /// Removes and returns, for each key, the newest state that covers only records up to
+    /// `durable`.
     pub fn take(&mut self, durable: u64) -> Vec<(K, S)> {
         let mut taken = Vec::new();
         let due: Vec<K> = self
@@ -71,7 +72,7 @@ impl<K: Ord + Clone, S> PendingStates<K, S> {
         taken
     }
 
-    /// Bytes of all states in it.
+    /// Returns the total size of the pending states in bytes.
     pub fn held(&self) -> usize {
         self.held
     }

@@ -1,8 +1,8 @@
-//! What a run reads: the streams that the source offers, as far as the settings want them, and from where.
+//! Plans a source's run: selects the streams and their start states.
 //!
-//! The start of a connector costs seconds of processor time, so a source is asked for its streams only if its program or
-//! configuration has changed, if the last run has not completed or has skipped a stream, or once a day. A stream or a field that is new in the source
-//! is noticed then.
+//! Starting a program costs seconds of CPU time, so the catalog is cached. `discover` runs only
+//! once a day, after a change of program or configuration, or after a run that did not complete or
+//! skipped a stream. New streams and fields are noticed then.
 
 use super::checkpoint::{Checkpoint, DiscoveredStreams};
 use super::cursors;
@@ -15,33 +15,33 @@ use std::time::Duration;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// How long a source may still answer when the run is told to stop.
+/// Time that `discover` may still take after a stop request.
 const STOP_GRACE: Duration = Duration::from_secs(15);
 
 /// The plan of one run.
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// The connector's own configuration; the source may have replaced the one that the run was given.
+    /// The program's configuration, which `discover` may have updated.
     pub config: Bytes,
     pub catalog: ConfiguredCatalog,
-    /// Where the source goes on.
+    /// The states from which the source resumes.
     pub states: States,
     pub runs: Checkpoint,
 }
 
 impl Plan {
-    /// Finds out what there is to read, and notes that a run has begun.
+    /// Builds the plan and records the start of the run.
     pub async fn make(run: &Run) -> Result<Plan, Failure> {
         let mut runs = Checkpoint::load(&run.saved).await?;
         let (config, offered) = offered(run, runs.completed).await?;
-        // A stream that was there before may come back.
+        // After the first run the error is transient, because a missing stream may come back.
         let wrong = |why| Failure { why, final_: runs.names.is_empty() };
         let catalog = offered.select(&run.settings.streams, u64::from(run.number));
         let mut catalog = catalog.map_err(wrong)?;
         let cursors = cursors::set(&mut catalog, &run.settings.cursor).map_err(wrong)?;
         let stored = run.saved.list(States::PREFIX).await?;
         let mut states = States::restore(stored.into_iter().map(|(_, state)| state));
-        // A state says nothing about another cursor.
+        // A state is invalid once the cursor field has changed.
         let moved = catalog.streams.iter().map(|stream| &stream.stream.name).filter(|name| {
             let name = name.to_string();
             runs.cursors.get(&name) != cursors.get(&name)
@@ -53,7 +53,8 @@ impl Plan {
         runs.cursors = cursors;
         let new_generation = runs.completed || runs.generation == 0;
         if new_generation {
-            // The last state of such a stream says that all of it was read. It only helps a run that follows a failed one.
+            // The last state of a full-refresh stream says that all of it was read. It is useful
+            // only after a failed run.
             let changes = whole(&catalog).flat_map(|stream| states.forget(stream)).collect::<Vec<_>>();
             if !changes.is_empty() {
                 run.saved.put(changes).await?;
@@ -79,13 +80,13 @@ impl Plan {
     }
 }
 
-/// Streams that are read as a whole in each run.
+/// Returns the full-refresh streams.
 fn whole(catalog: &ConfiguredCatalog) -> impl Iterator<Item = &StreamName> {
     let streams = catalog.streams.iter().filter(|stream| stream.sync_mode == SyncMode::FullRefresh);
     streams.map(|stream| &stream.stream.name)
 }
 
-/// What the source offers, and the configuration it has from now on.
+/// Returns the current configuration and the catalog, from the cache or from `discover`.
 async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure> {
     if completed
         && let Some(catalog) = DiscoveredStreams::load(&run.saved, &asked(run, &run.config), now_ms()).await?
@@ -95,7 +96,7 @@ async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure
     let asking = airbyte::discover(&run.launcher, &run.program, &run.folder, &run.log, &run.config);
     let overdue = async {
         run.stop.cancelled().await;
-        // The source may have used up a token, and the one that replaces it comes with the answer.
+        // Wait for the answer, which may carry the replacement for a single-use token.
         sleep(STOP_GRACE).await;
     };
     let (answer, config) = tokio::select! {
@@ -112,7 +113,7 @@ async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure
     Ok((config, offered.catalog))
 }
 
-/// Stands for a program with its configuration.
+/// Returns a fingerprint of the program, its arguments and its configuration.
 fn asked(run: &Run, config: &[u8]) -> String {
     let mut hash = Xxh3Default::new();
     for part in [run.program.path.as_os_str().as_encoded_bytes(), config] {

@@ -1,4 +1,5 @@
-//! What becomes of the messages of a source: records go into batches, and states wait until the records before them are durable.
+//! Processes a source's messages: batches its records, and holds its states until those records are
+//! durable.
 
 use super::append::Destination;
 use super::idle_timer::IdleTimer;
@@ -26,14 +27,14 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use tokio::task::{JoinError, JoinSet};
 
-/// Most bytes that were read and are neither durable nor saved. Beyond it the source is held back.
+/// Limit for records and states that are read but not yet durable. Beyond it, reading stops.
 const MAX_BUFFERED_BYTES: usize = 16 << 20;
-/// Bytes of lines that are read in a row before batches leave.
+/// Bytes read in one round before batches are sent.
 const MAX_ROUND_BYTES: usize = 256 << 10;
-/// Characters of a key that a message shows.
+/// Maximum characters of a key that a message quotes.
 const MAX_KEY_CHARS: usize = 100;
 
-/// What a run has read and not yet done with.
+/// The buffered records and states of a run.
 pub(super) struct Reading<'r> {
     run: &'r Run,
     targets: Targets,
@@ -41,15 +42,15 @@ pub(super) struct Reading<'r> {
     destination: Arc<Destination>,
     appends: JoinSet<Result<LaneId, Failure>>,
     states: States,
-    /// By the stream that a state is about; `None` for all.
+    /// Pending states by stream. The key is `None` for states that cover all streams.
     waiting: PendingStates<Option<StreamName>, State>,
     saver: Saver,
     notes: ErrorStream,
-    /// Of all streams together, for states that are about all.
+    /// The counts over all streams, for states that cover all.
     tally: Tally,
     errors: Errors,
     idle_timer: IdleTimer,
-    /// Texts of the record at hand.
+    /// Reusable buffers for the current record.
     key: String,
     emitted_at: String,
 }
@@ -82,12 +83,12 @@ impl<'r> Reading<'r> {
         }
     }
 
-    /// What the source has said about its streams and its errors.
+    /// Returns the stream statuses and errors that the source has reported.
     pub fn said(&self) -> (&Targets, &Errors) {
         (&self.targets, &self.errors)
     }
 
-    /// Reads to the end of the output, while batches and states are stored.
+    /// Reads the output to its end, and stores batches and states concurrently.
     pub async fn read(&mut self, output: &mut Lines) -> Result<(), Failure> {
         loop {
             self.depart();
@@ -108,8 +109,8 @@ impl<'r> Reading<'r> {
         }
     }
 
-    /// Waits until everything that was read is durable, and saved as far as a state covers it. After a failure call it again for the
-    /// rest.
+    /// Waits until all records are durable and their states are stored. After an error, call it
+    /// again for the rest.
     pub async fn finish(&mut self) -> Result<(), Failure> {
         loop {
             self.depart();
@@ -124,13 +125,14 @@ impl<'r> Reading<'r> {
         }
     }
 
-    /// Saves something that is no state.
+    /// Stores checkpoint entries other than states.
     pub async fn save(&mut self, changes: Changes) -> Result<(), Failure> {
         self.saver.add(changes, []);
         self.finish().await
     }
 
-    /// Takes a line and those behind it that are there already, so that a fast source costs a batch and not a record at a time.
+    /// Processes `first` and all lines that are already available, so that a fast source is handled
+    /// in batches.
     async fn round(&mut self, first: Line, output: &mut Lines) -> Result<(), Failure> {
         self.idle_timer.broken();
         let (mut line, mut left) = (first, MAX_ROUND_BYTES);
@@ -145,13 +147,13 @@ impl<'r> Reading<'r> {
             }
             line = match output.next().now_or_never() {
                 Some(Ok(Some(next))) => next,
-                // An end or an error is found again by the next call.
+                // The next call sees the end or the error again.
                 _ => return Ok(()),
             };
         }
     }
 
-    /// Takes a line; returns how long it was.
+    /// Processes a line and returns its length.
     async fn take(&mut self, line: Bytes) -> Result<usize, Failure> {
         match Message::hear(&line, &self.run.log) {
             Some(Message::Record(record)) => {
@@ -213,7 +215,7 @@ impl<'r> Reading<'r> {
         let lane = self.lanes.lane(&target.stream, shard);
         self.emitted_at.clear();
         let emitted_at = record.emitted_at.map(|time| {
-            // A text takes everything.
+            // Writing to a `String` cannot fail.
             let _ = write!(self.emitted_at, "{time}");
             self.emitted_at.as_str()
         });
@@ -227,7 +229,7 @@ impl<'r> Reading<'r> {
         Ok(self.lanes.push(lane, &record))
     }
 
-    /// Deals with a record that no batch can take.
+    /// Handles a record that is too large for a batch.
     async fn leave_out(&mut self, record: &Record, TooLarge { bytes }: TooLarge) -> Result<(), Failure> {
         let (stream, most) = (record.stream(), self.run.max_record_size);
         let key: String = self.key.chars().take(MAX_KEY_CHARS).collect();
@@ -239,7 +241,7 @@ impl<'r> Reading<'r> {
         self.note(note, &record.data, &what, "a larger max-record-size for the servers or ").await
     }
 
-    /// Deals with a line that was too long to be kept.
+    /// Handles a line that exceeds the length limit.
     async fn too_long(&mut self, start: &[u8], bytes: u64) -> Result<usize, Failure> {
         let what = format!("the source has printed a line of {bytes} bytes, and at most {MAX_LINE} are read");
         match Cut::of(start) {
@@ -251,7 +253,7 @@ impl<'r> Reading<'r> {
                     let what = format!("{what}: it is a record of stream {stream}");
                     let StreamName { namespace, name } = &stream;
                     let note = json!({"namespace": namespace, "stream": name, "key": null, "bytes": bytes, "is_cut": true});
-                    // The message begins with the names.
+                    // Skip the stream name and other fields before the data.
                     let data = memmem::find(start, br#""data":"#).and_then(|at| start.get(at + 7..));
                     let data = String::from_utf8_lossy(data.unwrap_or(start));
                     self.note(note, data.as_bytes(), &what, "").await?;
@@ -264,7 +266,8 @@ impl<'r> Reading<'r> {
         Ok(start.len())
     }
 
-    /// Puts a note in the place of a record that is too large, or ends the run. `remedy` is what helps besides an error stream.
+    /// Reports an oversized record to the error stream, or fails the run if there is none. `remedy`
+    /// names another fix for the error message.
     async fn note(&mut self, note: Value, data: &[u8], what: &str, remedy: &str) -> Result<(), Failure> {
         if !self.notes.are_kept() {
             return Err(Failure::lasting(format!(
@@ -307,7 +310,7 @@ impl<'r> Reading<'r> {
         Ok(())
     }
 
-    /// Lets the states be saved that cover durable records only.
+    /// Passes the states that cover only durable records to the saver.
     fn release(&mut self) {
         for (about, state) in self.waiting.take(self.lanes.front().durable()) {
             let changes = self.states.put(&state);
@@ -322,7 +325,7 @@ impl<'r> Reading<'r> {
         }
     }
 
-    /// Sends the batches off that have nothing to wait for.
+    /// Starts the appends of all batches that are ready.
     fn depart(&mut self) {
         while let Some(parcel) = self.lanes.leave() {
             self.appends.spawn(self.destination.clone().append(parcel));
@@ -341,7 +344,7 @@ impl<'r> Reading<'r> {
     }
 }
 
-/// Hands a new configuration of the connector over to be stored: the old one may not work any more.
+/// Sends a configuration update to the run loop, which stores it.
 pub(super) async fn configure(run: &Run, config: Bytes) -> Result<(), Failure> {
     let failed = |_| Failure::passing("the source has replaced its configuration, and it cannot be stored");
     run.controls.send(config).await.map_err(failed)

@@ -1,4 +1,4 @@
-//! States on their way into the metadata store, one write at a time.
+//! Writes a source's states to the metadata store, one write at a time.
 
 use crate::airbyte::Changes;
 use crate::run::Failure;
@@ -9,15 +9,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Time between two writes. A source may send a state with every record, and all that a crash costs are repeats.
+/// Minimum interval between writes. A source may send a state with every record, and a lost state
+/// only causes duplicates.
 const SAVE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Saves the newest states while the run goes on.
 pub(super) struct Saver {
     saved: CheckpointStore,
-    /// What is written next; of each key the last value only.
+    /// The entries for the next write, with only the last value of each key.
     changes: Changes,
-    /// Streams of ours whose position is in `changes`.
+    /// The target streams that `changes` cover.
     streams: BTreeSet<String>,
     held: usize,
     writing: Option<BoxFuture<'static, Result<BTreeSet<String>, Failure>>>,
@@ -30,7 +31,7 @@ impl Saver {
         Saver { saved, changes, streams, held: 0, writing: None, due: Instant::now() }
     }
 
-    /// Adds what is to be saved of these streams.
+    /// Queues entries that cover the given target streams.
     pub fn add(&mut self, changes: Changes, streams: impl IntoIterator<Item = String>) {
         for (key, value) in changes {
             if let Some(place) = self.changes.iter().position(|(known, _)| *known == key) {
@@ -43,7 +44,7 @@ impl Saver {
         self.streams.extend(streams);
     }
 
-    /// Bytes that are not saved.
+    /// Returns the bytes that are not stored yet.
     pub fn held(&self) -> usize {
         self.held
     }
@@ -53,13 +54,14 @@ impl Saver {
         self.writing.is_none() && self.changes.is_empty()
     }
 
-    /// Writes at once from now on.
+    /// Skips the delay before the next write.
     pub fn hurry(&mut self) {
         self.due = Instant::now();
     }
 
-    /// Writes what there is, and returns the streams whose position is saved. Cancel safe: the next call goes on. Pends for good if
-    /// there is nothing to write.
+    /// Writes the queued entries and returns the streams that they cover.
+    ///
+    /// Cancel safe: the next call continues the write. Never resolves if the queue is empty.
     pub async fn work(&mut self) -> Result<BTreeSet<String>, Failure> {
         if self.writing.is_none() {
             if self.changes.is_empty() {

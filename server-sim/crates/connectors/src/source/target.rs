@@ -1,4 +1,4 @@
-//! Where the records of each stream of the source go.
+//! Maps the streams of a source to their target streams.
 
 use super::name::Names;
 use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, PrimaryKey, Status, StreamName, StreamRef, Tally};
@@ -11,21 +11,21 @@ use hstream_streams::stream::{NewStream, Stream, Streams};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Names that are remembered of streams that the settings do not choose.
+/// Maximum number of unselected stream names that are remembered.
 const MAX_UNKNOWN: usize = 1000;
 
-/// One stream of the source and the stream of ours that takes its records.
+/// A stream of the source and the target stream that receives its records.
 #[derive(Debug)]
 pub(super) struct Target {
     pub name: StreamName,
     pub stream: Arc<Stream>,
-    /// What the headers of its records share.
+    /// The header attributes that all its records share.
     pub header: Header,
-    /// Without one all records have the empty key.
+    /// The primary key. Without one, all records have the empty key.
     pub key: Option<PrimaryKey>,
-    /// Whether all records came that the source has counted.
+    /// The record counts, for detecting missing records.
     pub tally: Tally,
-    /// What the source said of the stream last.
+    /// The last status that the source reported.
     pub status: Option<Status>,
 }
 
@@ -50,14 +50,14 @@ impl Target {
 #[derive(Debug)]
 pub(super) struct Targets {
     all: Vec<Target>,
-    /// Places in `all` by the names that the source uses, in their order; `None` for a stream that is not wanted.
+    /// Indexes into `all`, sorted by the source's names. `None` marks an unselected stream.
     known: Vec<(StreamName, Option<usize>)>,
-    /// The place in `known` that was asked for last: records of a stream come in a row.
+    /// The last hit in `known`. Records of one stream usually arrive consecutively.
     last: usize,
 }
 
 impl Targets {
-    /// Finds or creates the streams that `names` gives.
+    /// Opens or creates the target streams, as named by `names`.
     pub async fn open(run: &Run, catalog: &ConfiguredCatalog, names: &mut Names) -> Result<Targets, Failure> {
         let mut all = Vec::with_capacity(catalog.streams.len());
         for configured in &catalog.streams {
@@ -75,7 +75,8 @@ impl Targets {
         Targets { all, known, last: 0 }
     }
 
-    /// Where a record goes; the second is true for the first record of a stream that is not wanted.
+    /// Returns the target of a stream. The flag is true the first time that an unselected stream is
+    /// seen.
     pub fn find(&mut self, stream: StreamRef<'_>) -> (Option<&mut Target>, bool) {
         let mut is_new = false;
         if self.known.get(self.last).is_none_or(|(name, _)| stream != *name) {
@@ -96,7 +97,8 @@ impl Targets {
         (place.and_then(|place| self.all.get_mut(place)), is_new)
     }
 
-    /// Some sources leave the namespace out of their records, or name another one than in their catalog.
+    /// Matches by name alone, if that is unique. Some sources omit the namespace in records, or use
+    /// a different one than in their catalog.
     fn by_name(&self, name: &str) -> Option<usize> {
         let mut found = self.all.iter().enumerate().filter(|(_, target)| target.name.name == name);
         match (found.next(), found.next()) {
@@ -116,7 +118,7 @@ impl Targets {
     }
 }
 
-/// The stream of that name, which is created if there is none.
+/// Opens a stream, and creates it if necessary.
 async fn open(streams: &Streams, settings: &Settings, name: &str) -> Result<Arc<Stream>, Failure> {
     let failed = |error| Failure::passing(format!("the stream {name:?} cannot be opened: {error}"));
     if let Some(stream) = streams.find(name).await.map_err(failed)? {
@@ -131,7 +133,7 @@ async fn open(streams: &Streams, settings: &Settings, name: &str) -> Result<Arc<
         shard_count: settings.shards,
     };
     match streams.create(new).await {
-        // By another writer at the same time.
+        // Another writer created the stream concurrently.
         Err(error) if error.class() == Some(Class::StreamExists) => {
             let found = streams.find(name).await.map_err(failed)?;
             found.ok_or_else(|| {

@@ -1,4 +1,7 @@
-//! The files of a log. Each is named by the number of its first line, so a page is found without reading what is before it.
+//! The files of a task log.
+//!
+//! Each file is named after the number of its first line, so a page can be found without reading
+//! earlier files.
 
 use super::text::{Text, without_end};
 use chrono::{DateTime, Utc};
@@ -10,13 +13,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tracing::Level;
 
-/// Bytes of a file. A page costs reading one or two of them.
+/// Size at which a file is rotated. Reading a page takes one or two files.
 pub(super) const MAX_FILE_BYTES: u64 = 256 << 10;
-/// Files that are kept.
+/// Number of files kept.
 pub(super) const MAX_FILES: usize = 32;
-/// Longest line in bytes; the rest is left out.
+/// Longer lines are truncated.
 const MAX_LINE: usize = 8 << 10;
-/// Most bytes of a page.
+/// Maximum size of a page.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
 /// Writes the log.
@@ -26,7 +29,7 @@ pub(super) struct Files {
     newest: Option<Newest>,
     /// Number of the next line.
     next: u64,
-    /// Lines that could not be written and have not been told of.
+    /// Number of dropped lines that have not been reported yet.
     lost: u64,
 }
 
@@ -37,13 +40,13 @@ struct Newest {
 }
 
 impl Files {
-    /// Goes on behind the last line that is there.
+    /// Opens the log and continues after its last line.
     pub fn open(folder: PathBuf) -> io::Result<Files> {
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let mut files = Files { newest: None, next: 1, lost: 0, folder };
         if let Some(first) = first_lines(&files.folder)?.pop() {
             let content = fs::read(path(&files.folder, first))?;
-            // A server that was killed may have left half a line.
+            // A killed server may have left a partial line.
             let bytes = content.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1) as u64;
             let file = OpenOptions::new().append(true).open(path(&files.folder, first))?;
             file.set_len(bytes)?;
@@ -53,7 +56,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Writes texts, and how many were lost behind them.
+    /// Writes `texts`, followed by a warning if `lost` or earlier lines were dropped.
     pub fn write(&mut self, texts: &[Text], lost: u64) {
         let mut block = Block::default();
         for text in texts {
@@ -88,14 +91,14 @@ impl Files {
         }
     }
 
-    /// Adds lines to the newest file, which is no longer the newest once it is full.
+    /// Appends lines to the newest file, and rotates it once it is full.
     fn try_put(&mut self, block: &Block) -> io::Result<()> {
         let newest = match &mut self.newest {
             Some(newest) => newest,
             None => {
                 let path = path(&self.folder, self.next);
                 let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
-                // What is there was refused half-way.
+                // Discard the remains of a failed write.
                 file.set_len(0)?;
                 let files = first_lines(&self.folder)?;
                 for first in files.iter().take(files.len().saturating_sub(MAX_FILES)) {
@@ -105,7 +108,7 @@ impl Files {
             }
         };
         if let Err(error) = newest.file.write_all(block.text.as_bytes()) {
-            // Half a line would shift the numbers of all behind it.
+            // A partial line would shift all later line numbers.
             newest.file.set_len(newest.bytes)?;
             return Err(error);
         }
@@ -118,7 +121,7 @@ impl Files {
     }
 }
 
-/// Lines as they stand in a file.
+/// Formatted lines, ready to be written.
 #[derive(Debug, Default)]
 struct Block {
     text: String,
@@ -139,9 +142,9 @@ impl Block {
 
     fn line(&mut self, time: &str, level: Level, line: &str) {
         let kept = line.get(..line.floor_char_boundary(MAX_LINE)).unwrap_or_default();
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(self.text, "{time} {level} ");
-        // Others read this on their terminals, which would obey.
+        // Escape control characters, which the reader's terminal would interpret.
         for part in kept.split_inclusive(|letter: char| letter.is_control() && letter != '\t') {
             match part.char_indices().next_back() {
                 Some((end, letter)) if letter.is_control() && letter != '\t' => {
@@ -167,7 +170,7 @@ fn path(folder: &Path, first: u64) -> PathBuf {
     folder.join(format!("{first}.log"))
 }
 
-/// The numbers of the first lines of all files, in order.
+/// Returns the number of the first line of each file, in order.
 fn first_lines(folder: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -178,7 +181,7 @@ fn first_lines(folder: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// [`TaskLog::read`](super::TaskLog::read).
+/// Implements [`TaskLog::read`](super::TaskLog::read).
 pub(super) fn read(folder: &Path, begin: u64, count: u64) -> io::Result<String> {
     let mut page = String::new();
     let files = first_lines(folder)?;
@@ -190,13 +193,13 @@ pub(super) fn read(folder: &Path, begin: u64, count: u64) -> io::Result<String> 
     let mut left = count;
     for first in files.get(from..).unwrap_or_default() {
         let content = match fs::read(path(folder, *first)) {
-            // It was the oldest and has just been removed.
+            // The oldest file has just been removed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return read(folder, begin, count),
             content => content?,
         };
         let skipped = usize::try_from(begin.saturating_sub(*first)).unwrap_or(usize::MAX);
         for line in content.split_inclusive(|byte| *byte == b'\n').skip(skipped) {
-            // The last one may be half written.
+            // The last line may be incomplete.
             if left == 0 || page.len() + line.len() > MAX_PAGE_BYTES || !line.ends_with(b"\n") {
                 return Ok(page);
             }

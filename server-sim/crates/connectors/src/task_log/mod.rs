@@ -1,4 +1,4 @@
-//! The log of one connector: what its program says, and what the server says about it.
+//! The log of one connector, with messages from its program and from the server.
 
 mod files;
 mod text;
@@ -15,15 +15,18 @@ use text::{Text, beginning, without_end};
 use tokio::sync::{Notify, watch};
 pub use tracing::Level;
 
-/// Most bytes that wait for the disk.
+/// Maximum bytes queued for the disk.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
-/// Time between two writes. A program that floods its log costs the disk 5 MB/s and no more.
+/// Interval between writes. It limits a program that floods its log to 5 MB/s.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The log of one task, in files below its folder: lines with time and level, numbered from 1. The newest 8 MiB are kept.
+/// The log of one task, stored in its directory. Lines have a time and a level, and are numbered
+/// from 1. The newest 8 MiB are kept.
 ///
-/// Writing never waits: lines that come faster than the disk takes them are counted and left out. Cheap to clone; the last
-/// clone that is dropped ends it, after its lines are written. Open one for each task: two would count its lines twice.
+/// Writing never blocks: if the disk cannot keep up, lines are dropped and counted.
+///
+/// Cheap to clone. Dropping the last clone flushes and closes the log. Open only one per task, or
+/// the line numbers will conflict.
 #[derive(Debug, Clone)]
 pub struct TaskLog {
     queue: Arc<Open>,
@@ -46,30 +49,31 @@ struct Queue {
     folder: PathBuf,
     waiting: Mutex<Waiting>,
     changed: Notify,
-    /// A reader waits for the lines.
+    /// Notified to write without delay, because a reader is waiting.
     hurry: Notify,
-    /// How many texts have been written or lost.
+    /// Number of messages that have been written or dropped.
     written: watch::Sender<u64>,
 }
 
-/// What the disk has not taken yet.
+/// The messages that are not written yet.
 #[derive(Debug, Default)]
 struct Waiting {
     texts: Vec<Text>,
     bytes: usize,
-    /// Lines that found no room behind these.
+    /// Messages dropped after these, because the queue was full.
     lost: u64,
-    /// Texts since the beginning.
+    /// Total number of messages submitted.
     taken: u64,
     secrets: Secrets,
     is_closed: bool,
 }
 
 impl TaskLog {
-    /// Opens the log in the folder of a task, a [`TaskFolder`](super::process::TaskFolder), and goes on with its last line.
+    /// Opens the log in a [`TaskFolder`](super::process::TaskFolder) and continues after its last
+    /// line.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// An I/O error.
     pub async fn open(task: impl AsRef<Path>) -> io::Result<TaskLog> {
         let folder = task.as_ref().join("log");
         let path = folder.clone();
@@ -86,7 +90,7 @@ impl TaskLog {
         Ok(TaskLog { queue: Arc::new(Open(queue)) })
     }
 
-    /// Adds a text, as one line for each of its lines. Of a long one the first 64 KiB are kept.
+    /// Logs each line of `text`. A long text is truncated to 64 KiB.
     pub fn line(&self, level: Level, text: &str) {
         let queue = &self.queue.0;
         let mut waiting = queue.waiting();
@@ -104,12 +108,12 @@ impl TaskLog {
         queue.changed.notify_one();
     }
 
-    /// From now on these secrets are masked, and no others.
+    /// Replaces the set of secrets that are masked from now on.
     pub fn set_secrets(&self, secrets: Secrets) {
         self.queue.0.waiting().secrets = secrets;
     }
 
-    /// A text as the log would show it: without secrets, and of a long one the first 64 KiB.
+    /// Returns `text` as the log would show it: masked, and truncated to 64 KiB.
     pub fn mask(&self, text: &str) -> String {
         let secrets = self.queue.0.waiting().secrets.clone();
         let kept = beginning(text);
@@ -117,12 +121,16 @@ impl TaskLog {
         if kept.len() < text.len() { without_end(&masked).to_owned() } else { masked.into_owned() }
     }
 
-    /// At most `count` lines beginning with the line number `begin`, at most 1 MiB; the first line is 1. Lines that were said
-    /// before the call are there. Empty if `begin` or `count` is 0 and behind the last line. If `begin` is no longer kept, one
-    /// line that says so and ends with the number of the oldest line: `[lines 1 to 4999 are gone, the oldest line is 5000]`.
+    /// Returns up to `count` lines and at most 1 MiB, starting at line `begin`. Lines are numbered
+    /// from 1.
+    ///
+    /// Lines logged before the call are included. The result is empty if `begin` or `count` is 0,
+    /// or if `begin` is past the last line. If line `begin` has been removed, the result is one
+    /// line that ends with the number of the oldest line:
+    /// `[lines 1 to 4999 are gone, the oldest line is 5000]`.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// An I/O error.
     pub async fn read(&self, begin: u64, count: u64) -> io::Result<String> {
         self.flush().await;
         let folder = self.queue.0.folder.clone();
@@ -131,7 +139,7 @@ impl TaskLog {
             .map_err(io::Error::other)?
     }
 
-    /// Waits until everything that was said before is written.
+    /// Waits until all earlier messages are written.
     pub async fn flush(&self) {
         let queue = &self.queue.0;
         let taken = queue.waiting().taken;
@@ -146,7 +154,7 @@ impl Queue {
     }
 }
 
-/// Writes what waits, until the log is closed.
+/// Writes queued messages until the log is closed.
 async fn write(queue: Arc<Queue>, mut files: Files) {
     loop {
         queue.changed.notified().await;
@@ -156,12 +164,12 @@ async fn write(queue: Arc<Queue>, mut files: Files) {
             let texts = std::mem::take(&mut waiting.texts);
             (texts, std::mem::take(&mut waiting.lost), waiting.taken, waiting.is_closed)
         };
-        // A disk that does not answer holds up this task and no other.
+        // A hung disk blocks only this task.
         let written = tokio::task::spawn_blocking(move || {
             files.write(&texts, lost);
             files
         });
-        // The runtime has ended, or a thread of it has.
+        // The runtime is shutting down, or the write panicked.
         let Ok(written) = written.await else {
             queue.written.send_replace(u64::MAX);
             return;

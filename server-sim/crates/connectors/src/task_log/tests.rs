@@ -1,3 +1,5 @@
+//! Tests of the task log: paging, rotation, masking and slow disks.
+
 use super::files::{MAX_FILE_BYTES, MAX_FILES};
 use super::*;
 use crate::secrets::SecretPaths;
@@ -115,7 +117,7 @@ async fn a_disk_that_stalls_holds_nothing_up_and_what_is_lost_is_told() {
     const LINES: usize = 50_000;
     let dir = tempfile::tempdir().unwrap();
     let log = TaskLog::open(dir.path()).await.unwrap();
-    // A pipe without a reader cannot be opened for writing: the writer waits, as for a disk that does not answer.
+    // Opening a FIFO without a reader blocks the writer, which simulates a hung disk.
     let stalled = dir.path().join("log/1.log");
     mkfifoat(CWD, &stalled, Mode::RUSR | Mode::WUSR).unwrap();
     log.line(Level::INFO, "the first");
@@ -125,7 +127,7 @@ async fn a_disk_that_stalls_holds_nothing_up_and_what_is_lost_is_told() {
         log.line(Level::INFO, &format!("{number} {}", "x".repeat(100)));
     }
     assert!(log.queue.0.waiting().bytes < MAX_QUEUED_BYTES + 1000);
-    // The disk answers again, and refuses the first line: a pipe has no length.
+    // The writer is unblocked, and its first write fails because a FIFO cannot be truncated.
     let reader = fs::File::open(&stalled).unwrap();
     fs::remove_file(&stalled).unwrap();
     let page = log.read(1, u64::MAX).await.unwrap();
@@ -145,7 +147,7 @@ async fn a_long_text_is_cut_and_shows_no_half_of_a_secret() {
     let log = TaskLog::open(dir.path()).await.unwrap();
     let secret = "0123456789".repeat(300);
     log.set_secrets(secrets(&secret));
-    // The text is cut within the last secret, and many before it make it shorter.
+    // The truncation falls inside the last secret, and masking the earlier ones shortens the text.
     let text = format!("{}\n", secret.repeat(3)).repeat(20);
     log.line(Level::INFO, &text);
     log.line(Level::INFO, &"ü".repeat(9000));

@@ -1,4 +1,4 @@
-//! From the settings to a session.
+//! Opens and configures a PostgreSQL session.
 
 use super::{
     encryption,
@@ -12,14 +12,17 @@ use crate::{
 use postgres::{Client, Config, NoTls, config::SslMode};
 use std::time::Duration;
 
-/// How long the server may take to answer a new connection.
+/// Timeout for a new connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// After this time without an answer to what was sent, the connection counts as dead.
+/// The connection counts as dead if sent data is unacknowledged for this long.
 const DEAD_CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the session relies on, as far as this version of PostgreSQL has it. Times without a zone are in UTC. A backslash in a text
-/// is a backslash. No limit ends a long transaction, but waiting for a lock does end. Locks of a client whose machine has gone are
-/// soon free.
+/// Session settings, applied if this version of PostgreSQL has them:
+///
+/// - Timestamps without a zone are in UTC.
+/// - Backslashes in string literals are literal.
+/// - Long transactions do not time out, but waits for a lock do.
+/// - Keepalives release the locks of a client whose machine is gone.
 const SESSION: &str = "SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES
         ('TimeZone', 'UTC'), ('DateStyle', 'ISO, YMD'), ('standard_conforming_strings', 'on'),
         ('statement_timeout', '0'), ('transaction_timeout', '0'), ('idle_in_transaction_session_timeout', '0'),
@@ -28,13 +31,13 @@ const SESSION: &str = "SELECT set_config(name, value, false) FROM pg_settings JO
         ('tcp_user_timeout', '120000')
     ) AS wanted (name, value) USING (name)";
 
-/// A commit is durable before its state goes back. Stricter settings stay.
+/// Makes commits durable before their state is echoed. Stricter settings stay.
 const DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'";
 
 /// Opens a session.
 ///
 /// # Errors
-/// When there is no way to the server, or it refuses the user.
+/// The server is unreachable or rejects the user.
 pub fn connect(server: &Server) -> Result<Client> {
     let mut config = Config::new();
     config
@@ -65,7 +68,7 @@ pub fn connect(server: &Server) -> Result<Client> {
     Ok(client)
 }
 
-/// Where the tables lie if the stream does not say.
+/// Returns the schema for streams without a namespace.
 pub fn schema(client: &mut Client, server: &Server) -> Result<String> {
     if let Some(schema) = &server.schema {
         return Ok(schema.clone());
@@ -75,7 +78,8 @@ pub fn schema(client: &mut Client, server: &Server) -> Result<String> {
     Ok(row.try_get::<_, Option<String>>(0).reason(OPERATION)?.unwrap_or_else(|| "public".to_owned()))
 }
 
-/// Creates a schema that is not there. `IF NOT EXISTS` alone would ask for a right that it does not need.
+/// Creates a schema if it is missing. `IF NOT EXISTS` alone would need the CREATE privilege even
+/// for an existing schema.
 pub fn create_schema(client: &mut Client, schema: &str) -> Result<()> {
     let doing = format!("create the schema {schema:?}");
     if client.query_opt("SELECT 1 FROM pg_namespace WHERE nspname = $1", &[&schema]).reason(&doing)?.is_none()

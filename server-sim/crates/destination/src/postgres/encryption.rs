@@ -1,4 +1,4 @@
-//! Whose certificate is accepted: the modes of libpq, carried out by rustls.
+//! Implements libpq's `sslmode` certificate checks with rustls.
 
 use crate::{
     config::{Encryption, Server},
@@ -16,15 +16,15 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject as _},
 };
 
-/// Encrypts connections to the server.
+/// Builds the TLS connector for the server.
 ///
 /// # Errors
-/// When there are no certificates to trust, but the mode needs some.
+/// The mode needs trusted certificates, and none are available.
 pub fn connector(server: &Server) -> Result<MakeRustlsConnect> {
     let provider = Arc::new(ring::default_provider());
     let issuers =
         match (server.encryption, &server.certificates) {
-            // As in libpq, certificates that are given are used.
+            // As in libpq, these modes verify the certificate only if CA certificates are given.
             (Encryption::Disable | Encryption::Prefer | Encryption::Require, None) => None,
             (_, certificates) => {
                 let roots = Arc::new(roots(certificates.as_deref())?);
@@ -70,10 +70,11 @@ fn roots(certificates: Option<&str>) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// Checks as much of a certificate as the mode asks for.
+/// Verifies as much of a certificate as the mode requires.
 #[derive(Debug)]
 struct Certificates {
-    /// None accepts any certificate: the connection is encrypted, whatever server is at its other end.
+    /// `None` accepts any certificate: the connection is encrypted, but the server is not
+    /// authenticated.
     issuers: Option<Arc<WebPkiServerVerifier>>,
     with_name: bool,
     provider: Arc<CryptoProvider>,
@@ -90,7 +91,7 @@ impl ServerCertVerifier for Certificates {
     ) -> std::result::Result<ServerCertVerified, Error> {
         let Some(issuers) = &self.issuers else { return Ok(ServerCertVerified::assertion()) };
         match issuers.verify_server_cert(certificate, chain, name, ocsp, now) {
-            // The name is looked at last, so everything else is right.
+            // rustls checks the name last, so all other checks have passed.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.with_name => Ok(ServerCertVerified::assertion()),

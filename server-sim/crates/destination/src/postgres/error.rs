@@ -1,4 +1,4 @@
-//! Errors of PostgreSQL as sentences that a user can act on.
+//! Converts PostgreSQL errors to failures that tell the user what to do.
 
 use crate::{
     config::Server,
@@ -7,9 +7,9 @@ use crate::{
 use postgres::{Error, error::DbError};
 use std::{error::Error as _, io};
 
-/// Says what was tried when a call failed.
+/// Adds the attempted operation to an error.
 pub trait ErrorContext<T> {
-    /// `doing` follows "cannot".
+    /// Converts the error. `doing` completes the phrase "cannot …".
     fn reason(self, doing: &str) -> Result<T>;
 }
 
@@ -19,7 +19,7 @@ impl<T> ErrorContext<T> for std::result::Result<T, Error> {
     }
 }
 
-/// Why there is no session.
+/// Converts an error from connecting.
 pub fn of_connecting(error: &Error, server: &Server) -> Failure {
     let Server { host, port, user, database, .. } = server;
     if let Some(refused) = error.as_db_error() {
@@ -71,7 +71,7 @@ fn connect_timeout(Server { host, port, .. }: &Server) -> Failure {
     ))
 }
 
-/// Why a call in a session failed; `doing` follows "cannot".
+/// Converts an error within a session. `doing` completes the phrase "cannot …".
 pub fn of_call(error: &Error, doing: &str) -> Failure {
     let Some(refused) = error.as_db_error() else {
         return Failure::transient(format!(
@@ -90,11 +90,12 @@ pub fn of_call(error: &Error, doing: &str) -> Failure {
     Failure { message: format!("cannot {doing}: {message}{advice}"), kind: kind(refused) }
 }
 
-/// By the class of the error, see appendix A of the PostgreSQL manual.
+/// Categorises an error by its SQLSTATE class. See appendix A of the PostgreSQL manual.
 fn kind(refused: &DbError) -> FailureKind {
     let code = refused.code().code();
     match code.get(..2).unwrap_or_default() {
-        // Connections, conflicts between transactions, resources, an operator's stop, the system.
+        // Connection errors, transaction conflicts, lack of resources, operator intervention,
+        // system errors.
         "08" | "40" | "53" | "55" | "57" | "58" => FailureKind::Transient,
         // After a failover the old primary is read-only for a while. A table that was dropped is created again.
         "25" => FailureKind::Transient,
@@ -107,7 +108,7 @@ fn kind(refused: &DbError) -> FailureKind {
     }
 }
 
-/// The error at the end of the chain is the one that tells something.
+/// Returns the root cause, which is the most informative error in the chain.
 fn deepest(error: &Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(next) = cause.source() {
@@ -116,7 +117,7 @@ fn deepest(error: &Error) -> String {
     cause.to_string()
 }
 
-/// An error of one type somewhere in the chain.
+/// Finds an error of type `E` in the chain.
 fn find<E: std::error::Error + 'static>(error: &Error) -> Option<&E> {
     let mut cause = error.source();
     while let Some(found) = cause {

@@ -1,15 +1,16 @@
-//! Records into PostgreSQL.
+//! Writes records to PostgreSQL.
 //!
-//! | | |
+//! | module | job |
 //! | --- | --- |
-//! | `connection` | from the settings to a session |
-//! | `encryption` | whose certificate is accepted |
-//! | `error` | errors of the server as sentences |
-//! | `table` | one stream and its table: definition, growth, merging |
-//! | `rows` | values as COPY takes them |
+//! | `connection` | opens a session |
+//! | `encryption` | verifies certificates |
+//! | `error` | converts errors to failures |
+//! | `table` | creates, extends and merges into a stream's table |
+//! | `rows` | encodes values for COPY |
 //!
-//! Rows travel by COPY into a temporary table and from there, by one statement, into the table of the stream. That took three
-//! quarters of the time of INSERT with arrays, and its errors name row and column.
+//! Rows are copied into a temporary table with COPY, and merged into the stream's table with one
+//! statement. This took three quarters of the time of INSERT with arrays, and its errors name the
+//! row and column.
 
 mod connection;
 mod encryption;
@@ -29,27 +30,28 @@ use ::postgres::Client;
 use error::ErrorContext as _;
 use table::{MAX_NAME, Table};
 
-/// Rows of all streams that wait for their COPY, in bytes.
+/// Limit for the rows that are buffered for COPY, over all streams.
 const MAX_BUFFERED_BYTES: usize = 2 << 20;
 
-/// Which generation the records of a table are of. It exists only where a runtime has asked to replace older ones.
+/// The table that records each table's generation. It is created only if a runtime asks to replace
+/// older records.
 const GENERATIONS: &str = "_hstream_generations";
 
 /// A session that writes the streams of a catalog.
 pub struct Database {
     client: Client,
     tables: Vec<Table>,
-    /// What the next transaction does first, by stream: it takes the older records away.
+    /// Per stream, the SQL that deletes older records at the start of the next transaction.
     replacing: Vec<Option<String>>,
     in_transaction: bool,
     waiting: usize,
 }
 
 impl Database {
-    /// Connects and makes a table ready for every stream.
+    /// Connects and prepares a table for every stream.
     ///
     /// # Errors
-    /// When the server refuses; see [`error`].
+    /// The server rejects a request. See [`error`].
     pub fn open(server: &Server, table: Option<&str>, catalog: &Catalog) -> Result<Database> {
         let mut client = connection::connect(server)?;
         let default = connection::schema(&mut client, server)?;
@@ -127,12 +129,12 @@ impl Store for Database {
     }
 }
 
-/// SQL that takes the older records away, if there are any that have to go.
+/// Returns the SQL that deletes older records, if any must be deleted.
 fn replace(client: &mut Client, schema: &str, name: &str, older: EarlierRecords) -> Result<Option<String>> {
     const OPERATION: &str = "find out which generation the records are of";
     let table = format!("{}.{}", quoted(schema), quoted(name));
     let generations = format!("{}.{}", quoted(schema), quoted(GENERATIONS));
-    // It is data, not SQL: a name in quotes of its own.
+    // The table name is a value here, so quote it as a string literal.
     let literal = format!("'{}'", name.replace('\'', "''"));
     let mark = match older {
         EarlierRecords::Stay => return Ok(None),
@@ -159,7 +161,7 @@ fn replace(client: &mut Client, schema: &str, name: &str, older: EarlierRecords)
         client.batch_execute(&mark).reason(OPERATION)?;
         return Ok(None);
     }
-    // DELETE and not TRUNCATE: those who read the table see the older records until the new ones are there.
+    // DELETE instead of TRUNCATE, so that readers see the older records until the commit.
     Ok(Some(format!("DELETE FROM {table}; {mark}")))
 }
 
@@ -167,10 +169,10 @@ fn is_no_row(message: &::postgres::SimpleQueryMessage) -> bool {
     !matches!(message, ::postgres::SimpleQueryMessage::Row(_))
 }
 
-/// Whether records could be written, without changing anything.
+/// Checks that records could be written, without changing anything.
 ///
 /// # Errors
-/// When the server cannot be reached, refuses the user, or the user may not write.
+/// The server is unreachable or rejects the user, or the user may not write.
 pub fn check(server: &Server, table: Option<&str>) -> Result<()> {
     const OPERATION: &str = "ask for the rights of the user";
     let mut client = connection::connect(server)?;

@@ -1,26 +1,26 @@
-//! Values as COPY takes them: text, with a few characters escaped. The server reads the text by the type of the column.
+//! Encodes values in the text format of COPY, which the server parses by column type.
 
 use crate::json;
 use std::borrow::Cow;
 
-/// What has to be known about the type of a column.
+/// The category of a column's type, which determines the encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnType {
-    /// `json` and `jsonb` take JSON as it is; a string keeps its quotes.
+    /// `json` and `jsonb` take JSON text unchanged, so a string keeps its quotes.
     Json,
-    /// `bigint`, which becomes `numeric` when a larger number or one with a fraction comes.
+    /// `bigint`, which is widened to `numeric` for a larger or fractional number.
     Bigint,
-    /// Smaller integers. They stay what they are: this destination does not create any.
+    /// Smaller integers. They are never widened, because this destination did not create them.
     Integer,
     Numeric,
     Boolean,
     /// Dates and times.
     Time,
-    /// Everything else has the same text in JSON and in SQL.
+    /// Any other type. The value's text is passed as it is.
     Other,
 }
 
-/// Why a value cannot go into its column.
+/// The reason why a value does not fit its column.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConversionError {
     /// The number fits once the column is `numeric`.
@@ -30,7 +30,7 @@ pub enum ConversionError {
 }
 
 impl ColumnType {
-    /// Of a type as `format_type` writes it.
+    /// Categorises a type name as `format_type` returns it.
     pub fn of(sql: &str) -> ColumnType {
         match sql {
             "json" | "jsonb" => ColumnType::Json,
@@ -44,7 +44,8 @@ impl ColumnType {
         }
     }
 
-    /// Adds a value, given as JSON text, to a row. `replaced` counts characters that the server cannot hold.
+    /// Appends a value, given as JSON text, to a row. `replaced` counts characters that the server
+    /// cannot store.
     pub fn push(
         self,
         row: &mut Vec<u8>,
@@ -74,7 +75,7 @@ impl ColumnType {
             },
             ColumnType::Numeric if !number() => return Err(ConversionError::Type),
             ColumnType::Boolean if !matches!(&*text, "true" | "false") => return Err(ConversionError::Type),
-            // The server would also read "now" and "tomorrow", and a number as a date without separators.
+            // Reject "now", "tomorrow" and plain numbers, which the server would accept as dates.
             ColumnType::Time if first != b'"' || !text.starts_with(|first: char| first.is_ascii_digit()) => {
                 return Err(ConversionError::Type);
             }
@@ -140,7 +141,7 @@ mod tests {
         assert_eq!(row, b"\\N");
     }
 
-    /// As the server reads a value of COPY; `None` is NULL.
+    /// Decodes a COPY value as the server does. `None` is NULL.
     fn copied(value: &[u8]) -> Option<String> {
         assert!(!value.iter().any(|byte| matches!(byte, b'\t' | b'\n' | b'\r')), "it would end the value");
         if value == b"\\N" {
@@ -215,7 +216,7 @@ mod tests {
                     Err(ConversionError::Type) => prop_assert!(text.parse::<i64>().is_err()),
                 }
             }
-            // What a column takes is the text itself.
+            // If the column accepts the value, its text is unchanged.
             for to in [ColumnType::Numeric, ColumnType::Boolean, ColumnType::Time] {
                 prop_assert!(push(to).is_err() || push(to).as_ref() == Ok(&text));
             }

@@ -1,4 +1,4 @@
-//! One stream and its table: columns that grow with the records, and rows that replace what came before them.
+//! The PostgreSQL table of one stream: adds columns for new fields, and upserts rows.
 
 use super::{
     error::{ErrorContext as _, of_call},
@@ -19,16 +19,16 @@ use std::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Longer names are cut by PostgreSQL, and then two may be one.
+/// PostgreSQL truncates longer names, which could make two names collide.
 pub const MAX_NAME: usize = 63;
 /// Columns that every table has.
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
-/// What makes a row replace another one.
+/// The key by which a row replaces another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Identity {
     None,
-    /// The column of [`RECORD_ID`]. A row without one is only added.
+    /// The column of [`RECORD_ID`]. A row without an id is always inserted.
     Record(usize),
     Key {
         columns: Vec<usize>,
@@ -36,18 +36,18 @@ enum Identity {
     },
 }
 
-/// How rows get into the table; prepared anew when columns change.
+/// The statements that load rows. They are prepared again when the columns change.
 struct Route {
     copy: Statement,
-    /// From the temporary table into the real one. Without it the rows are there already.
+    /// Merges the temporary table into the real one. `None` if COPY writes to the real table.
     merge: Option<Statement>,
 }
 
 pub struct Table {
-    /// Name with schema, in SQL.
+    /// The quoted, schema-qualified name.
     sql: String,
     name: String,
-    /// For messages.
+    /// The stream's name, for messages.
     stream: String,
     /// The temporary table.
     waiting: String,
@@ -55,13 +55,13 @@ pub struct Table {
     identity: Identity,
     columns: Columns,
     types: Vec<(String, ColumnType)>,
-    /// All columns of the table with their types, also those that no field has asked for.
+    /// All columns of the table with their types, including those that no field maps to.
     existing: HashMap<String, String>,
     route: Option<Route>,
     /// Rows for the next COPY.
     rows: Vec<u8>,
     count: u64,
-    /// Checksums of the record ids among these rows: no statement may touch a row twice.
+    /// Hashes of the record ids in `rows`, because one upsert must not touch a row twice.
     ids: HashSet<u64>,
     /// Whether the temporary table has rows of this transaction.
     used: bool,
@@ -70,7 +70,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Creates the table, or adds the columns that it lacks. The transaction is the caller's.
+    /// Creates the table or adds its missing columns, within the caller's transaction.
     pub fn open(
         client: &mut Client,
         schema: &str,
@@ -130,7 +130,7 @@ impl Table {
         Ok(table)
     }
 
-    /// Gives fields their columns.
+    /// Maps fields to columns, and adds the missing ones.
     fn grow(&mut self, client: &mut Client, fields: &[(String, ColumnKind)]) -> Result<()> {
         let mut added = Vec::new();
         for (field, kind) in fields {
@@ -142,7 +142,7 @@ impl Table {
                 name = with_checksum(field, MAX_NAME);
             }
             let sql = self.existing.entry(name.clone()).or_insert_with(|| {
-                // Ids are compared byte by byte, which is several times faster than by the rules of a language.
+                // Bytewise comparison of ids is several times faster than a locale's collation.
                 let collation = if field == RECORD_ID { " COLLATE \"C\"" } else { "" };
                 let sql = if field == RECORD_ID { "text" } else { sql_type(*kind) };
                 added.push(format!("ADD COLUMN IF NOT EXISTS {} {sql}{collation}", quoted(&name)));
@@ -170,7 +170,7 @@ impl Table {
         Ok(())
     }
 
-    /// Columns that no two rows may have in common.
+    /// Returns the columns of the unique key.
     fn unique(&self) -> Vec<&str> {
         let columns = match &self.identity {
             Identity::None => &[][..],
@@ -205,7 +205,7 @@ impl Table {
         Ok(())
     }
 
-    /// Adds a record to the rows that wait; says how many bytes it takes there.
+    /// Buffers a record and returns the size of its row in bytes.
     pub fn write(&mut self, client: &mut Client, record: &str) -> Result<usize> {
         loop {
             let unknown = self.columns.read(record);
@@ -270,7 +270,8 @@ impl Table {
         Ok(())
     }
 
-    /// From `bigint` to `numeric`, which holds every number and can be used like it.
+    /// Widens a column from `bigint` to `numeric`, which holds any number and supports the same
+    /// operations.
     fn widen(&mut self, client: &mut Client, column: usize) -> Result<()> {
         self.flush(client)?;
         let name = &self.columns.names()[column];
@@ -284,13 +285,14 @@ impl Table {
         Ok(())
     }
 
-    /// Names the record and not the value: who may see how a connector is doing need not be allowed to read the stream.
+    /// Names the record but not the value, because a user who may see the connector's status may
+    /// lack the right to read the stream.
     fn conversion_error(&self, column: usize, id: Option<&str>) -> Failure {
         let (table, field, name) = (&self.sql, self.columns.field(column), &self.columns.names()[column]);
         let record = id.map_or_else(|| "a record".to_owned(), |id| format!("the record {id}"));
         let change =
             format!("change the column: ALTER TABLE {table} ALTER COLUMN {} TYPE text", quoted(name));
-        // Records of HStream have ids, and cannot be corrected.
+        // Records with an id come from HStream, where they cannot be corrected.
         let remedy = match (id, self.unfit) {
             (None, _) => format!("correct the records, or {change}"),
             (Some(_), RejectionPolicy::EndsTheRun) => {
@@ -306,7 +308,7 @@ impl Table {
         ))
     }
 
-    /// Sends the waiting rows. They are in the table when the transaction is committed.
+    /// Sends the buffered rows. They become visible at the commit.
     pub fn flush(&mut self, client: &mut Client) -> Result<()> {
         self.ids.clear();
         if self.rows.is_empty() {
@@ -351,7 +353,8 @@ impl Table {
         Ok(())
     }
 
-    /// Sends rows and leaves out those that the server refuses. Not every error names its row, so they are found by halves.
+    /// Sends rows and skips those that the server rejects. It finds them by bisection, because not
+    /// every error names its row.
     fn copy_valid_rows(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> Result<()> {
         let mut parts = vec![rows];
         while let Some(part) = parts.pop() {
@@ -374,14 +377,15 @@ impl Table {
         Ok(())
     }
 
-    /// The record id in a row as COPY takes it.
+    /// Extracts the record id from a COPY row.
     fn id_of(&self, row: &[u8]) -> Option<String> {
         let column = self.columns.of_field(RECORD_ID)?;
         let value = row.trim_ascii_end().split(|byte| *byte == b'\t').nth(column)?;
         (value != b"\\N").then(|| String::from_utf8_lossy(value).into_owned())
     }
 
-    /// The transaction is committed, which has emptied the temporary table. Gives a note for the log.
+    /// Resets the state after a commit, which empties the temporary table. Returns a warning if
+    /// characters were replaced.
     pub fn committed(&mut self) -> Option<String> {
         self.used = false;
         let replaced = std::mem::take(&mut self.replaced);
@@ -392,12 +396,14 @@ impl Table {
 
     fn refused(&self, error: &Error, rows: &[u8], doing: &str) -> Refused {
         let code = error.code().map(SqlState::code).unwrap_or_default();
-        // Data, constraints, views with a check, and keys that are too long for an index.
+        // Data errors, constraint violations, check options of views, and keys too long for an
+        // index.
         let is_of_a_row = ["22", "23", "44", "54000"].iter().any(|class| code.starts_with(class));
         Refused { failure: self.explain(error, rows, doing), is_of_a_row }
     }
 
-    /// Names column and record where the server names a line of the COPY. Its own text would show the value.
+    /// Translates the COPY line in an error to a column and a record. The server's own message
+    /// would reveal the value.
     fn explain(&self, error: &Error, rows: &[u8], doing: &str) -> Failure {
         let Some(code) = error.code().map(SqlState::code).filter(|code| code.starts_with("22")) else {
             return of_call(error, doing);
@@ -428,7 +434,7 @@ impl Table {
         })
     }
 
-    /// The way of the rows with the columns as they are now.
+    /// Prepares the statements for the current columns.
     fn prepare(&self, client: &mut Client) -> std::result::Result<Route, Error> {
         let table = &self.sql;
         let names: Vec<String> = self.columns.names().iter().map(|name| quoted(name)).collect();
@@ -454,8 +460,8 @@ impl Table {
         Ok(Route { copy, merge: Some(client.prepare(&self.merge(&waiting, &names))?) })
     }
 
-    /// Adds the waiting rows to the table. One that is there and differs is brought up to date; one that comes again changes
-    /// nothing, not even on the disk.
+    /// Builds the upsert from the temporary table. An existing row is updated only if it differs,
+    /// so a duplicate creates no new row version.
     fn merge(&self, waiting: &str, names: &[String]) -> String {
         let listed = |columns: &[usize]| {
             columns.iter().map(|column| format!("c{column}")).collect::<Vec<_>>().join(", ")
@@ -508,7 +514,7 @@ impl Table {
     }
 }
 
-/// Cuts rows between two of them; none if there is only one.
+/// Splits rows near the middle, at a row boundary. Returns `None` for a single row.
 fn halves(rows: &[u8]) -> Option<(&[u8], &[u8])> {
     let (before, behind) = rows.split_at_checked(rows.len() / 2)?;
     let is_end = |byte: &u8| *byte == b'\n';
@@ -517,10 +523,10 @@ fn halves(rows: &[u8]) -> Option<(&[u8], &[u8])> {
     rows.split_at_checked(cut)
 }
 
-/// Says how many rows the server has taken.
+/// Runs COPY and returns the number of rows that the server accepted.
 fn copy(client: &mut Client, statement: &Statement, rows: &[u8]) -> std::result::Result<u64, Error> {
     let mut writer = client.copy_in(statement)?;
-    // If this fails, the reason comes from `finish`, and the number of rows is another one.
+    // A failed write shows up in `finish`, as an error or as a different row count.
     let _ = writer.write_all(rows);
     writer.finish()
 }
@@ -538,7 +544,7 @@ fn sql_type(kind: ColumnKind) -> &'static str {
     }
 }
 
-/// Types without a comparison are compared as text.
+/// Returns a cast to text for types that may lack an equality operator.
 fn compared_as(sql: &str) -> &'static str {
     const COMPARABLE: [&str; 11] = [
         "text",
@@ -556,7 +562,7 @@ fn compared_as(sql: &str) -> &'static str {
     if COMPARABLE.iter().any(|name| sql.starts_with(name) && !sql.ends_with("[]")) { "" } else { "::text" }
 }
 
-/// Text is ordered byte by byte. The rules of a language would pass over dashes, for example.
+/// Returns a bytewise collation for text. A locale's collation may ignore dashes, for example.
 fn ordered_as(sql: &str) -> &'static str {
     if sql == "text" || sql.starts_with("character") { " COLLATE \"C\"" } else { "" }
 }

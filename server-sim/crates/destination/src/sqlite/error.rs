@@ -3,9 +3,9 @@
 use crate::failure::{Failure, Result};
 use rusqlite::{Error, ErrorCode};
 
-/// Says what was tried when a call failed.
+/// Adds the attempted operation to an error.
 pub(super) trait ErrorContext<T> {
-    /// `doing` follows "cannot".
+    /// Converts the error. `doing` completes the phrase "cannot …".
     fn reason(self, doing: &str) -> Result<T>;
 }
 

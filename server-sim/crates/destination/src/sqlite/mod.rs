@@ -1,10 +1,10 @@
-//! Records into a SQLite database.
+//! Writes records to a SQLite database.
 //!
-//! | | |
+//! | module | job |
 //! | --- | --- |
-//! | `error` | SQLite errors as failures |
-//! | `table` | one stream and its table |
-//! | `values` | how SQLite keeps JSON values without loss |
+//! | `error` | converts errors to failures |
+//! | `table` | creates, extends and upserts into a stream's table |
+//! | `values` | converts JSON values without loss |
 
 mod error;
 mod table;
@@ -22,17 +22,18 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use std::{path::Path, time::Duration};
 use table::Table;
 
-/// How long another program may keep the database locked.
+/// Time to wait for another program to unlock the database.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Which generation the records of a table are of. It exists only where a runtime has asked to replace older ones.
+/// The table that records each table's generation. It is created only if a runtime asks to replace
+/// older records.
 const GENERATIONS: &str = "_hstream_generations";
 
 /// A database file that the streams of a catalog are written to.
 pub struct Database<'a> {
     connection: &'a Connection,
     tables: Vec<Table<'a>>,
-    /// What the next transaction does first, by stream: it takes the older records away.
+    /// Per stream, the SQL that deletes older records at the start of the next transaction.
     replacing: Vec<Option<String>>,
     in_transaction: bool,
 }
@@ -48,16 +49,16 @@ pub fn connect(path: &Path) -> Result<Connection> {
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).reason(&doing)?;
     connection.busy_timeout(LOCK_TIMEOUT).reason(&doing)?;
-    // With a write-ahead log those who read never wait for us; FULL makes every commit durable.
+    // With a write-ahead log, the writer never blocks readers. FULL makes every commit durable.
     connection.pragma_update(None, "journal_mode", "WAL").reason(&doing)?;
     connection.pragma_update(None, "synchronous", "FULL").reason(&doing)?;
-    // In KiB. The index of the record ids is read for every record.
+    // A negative size is in KiB. Every insert reads the index of record ids.
     connection.pragma_update(None, "cache_size", -16 * 1024).reason(&doing)?;
     Ok(connection)
 }
 
 impl<'a> Database<'a> {
-    /// Makes a table ready for every stream.
+    /// Prepares a table for every stream.
     pub fn open(connection: &'a Connection, table: Option<&str>, catalog: &Catalog) -> Result<Database<'a>> {
         connection.execute_batch("BEGIN IMMEDIATE").reason("begin a transaction")?;
         let (mut tables, mut replacing) = (Vec::new(), Vec::new());
@@ -121,7 +122,7 @@ impl Store for Database<'_> {
     }
 }
 
-/// SQL that takes the older records away, if there are any that have to go.
+/// Returns the SQL that deletes older records, if any must be deleted.
 fn replace(connection: &Connection, name: &str, older: EarlierRecords) -> Result<Option<String>> {
     const OPERATION: &str = "find out which generation the records are of";
     let (table, generations) = (quoted(name), quoted(GENERATIONS));
@@ -150,7 +151,7 @@ fn replace(connection: &Connection, name: &str, older: EarlierRecords) -> Result
     Ok(Some(format!("DELETE FROM {table}; {mark}")))
 }
 
-/// Whether the file can be written; creates it if it is not there.
+/// Checks that the database is writable, and creates it if necessary.
 pub fn check(path: &Path) -> Result<()> {
     let doing = format!("write to the SQLite database {}", path.display());
     connect(path)?.execute_batch("BEGIN IMMEDIATE; ROLLBACK").reason(&doing)

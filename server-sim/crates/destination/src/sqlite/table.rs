@@ -1,4 +1,4 @@
-//! One stream and its table: columns that grow with the records, and rows that replace what came before them.
+//! The SQLite table of one stream: adds columns for new fields, and upserts rows.
 
 use super::{
     error::{ErrorContext as _, reason},
@@ -14,10 +14,10 @@ use crate::{
 };
 use rusqlite::{Connection, ErrorCode, Statement};
 
-/// SQLite has no limit for names; ours keeps statements short.
+/// SQLite does not limit names. This limit keeps statements short.
 const MAX_NAME: usize = 255;
-/// Other names of SQLite for the number of a row, in any case. `CREATE TABLE` takes a column of such a name, but `ALTER TABLE` neither
-/// adds nor renames nor drops one.
+/// SQLite's case-insensitive aliases for the row id. `CREATE TABLE` accepts a column with such a
+/// name, but `ALTER TABLE` cannot add, rename or drop one.
 const ROW_NUMBERS: [&str; 3] = ["rowid", "oid", "_rowid_"];
 
 pub struct Table<'a> {
@@ -26,11 +26,11 @@ pub struct Table<'a> {
     mode: Mode,
     columns: Columns,
     affinities: Vec<Affinity>,
-    /// Columns that no two rows may have in common; empty if rows are only added.
+    /// The columns of the unique key. Empty if rows are only inserted.
     unique: Vec<usize>,
-    /// All columns of the table with their declared types, also those that no field has asked for.
+    /// All columns of the table with their declared types, including those that no field maps to.
     existing: Vec<(String, String)>,
-    /// Adds a row.
+    /// The statement that adds a row.
     sql: String,
     insert: Option<Statement<'a>>,
     replaced: u64,
@@ -38,9 +38,9 @@ pub struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    /// Creates the table, or adds the columns that it lacks. The transaction is the caller's.
+    /// Creates the table or adds its missing columns, within the caller's transaction.
     pub fn open(connection: &'a Connection, name: &str, stream: &Stream) -> Result<Table<'a>> {
-        // SQLite keeps names that begin so for itself.
+        // SQLite reserves names with this prefix.
         let reserved = name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("sqlite_"));
         let name = if reserved {
             with_checksum(&format!("_{name}"), MAX_NAME)
@@ -78,12 +78,12 @@ impl<'a> Table<'a> {
         Ok(table)
     }
 
-    /// As it is in the database.
+    /// Returns the table's name in the database.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Gives fields their columns.
+    /// Maps fields to columns, and adds the missing ones.
     fn grow(&mut self, fields: &[(String, ColumnKind)]) -> Result<()> {
         let table = quoted(&self.name);
         for (field, kind) in fields {
@@ -124,8 +124,8 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// The column of a new field. SQLite does not tell upper from lower case in names: a field `id` takes the column `ID`, unless
-    /// that belongs to a field `ID`.
+    /// Chooses the column for a new field. Column names are case-insensitive, so a field `id` uses
+    /// the column `ID`, unless that belongs to a field `ID`.
     fn column(&self, field: &str, fields: &[(String, ColumnKind)]) -> String {
         let name = fit_to_limit(field, MAX_NAME);
         let own = with_checksum(field, MAX_NAME);
@@ -161,7 +161,7 @@ impl<'a> Table<'a> {
         }
         let (table, columns) = (quoted(&self.name), self.unique_names());
         let doing = format!("make {columns} unique in the table {table}");
-        // A statement that needs the index tells whether there is one.
+        // This statement can be prepared only if the unique index exists.
         let probe = format!(
             "INSERT INTO {table} ({columns}) SELECT {columns} FROM {table} WHERE false ON CONFLICT ({columns}) DO NOTHING"
         );
@@ -174,12 +174,12 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// Name of the index that makes rows unique, if this program has created it.
+    /// Returns the name that this program gives to the unique index.
     fn index(&self) -> String {
         quoted(&with_checksum(&format!("{}_{}", self.name, self.unique_names()), MAX_NAME))
     }
 
-    /// Adds a row. One that is there and differs is brought up to date; one that comes again changes nothing.
+    /// Builds the upsert. An existing row is updated only if it differs.
     fn statement(&self) -> String {
         let names: Vec<String> = self.columns.names().iter().map(|name| quoted(name)).collect();
         let values = vec!["?"; names.len()].join(", ");
@@ -249,7 +249,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Gives the column that would change its value.
+    /// Inserts a record. If a column would alter its value, returns that column and inserts
+    /// nothing.
     fn insert(&mut self, record: &str) -> std::result::Result<Option<usize>, Refused> {
         let doing = || format!("write to the table {:?}", self.name);
         let statement = match &mut self.insert {
@@ -272,7 +273,8 @@ impl<'a> Table<'a> {
         Ok(None)
     }
 
-    /// Takes the type from a column, so that it keeps every value as it is. SQLite cannot do that in place.
+    /// Replaces a column with an untyped one, which stores every value unchanged. SQLite cannot
+    /// change a type in place.
     fn untype(&mut self, column: usize) -> Result<()> {
         let (table, name) = (quoted(&self.name), self.columns.names()[column].clone());
         let own = with_checksum(&name, MAX_NAME);
@@ -282,7 +284,7 @@ impl<'a> Table<'a> {
         let is_unique = self.unique.contains(&column);
         let mut sql = String::new();
         if is_unique {
-            // SQLite drops no column that has an index.
+            // SQLite cannot drop an indexed column.
             sql += &format!("DROP INDEX IF EXISTS {}; ", self.index());
         }
         sql += &format!("ALTER TABLE {table} ADD COLUMN {new}; UPDATE {table} SET {new} = {old}; ");
@@ -292,7 +294,7 @@ impl<'a> Table<'a> {
                 "ALTER TABLE {table} DROP COLUMN {old}; ALTER TABLE {table} RENAME COLUMN {new} TO {old}"
             );
         }
-        // SQLite changes no table that a statement is reading.
+        // SQLite cannot alter a table that a statement is using.
         self.insert = None;
         self.connection.execute_batch(&sql).reason(&doing)?;
         self.affinities[column] = Affinity::None;
@@ -307,7 +309,7 @@ impl<'a> Table<'a> {
         if is_unique { self.make_unique() } else { Ok(()) }
     }
 
-    /// Gives a note for the log.
+    /// Returns a warning if characters were replaced since the last commit.
     pub fn committed(&mut self) -> Option<String> {
         let replaced = std::mem::take(&mut self.replaced);
         (replaced > 0).then(|| {
@@ -316,7 +318,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// Columns of a table with their declared types; none if there is no table.
+/// Returns a table's columns with their declared types. Empty if the table does not exist.
 fn existing(connection: &Connection, table: &str) -> Result<Vec<(String, String)>> {
     let doing = format!("look at the table {table:?}");
     let mut statement = connection.prepare("SELECT name, type FROM pragma_table_info(?1)").reason(&doing)?;

@@ -1,13 +1,13 @@
-//! How SQLite keeps JSON values without loss.
+//! Converts JSON values to SQLite values without loss.
 //!
-//! SQLite has integers of 64 bits, doubles and text, and no decimal numbers. A column with a numeric type turns every text that
-//! looks like a number into one, with the digits that a double holds. So such a column takes only what it gives back
-//! unchanged; before anything else arrives, the column loses its type and then keeps every value as it is.
+//! SQLite has 64-bit integers, doubles and text, but no decimals. A numeric column converts any
+//! text that looks like a number, and keeps only the precision of a double. Such a column therefore
+//! gets only values that round-trip. For any other value, the table first makes the column untyped.
 
 use crate::json;
 use rusqlite::types::Value;
 
-/// What a column does to values, see "type affinity" in the manual of SQLite.
+/// The conversion that a column applies to values. See "type affinity" in the SQLite manual.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Affinity {
     /// INTEGER and NUMERIC.
@@ -15,12 +15,12 @@ pub enum Affinity {
     /// Integers become doubles.
     Real,
     Text,
-    /// Everything stays as it is.
+    /// Values are stored unchanged.
     None,
 }
 
 impl Affinity {
-    /// Of a column with this declared type.
+    /// Returns the affinity of a declared type.
     pub fn of(declared: &str) -> Affinity {
         let declared = declared.to_ascii_uppercase();
         let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
@@ -37,8 +37,8 @@ impl Affinity {
         }
     }
 
-    /// What to give SQLite for a value in JSON; none if the column would change it. `replaced` counts characters that text
-    /// columns cannot hold.
+    /// Converts a JSON value, or returns `None` if the column would alter it. `replaced` counts
+    /// characters that text columns cannot hold.
     pub fn value(self, json: Option<&str>, replaced: &mut u64) -> Option<Value> {
         let Some(json) = json else { return Some(Value::Null) };
         let typed = matches!(self, Affinity::Numeric | Affinity::Real);
@@ -53,7 +53,8 @@ impl Affinity {
                 if let Some(integer) = integer.filter(|_| self != Affinity::Real) {
                     return Some(Value::Integer(integer));
                 }
-                // An integer that is too long for SQLite keeps all its digits in sight, also where a double is the same number.
+                // Keep an integer beyond 64 bits as text, so that all digits stay visible even if a
+                // double is exact.
                 let long = !json.contains(['.', 'e', 'E']) && json.parse::<i64>().is_err();
                 let double = json::exact_double(json).filter(|_| !long).map(Value::Real);
                 if typed { double } else { Some(double.unwrap_or_else(|| Value::Text(json.to_owned()))) }

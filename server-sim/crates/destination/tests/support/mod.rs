@@ -1,4 +1,4 @@
-//! Starts the program and talks to it as a runtime does.
+//! Test support that starts the program and acts as its runtime.
 
 use serde_json::{Value, json};
 use std::{
@@ -12,15 +12,15 @@ use tempfile::TempDir;
 pub struct Setup {
     pub folder: TempDir,
     config: Value,
-    /// What stands in front of the command.
+    /// The options before the command.
     pub arguments: Vec<String>,
     /// Whether the program is told that a runtime has started it.
     pub under_a_runtime: bool,
-    /// Whether the runtime notes records that are left out.
+    /// Whether the runtime accepts reports of rejected records.
     pub notes_rejected: bool,
 }
 
-/// What a run has said.
+/// The exit code and output of a run.
 #[derive(Debug)]
 pub struct Outcome {
     pub code: Option<i32>,
@@ -69,7 +69,7 @@ impl Setup {
         start(self.command("write", Some(catalog)))
     }
 
-    /// Writes lines where no file can become larger than so many KiB.
+    /// Writes lines under a file size limit of `kib` KiB.
     pub fn write_within(&self, kib: u32, catalog: &Value, lines: &[String]) -> Outcome {
         let program = self.command("write", Some(catalog));
         let limit = format!(r#"trap "" XFSZ; ulimit -f {}; exec "$0" "$@""#, kib * 2);

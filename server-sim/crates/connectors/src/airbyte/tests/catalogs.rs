@@ -1,4 +1,4 @@
-//! Which streams a run reads, and what connectors are told about them.
+//! Tests of stream selection and the configured catalog.
 
 use super::*;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Programs that answer well, badly or not at all.
+//! Tests of the short commands, with valid, invalid and missing answers.
 
 use super::*;
 use crate::process::{Launcher, TaskFolder};
@@ -15,7 +15,7 @@ const GOOD: &str = r#"{"type":"CONNECTION_STATUS","connectionStatus":{"status":"
 const CATALOG: &str = r#"{"type":"CATALOG","catalog":{"streams":[{"name":"users"}]}}"#;
 const NEW: &str = r#"{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","connectorConfig":{"config":{"token":"NEW"}}}}"#;
 
-/// A connector whose program is a script of the shell; it finds `$1` the command, `$2` and `$3` the configuration.
+/// A shell script as a connector. `$1` is the command, and `$2` and `$3` pass the configuration.
 struct Connector {
     program: Program,
     folder: TaskFolder,
@@ -165,7 +165,7 @@ async fn secrets_that_the_log_knows_are_masked() {
     connector.log.set_secrets(places.secrets(json!({"token": "hunter22"}).as_object().unwrap()));
     let error = connector.check().await.0.unwrap_err();
     assert!(error.why.ends_with(": ********** is wrong"), "{error}");
-    // The server's own words stay, though they hold the secret.
+    // The server's own words are not masked, although they contain the secret.
     connector.log.set_secrets(places.secrets(json!({"token": "configuration"}).as_object().unwrap()));
     let error = connector.check().await.0.unwrap_err();
     assert_eq!(error.why, r#"the source "test" refuses its configuration: hunter22 is wrong"#);

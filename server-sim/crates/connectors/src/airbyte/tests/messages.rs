@@ -1,4 +1,4 @@
-//! One line for each type of message, as the protocol and connectors in the field write it.
+//! Parsing tests for each message type, as specified and as real connectors write it.
 
 use super::*;
 use hstreamdb_proto::api::RecordId;

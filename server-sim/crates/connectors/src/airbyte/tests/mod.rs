@@ -1,4 +1,4 @@
-//! Lines as connectors print them, and what they mean.
+//! Tests of the Airbyte protocol.
 
 mod catalogs;
 mod commands;

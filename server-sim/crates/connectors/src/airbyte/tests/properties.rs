@@ -1,4 +1,4 @@
-//! What holds for every line of a connector, however it orders its members and whatever is added or damaged.
+//! Property tests of the parser, with reordered, unknown and corrupted fields.
 
 use super::*;
 use proptest::option;
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 
-/// An object whose members stand in some order, with one that this release does not know.
+/// Builds an object with permuted fields and one unknown field.
 fn object(order: usize, members: &[(&str, &str)]) -> String {
     let later = ("later", r#"{"type":"LOG","half a letter":"\ud800"}"#);
     let mut members = [members, &[later]].concat();
@@ -64,7 +64,7 @@ proptest! {
         prop_assert_eq!(&state.scope, &scope);
         prop_assert_eq!(&state.text, text.as_bytes());
         prop_assert_eq!(state.source_records, records.map(f64::from));
-        // As some destinations send it back, and as it is saved.
+        // The form that some destinations echo, and that is stored.
         prop_assert_eq!(parse(&text), Some(Message::State(state.clone())));
         prop_assert_eq!(State::parse(&state.text), Ok(state));
     }
@@ -137,7 +137,7 @@ proptest! {
     }
 }
 
-/// A program that was ended leaves a part of a line. The log gets it unless it may hold a configuration.
+/// A killed program leaves a truncated line. It is logged unless it may hold a configuration.
 #[test]
 fn a_line_that_was_cut_is_no_message() {
     for cut in LINES.iter().flat_map(|line| (0..line.len()).map(|end| &line[..end])) {

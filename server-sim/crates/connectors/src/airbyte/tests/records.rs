@@ -1,4 +1,4 @@
-//! What a source sends arrives as the text that it sent.
+//! Tests that the data of a record keeps its original text.
 
 use super::*;
 use proptest::prelude::*;
@@ -123,7 +123,7 @@ fn the_beginning_of_a_long_line_tells_what_it_was() {
     }
 }
 
-/// JSON as others write it: their spaces, their digits, their escapes, and members that are repeated.
+/// Generates JSON with varied whitespace, digits, escapes and duplicate fields.
 fn json() -> impl Strategy<Value = String> {
     let space = || prop::sample::select(vec!["", "", " ", "\t", "  "]);
     let text = || {

@@ -1,4 +1,4 @@
-//! Which states count, and what a source gets back.
+//! Tests of state tracking and of the `--state` file.
 
 use super::*;
 

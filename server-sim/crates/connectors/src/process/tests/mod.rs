@@ -1,4 +1,4 @@
-//! Against real programs.
+//! Tests of process management, with real programs.
 
 mod orphans;
 mod pipes;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Longest wait for what takes milliseconds on an idle machine.
+/// A generous timeout for steps that take milliseconds on an idle machine.
 const SOON: Duration = Duration::from_secs(60);
 
 /// A task with everything that its programs need.
@@ -48,7 +48,7 @@ impl Task {
         self.launch(&program("/bin/sh", &["-c", script, "sh"]), arguments).await.unwrap()
     }
 
-    /// How many runs have a folder.
+    /// Counts the run directories.
     fn runs(&self) -> usize {
         std::fs::read_dir(self.folder.path().join("run")).unwrap().count()
     }
@@ -85,7 +85,7 @@ async fn rest(process: &mut Process) -> Vec<String> {
     lines
 }
 
-/// The process whose number the program prints next.
+/// Returns the process whose pid the program prints next.
 async fn printed_process(process: &mut Process) -> ProcessInfo {
     seen(text(process).await.parse().unwrap()).unwrap()
 }

@@ -1,4 +1,4 @@
-//! What an earlier server process has left.
+//! Tests of the cleanup after a killed server.
 
 use super::*;
 use std::fs;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 const TASKS: &str = "HSTREAM_TEST_TASKS";
 
-/// The children that stay: one with the environment of the program, one without any.
+/// Starts two children: one with the program's environment and one with none.
 const PROGRAM: &str = "sleep 1000 & echo $!; env -i sleep 1000 & echo $!; echo $$; wait";
 
 /// Not a test of its own: the server that is killed.
@@ -69,7 +69,7 @@ async fn a_stranger_with_the_number_of_a_leftover_is_not_touched() {
         assert!(leader.is_alive() && child.is_alive());
         assert_eq!(task.runs(), 0);
     }
-    // The stranger has ended, its child keeps the number in use.
+    // The unrelated session leader has exited, and its child keeps the session id in use.
     process.input.write(b"\n").await.unwrap();
     process.group.exit().await;
     leave(leader.started - 1, &boot);
@@ -80,7 +80,7 @@ async fn a_stranger_with_the_number_of_a_leftover_is_not_touched() {
 #[tokio::test]
 async fn a_leftover_is_known_by_number_and_start() {
     let (task, other) = (Task::new().await, Task::new().await);
-    // Nothing but the note says that it belongs to the task.
+    // Only the `process` file ties this process to the task.
     let process = other.shell("sleep 1000", &[]).await;
     let leader = seen(process.group.id()).unwrap();
     let run = task.folder.path().join("run/7000000");

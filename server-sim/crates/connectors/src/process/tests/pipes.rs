@@ -1,4 +1,4 @@
-//! Stdin, stdout and stderr.
+//! Tests of stdin, stdout and stderr.
 
 use super::*;
 use crate::process::group::Stage;
@@ -69,8 +69,8 @@ async fn a_line_that_is_too_long_is_skipped_and_measured() {
     assert_eq!(rest(&mut process).await, ["next"]);
 }
 
-/// Lines around the limit, with every kind of end, cut into reads of every size. The clock is paused, so it passes as soon as
-/// nothing is left to read.
+/// Covers lines near the limit, all terminators and all read sizes. The paused clock advances as
+/// soon as nothing is left to read.
 #[tokio::test(start_paused = true)]
 async fn lines_are_the_same_however_they_are_cut_into_reads() {
     const LONGEST: usize = 8;
@@ -98,7 +98,7 @@ async fn lines_are_the_same_however_they_are_cut_into_reads() {
             for (found, expected) in found.iter().zip(&expected) {
                 let (found, expected) = (found.clone().into_start(), expected.clone().into_start());
                 assert!(!found.is_empty() || expected.is_empty());
-                // The beginning of a line that is too long may reach into its end.
+                // The kept prefix of an oversized line may include part of its terminator.
                 let found = found.strip_suffix(b"\r").unwrap_or(&found);
                 assert!(expected.starts_with(found), "{found:?} {expected:?}");
             }
@@ -115,7 +115,7 @@ async fn read(parts: impl Iterator<Item = &[u8]>, longest: usize) -> Vec<Line> {
     let mut found = Vec::new();
     for part in parts {
         io::Write::write_all(&mut &write, part).unwrap();
-        // Everything that is there is taken before more comes.
+        // Drain the pipe before the next write.
         while let Ok(line) = tokio::time::timeout(Duration::from_millis(1), lines.next()).await {
             found.extend(line.unwrap());
         }

@@ -1,4 +1,4 @@
-//! What a program finds when it begins.
+//! Tests of the environment of a new program.
 
 use super::*;
 use std::os::unix::fs::PermissionsExt as _;
@@ -56,7 +56,7 @@ async fn each_run_begins_in_an_empty_folder_that_only_the_server_can_look_into()
 #[tokio::test]
 async fn files_and_limits_of_the_server_are_not_the_programs() {
     let task = Task::new().await;
-    // As a file that the server was started with: nothing closes it when another program begins.
+    // Simulates an inherited descriptor without close-on-exec.
     let inherited = std::fs::File::open("/dev/null").unwrap();
     rustix::io::fcntl_setfd(&inherited, rustix::io::FdFlags::empty()).unwrap();
     let script = "ls /proc/$$/fd; ulimit -n; grep SigBlk /proc/self/status; cat /proc/$$/oom_score_adj; \

@@ -1,4 +1,4 @@
-//! That nothing outlives its run.
+//! Tests that no process outlives its run.
 
 use super::*;
 use crate::process::reaper::Reaper;
@@ -30,7 +30,7 @@ async fn a_program_has_time_to_end_in_order() {
     assert_eq!(process.group.exit().await.code, Some(4));
 }
 
-/// As a connector that is started by a script: the shell ends at once.
+/// Simulates a connector with a wrapper script, whose shell exits at once.
 #[tokio::test]
 async fn children_have_the_same_time_as_their_program() {
     let task = Task::new().await;
@@ -131,7 +131,7 @@ async fn a_program_that_uses_too_much_memory_is_ended_with_the_reason() {
 async fn a_program_whose_working_files_grow_too_large_is_ended_with_the_reason() {
     let task = Task::new().await;
     let limit = Some(20 << 20);
-    // A file without a name takes room until it is closed, as those of SQLite and Python do.
+    // A deleted file takes space until it is closed, like the temporary files of SQLite and Python.
     for script in [
         "for n in range(64): open(f'{n}', 'wb').write(bytes(1 << 20))",
         "import tempfile\nx = tempfile.TemporaryFile()\nwhile x.tell() < 64 << 20: x.write(bytes(1 << 20))\nx.flush()",

@@ -1,4 +1,4 @@
-//! Every record arrives, whatever the destination does with its states.
+//! Tests that every record is delivered, however the destination echoes states.
 
 use super::*;
 use std::sync::atomic::AtomicU64;
@@ -17,7 +17,7 @@ async fn every_record_arrives_once_however_states_come_back() {
         let run = node.run(json!({"echo": echo}), settings());
         eventually("the records arrive", SOON, async || (node.numbers().len() >= 1500).then_some(())).await;
         run.stop().await;
-        // Another run goes on behind them.
+        // The next run resumes after them.
         node.fill(&stream, 1500..1600, 7).await;
         let run = node.run(json!({"echo": echo}), settings());
         eventually("the rest arrives", SOON, async || (node.numbers().len() >= 1600).then_some(())).await;
@@ -61,7 +61,7 @@ async fn later_records_replace_earlier_ones_also_after_a_clock_was_ahead() {
         now.store(NOW + ahead_ms, Ordering::Relaxed);
         node.fill(&stream, 7..8, 1).await;
         if run == 3 {
-            // As release 0.6 has kept it.
+            // The format of release 0.6.
             let kept = node.saved().get("offsets/s").await.unwrap().expect("it was kept");
             let mut kept: Value = serde_json::from_slice(&kept).unwrap();
             kept.as_object_mut().unwrap().values_mut().for_each(|shard| {
@@ -125,7 +125,7 @@ async fn latest_means_the_creation_and_not_the_first_start_that_works() {
     let later = node.stream("later", 1).await;
     node.fill(&later, 100..110, 5).await;
     node.fill(&stream, 10..20, 2).await;
-    // Another time changes nothing.
+    // A second call changes nothing.
     begin().await;
     let config = json!({"events": [{"at": 0, "do": "exit", "code": 3, "runs": [1]}]});
     assert!(node.run(config.clone(), settings.clone()).fails().await.why.contains("exit code 3"));
@@ -190,7 +190,7 @@ async fn a_node_that_loses_the_connector_in_the_middle_moves_no_offset_any_more(
     let failure = run.fails().await;
     assert_eq!(failure, Failure::passing("another node has taken the connector over"));
     assert_eq!(offsets().await, kept);
-    // The next owner goes on from there.
+    // The next owner resumes from there.
     let before = node.numbers().len();
     let run = node.run(json!({}), settings);
     eventually("the rest", SOON, async || (node.numbers().last() == Some(&299)).then_some(())).await;
@@ -211,7 +211,7 @@ async fn records_that_are_gone_are_told_and_not_passed_over_in_silence() {
     for n in 0..3 {
         lsns.push(node.append(&stream, 0, &[format!("{{\"n\":{n}}}")]).await);
     }
-    // What was removed before the sink was there is not missed.
+    // Records trimmed before the sink existed are not reported as missing.
     node.store.log().trim(shard, lsns[0]).await.unwrap();
     let run = node.run(json!({}), settings.clone());
     run.confirms(2).await;

@@ -1,4 +1,4 @@
-//! Whole runs: a log on disk, the catalogue of streams, and the destination of the connectors' tests as program.
+//! End-to-end tests of sink runs, with a log on disk and the test destination as the program.
 
 mod delivery;
 mod schemas;
@@ -34,7 +34,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Longest wait for what takes milliseconds on an idle machine.
+/// A generous timeout for steps that take milliseconds on an idle machine.
 const SOON: Duration = Duration::from_secs(60);
 
 /// A node that owns a connector.
@@ -50,7 +50,7 @@ struct Node {
     root: TempDir,
 }
 
-/// A run that goes on beside the test.
+/// A run in the background.
 struct Running {
     end: JoinHandle<Result<End, Failure>>,
     stop: CancellationToken,
@@ -89,7 +89,7 @@ impl Node {
         Node::over(tempfile::tempdir().unwrap()).await
     }
 
-    /// One that can lose what it owns to others.
+    /// Creates a node that shares its store, and so can lose claims.
     async fn among_others() -> Node {
         let mut node = Node::new().await;
         node.ownership = Ownership::sharing(node.store.meta(), NodeId(1)).await;
@@ -101,7 +101,7 @@ impl Node {
         Node::timed(root, EmbeddedOptions::default().clock).await
     }
 
-    /// One whose records have the times of this clock.
+    /// Creates a node whose append times come from `clock`.
     async fn timed(root: TempDir, clock: Clock) -> Node {
         let disk = Arc::new(LocalDisk::open(root.path().join("store")).unwrap());
         let options = EmbeddedOptions { reserve_bytes: 0, clock, ..EmbeddedOptions::default() };
@@ -122,7 +122,7 @@ impl Node {
         self.streams.create(new).await.unwrap()
     }
 
-    /// Appends a batch to the shard at this place of the stream.
+    /// Appends a batch to the shard with this index.
     async fn append(&self, stream: &Stream, shard: usize, payloads: &[String]) -> Lsn {
         let header = HStreamRecordHeader { flag: 1, ..Default::default() };
         let record = |payload: &String| HStreamRecord {
@@ -162,7 +162,7 @@ impl Node {
         self.claim = self.ownership.claim_here(Kind::Connector, "lake").await.unwrap();
     }
 
-    /// The same node with another log: that of before with a wrong byte in the place of the first one of this text.
+    /// Reopens the node with a corrupted log: the first byte of `text` is changed.
     async fn damaged(self, text: &str) -> Node {
         let Node { store, root, .. } = self;
         store.close().await;
@@ -219,14 +219,14 @@ impl Node {
         Running { end: tokio::spawn(super::run(run)), stop, progress, controls: received }
     }
 
-    /// The messages that the destination has written down.
+    /// Returns the messages that the destination has recorded.
     fn messages(&self) -> Vec<Value> {
         self.lines("out")
     }
 
     fn lines(&self, name: &str) -> Vec<Value> {
         let text = std::fs::read_to_string(self.path(name)).unwrap_or_default();
-        // The last line may be under way.
+        // The last line may be incomplete.
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
         whole.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
@@ -241,17 +241,17 @@ impl Node {
         self.data().iter().filter_map(|data| data["n"].as_u64()).collect()
     }
 
-    /// How the destination was started each time.
+    /// Returns the record of each start of the destination.
     fn starts(&self) -> Vec<Value> {
         self.lines("notes/write.jsonl")
     }
 
-    /// Members that the destination was not told of.
+    /// Returns the fields that the destination received without a declaration.
     fn undeclared(&self) -> String {
         std::fs::read_to_string(self.path("notes/undeclared")).unwrap_or_default()
     }
 
-    /// The notes in an error stream.
+    /// Returns the entries of an error stream.
     async fn noted(&self, stream: &str) -> Vec<Value> {
         let Some(stream) = self.streams.by_name(stream) else { return Vec::new() };
         let limits = ReadLimits { max_batches: 1000, max_bytes: 1 << 20 };

@@ -1,4 +1,4 @@
-//! What destinations are told about records.
+//! Tests of the schema that a sink declares.
 
 use super::*;
 

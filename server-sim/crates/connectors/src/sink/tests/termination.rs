@@ -1,4 +1,4 @@
-//! How runs end: by destinations that do not keep to the protocol, and in order.
+//! Tests of graceful stops, and of destinations that violate the protocol.
 
 use super::*;
 use std::time::Instant;
@@ -122,7 +122,7 @@ async fn a_record_that_does_not_fit_goes_to_the_error_stream_and_holds_nothing_u
     let failure = node.run(config.clone(), settings.clone()).fails().await;
     assert_eq!(failure, Failure::lasting("the destination fails: n is no text"));
     settings["error_stream"] = json!("refused");
-    // What no state covers comes again, and is noted then.
+    // A record that no state covers is sent again, and is reported then.
     assert!(node.run(config.clone(), settings.clone()).fails().await.why.contains("SIGKILL"));
     assert!(node.noted("refused").await.is_empty());
     let run = node.run(config, settings);

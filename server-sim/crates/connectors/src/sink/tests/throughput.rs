@@ -1,11 +1,12 @@
-//! What a sink costs on this machine: not run by itself, because nothing follows from a time on a busy one.
+//! Benchmarks of a sink. They are ignored by default, because timings on a busy machine are
+//! unreliable.
 //!
 //! `cargo test --release -p hstream-connectors --lib sink::tests::throughput -- --ignored --nocapture --test-threads 1`
 
 use super::*;
 use std::time::Instant;
 
-/// Gives every state back at once and does nothing else.
+/// A destination that only echoes each state at once.
 const ECHO: &str = r#"
 import os
 rest, mark = b"", b'\n{"type":"STATE"'
@@ -20,7 +21,7 @@ while data := os.read(0, 1 << 20):
     rest = data[max(end, 0):]
 "#;
 
-/// Reads ten lines a second and gives nothing back.
+/// A destination that reads ten lines a second and echoes nothing.
 const SLOW: &str = r#"
 import sys, time
 for line in sys.stdin:
@@ -60,7 +61,7 @@ async fn throughput() {
         let node = filled(records, bytes).await;
         for _ in 0..2 {
             let run = node.run_with(json!({}), json!({"stream": "s"}), script(ECHO));
-            // The start and the look at the first records do not count.
+            // Exclude the start and the schema sampling.
             run.confirms(u64::from(records) / 20).await;
             let (began, before) = (Instant::now(), run.progress.delivered());
             run.confirms(u64::from(records)).await;

@@ -1,4 +1,4 @@
-//! A source made of a few lines of shell, and the stores that it runs against.
+//! A test harness with a shell script as the source, and the stores that it writes to.
 
 use crate::airbyte::States;
 use crate::process::{Launcher, TaskFolder};
@@ -31,10 +31,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Longest wait for what takes milliseconds on an idle machine.
+/// A generous timeout for steps that take milliseconds on an idle machine.
 pub(super) const SOON: Duration = Duration::from_secs(60);
 
-/// The source, apart from what it offers and sends.
+/// The source script, with placeholders for its catalog and output.
 const SOURCE: &str = r#"
 SHARED='@SHARED@'
 say() { printf "$@"; echo; }
@@ -58,7 +58,7 @@ read)
 esac
 "#;
 
-/// Everything that runs of one connector need.
+/// The stores and directories for the runs of one connector.
 pub(super) struct Harness {
     pub streams: Arc<Streams>,
     pub log: Arc<Layered<FaultyLog>>,
@@ -78,7 +78,7 @@ pub(super) struct Harness {
     _store: Box<dyn Any + Send>,
 }
 
-/// A run that goes on.
+/// A run in the background.
 pub(super) struct Started {
     pub stop: CancellationToken,
     pub progress: Arc<Progress>,
@@ -137,13 +137,14 @@ impl Harness {
         }
     }
 
-    /// A folder for what source and test tell each other.
+    /// Returns a directory through which the source and the test communicate.
     pub fn shared(&self) -> &Path {
         self.root.path()
     }
 
-    /// Starts the next run of a source that offers these streams, as JSON objects, and does `read` when it is to read them. The
-    /// functions of [`SOURCE`] print messages; `$CATALOG` and `$STATE` are the texts of the files that it is given.
+    /// Starts the next run of a source that offers the streams `offers`, as JSON objects, and runs
+    /// the script `read`. The functions of [`SOURCE`] print messages. `$CATALOG` and `$STATE` hold
+    /// the contents of its input files.
     pub fn start(&mut self, offers: &str, read: &str) -> Started {
         let shared = self.shared().display().to_string();
         let script = SOURCE.replace("@SHARED@", &shared).replace("@OFFERS@", offers).replace("@READ@", read);
@@ -199,7 +200,7 @@ impl Harness {
         self.records(stream).await.into_iter().map(text).collect()
     }
 
-    /// What the source would be given as its state.
+    /// Returns the state file that the next run would get.
     pub async fn state(&self) -> Option<String> {
         let stored = self.saved.list(States::PREFIX).await.unwrap();
         let states = States::restore(stored.into_iter().map(|(_, state)| state));
@@ -214,13 +215,13 @@ impl Harness {
         .await;
     }
 
-    /// The connector is no longer this node's.
+    /// Makes this node lose the claim.
     pub async fn lose(&self) {
         self.meta.delete("owner/connector/people", Expect::Any).await.unwrap();
         self.claim.lost().cancelled().await;
     }
 
-    /// It is again, after [`Harness::lose`]: what runs from now on has another owner.
+    /// Claims the connector again after [`Harness::lose`], as a new owner.
     pub async fn claim(&mut self) {
         self.claim = self.ownership.claim_here(Kind::Connector, "people").await.unwrap();
         let ownership = self.ownership.clone();
@@ -232,14 +233,14 @@ impl Harness {
     }
 }
 
-/// A log that can keep batches waiting, or store one without saying so.
+/// A log that can delay appends or drop their responses.
 #[derive(Debug)]
 pub(super) struct FaultyLog {
     log: Arc<dyn LogStore>,
     pub open: watch::Sender<bool>,
-    /// So many batches are stored without an answer.
+    /// Number of appends whose response is dropped.
     pub unanswered: AtomicU32,
-    /// Batches that were sent and have not arrived; `None` while all arrive at once.
+    /// The delayed batches, or `None` if appends are not delayed.
     held_up: Mutex<Option<Vec<(ShardId, NewBatch)>>>,
 }
 
@@ -253,7 +254,7 @@ impl FaultyLog {
         }))
     }
 
-    /// Batches do not arrive from now on, and who sends them hears nothing.
+    /// Delays all further appends, without a response.
     pub fn hold_up(&self) {
         *self.held_up.lock().unwrap() = Some(Vec::new());
     }
@@ -262,7 +263,7 @@ impl FaultyLog {
         self.held_up.lock().unwrap().as_ref().is_some_and(|batches| !batches.is_empty())
     }
 
-    /// They arrive, and so does everything that is sent from now on. Returns what became of them.
+    /// Applies the delayed appends, ends the delay, and returns their results.
     pub async fn let_arrive(&self) -> Vec<Result<Appended>> {
         let held_up = self.held_up.lock().unwrap().take().unwrap_or_default();
         let mut outcomes = Vec::new();

@@ -1,4 +1,4 @@
-//! Whole runs: a small source and a real store.
+//! End-to-end tests of source runs, with a small script and a real store.
 
 mod harness;
 mod throughput;
@@ -11,9 +11,9 @@ use hstream_testkit::eventually;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
-/// A stream that goes on where it was.
+/// An incremental stream.
 const USERS: &str = r#"{"name":"users","json_schema":{},"supported_sync_modes":["full_refresh","incremental"],"source_defined_cursor":true,"source_defined_primary_key":[["id"]]}"#;
-/// One that is read as a whole each time.
+/// A full-refresh stream.
 const PLANS: &str = r#"{"name":"plans","json_schema":{},"supported_sync_modes":["full_refresh"]}"#;
 
 fn why(ended: Result<End, Failure>) -> (String, bool) {
@@ -130,7 +130,7 @@ async fn a_source_that_copies_files_is_told_to_send_records() {
     assert_eq!(harness.texts("users").await, [""; 0]);
 }
 
-/// What the source is told of the stream `plans`, and the state that it is given.
+/// A script that emits the configuration of the stream `plans` and the state that it received.
 const TELL: &str = r#"mode=$(echo "$CATALOG" | sed 's/.*"sync_mode":"\([a-z_]*\)".*/\1/')
     cursor=$(echo "$CATALOG" | sed 's/.*"cursor_field":\(\[[^]]*\]\).*/\1/')
     at=$(echo "$STATE" | sed 's/.*"at":\([0-9]*\).*/\1/')
@@ -147,7 +147,7 @@ async fn a_stream_without_a_cursor_is_read_from_the_one_that_its_user_names() {
     let mut expected = Vec::new();
     for (cursor, then) in [
         (Cursor::default(), told("full_refresh", "[]", "")),
-        // The state of the whole table says nothing about this cursor.
+        // The full-refresh state is invalid for this cursor.
         (Cursor::All("changed".to_owned()), told("incremental", r#"["changed"]"#, "")),
         (Cursor::All("changed".to_owned()), told("incremental", r#"["changed"]"#, "7")),
         (each("plans"), told("incremental", r#"["id"]"#, "")),
@@ -199,7 +199,7 @@ async fn a_run_that_is_told_to_stop_keeps_what_it_has() {
     eventually("a state", SOON, || harness.state()).await;
     run.stop.cancel();
     assert_eq!(run.end().await, Ok(End::Stopped));
-    // What it says while it ends counts, too.
+    // Messages sent during shutdown count, too.
     assert!(harness.state().await.unwrap().contains("the end"));
     assert_eq!(harness.texts("users").await, [1, 2].map(|id| format!(r#"{{"id":{id}}}"#)));
 }
@@ -307,7 +307,8 @@ async fn a_node_that_has_lost_the_connector_writes_nothing_more() {
     assert_eq!((harness.texts("users").await.len(), harness.state().await), (0, None));
 }
 
-/// An owner that stands still between its look at the claim and the log, or whose append is held up on the way.
+/// Covers an owner that freezes between checking its claim and appending, or whose append is
+/// delayed.
 async fn nothing_lands_late(mut harness: Harness) {
     let run = harness.start(USERS, r#"record users '{"id":1}'; state users '{"at":1}' 1; until_there first"#);
     harness.touch("first");

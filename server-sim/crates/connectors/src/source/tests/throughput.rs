@@ -1,4 +1,5 @@
-//! What a source costs on this machine: not run by itself, because nothing follows from a time on a busy one.
+//! Benchmarks of a source. They are ignored by default, because timings on a busy machine are
+//! unreliable.
 //!
 //! `cargo test --release -p hstream-connectors --lib source::tests::throughput -- --ignored --nocapture --test-threads 1`
 
@@ -9,7 +10,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Lines of a source that has them ready, with a state behind every thousandth.
+/// Generates a source's output, with a state after every thousand records.
 fn lines(records: u32, bytes: usize) -> String {
     let text = "x".repeat(bytes.saturating_sub(80));
     let mut lines = String::new();
