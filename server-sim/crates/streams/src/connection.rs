@@ -1,9 +1,8 @@
-//! Connections from the accept to the first HTTP/2 byte.
+//! Accepts connections and validates them before they reach the gRPC server.
 //!
-//! A connection reaches the gRPC machinery only after it has shown the HTTP/2 preface (and has finished its TLS
-//! handshake before, where the listener asks for one) within a deadline. Whoever sends anything else, or
-//! nothing, costs a socket for that long and is gone. Each one is opened in a task of its own, so none waits for
-//! another.
+//! A connection must complete its TLS handshake, if the listener requires one, and send the HTTP/2 preface
+//! within a deadline. Otherwise it is closed. Each connection opens in its own task, so a slow peer does not
+//! delay others.
 
 use crate::limits::{Limits, LogThrottle, PermitPool};
 use hstream_cluster::listener::ListenerKey;
@@ -26,11 +25,11 @@ use tonic::transport::server::Connected;
 /// What every HTTP/2 client sends first (RFC 9113, 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// One socket to listen on and what connections have to do there.
+/// A listening socket and its TLS settings.
 pub struct ListenSocket {
     /// The socket.
     pub socket: Listener,
-    /// Key of the listener; `None` is the main one.
+    /// The listener's key, or `None` for the main listener.
     pub key: Option<ListenerKey>,
     /// Present when connections start with a TLS handshake.
     pub tls: Option<TlsAcceptor>,
@@ -45,7 +44,7 @@ impl std::fmt::Debug for ListenSocket {
     }
 }
 
-/// What all doors of a node share: how many connections there may be, and where opened ones go.
+/// State shared by a node's listeners: the connection limit and the channel for opened connections.
 #[derive(Debug)]
 pub struct Acceptor {
     room: Arc<PermitPool>,
@@ -56,7 +55,7 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// Hands opened connections to `opened`.
+    /// Creates an acceptor that sends opened connections to `opened`.
     pub fn new(limits: &Limits, opened: mpsc::Sender<io::Result<Connection>>) -> Arc<Self> {
         Arc::new(Acceptor {
             room: Arc::new(PermitPool::new("connections", limits.max_connections)),
@@ -67,7 +66,7 @@ impl Acceptor {
         })
     }
 
-    /// Places for connections.
+    /// Returns the permit pool that limits connections.
     pub fn permits(&self) -> Arc<PermitPool> {
         self.room.clone()
     }
@@ -80,7 +79,7 @@ impl Acceptor {
 }
 
 impl ListenSocket {
-    /// Accepts connections until nobody takes them any more.
+    /// Accepts connections until the receiver of opened connections is dropped.
     pub async fn serve(self, threshold: Arc<Acceptor>) {
         let closed = threshold.clone();
         tokio::select! {
@@ -93,7 +92,7 @@ impl ListenSocket {
         loop {
             let (socket, address) = self.socket.accept().await;
             let Some(room) = threshold.room.take() else {
-                // Dropping the socket tells the client at once; leaving it in the backlog would tell nobody.
+                // Close the socket so that the client fails fast instead of waiting in the backlog.
                 if let Some(times) = threshold.full.due() {
                     let most = threshold.room.capacity();
                     tracing::warn!(
@@ -131,7 +130,7 @@ async fn open(
             Ok(Ok(transport)) => {
                 let closed = Box::pin(peer.close.clone().cancelled_owned());
                 let connection = Connection { transport, replayed: 0, peer, closed, _room: Some(room) };
-                // Fails when the node stops; then nobody needs it.
+                // Fails only when the node is stopping.
                 let _ = threshold.opened.send(Ok(connection)).await;
                 return;
             }
@@ -144,7 +143,7 @@ async fn open(
     }
 }
 
-/// Reads the preface byte by byte as it comes, so that anything else is noticed at its first wrong byte.
+/// Reads the HTTP/2 preface, and fails at the first byte that differs.
 async fn expect_preface(transport: &mut Transport) -> io::Result<()> {
     let mut buffer = [0; PREFACE.len()];
     let mut filled = 0;
@@ -164,7 +163,7 @@ async fn expect_preface(transport: &mut Transport) -> io::Result<()> {
 #[derive(Debug)]
 enum Transport {
     Plain(Socket),
-    /// From within this process.
+    /// An in-process connection.
     Inside(DuplexStream),
     Tls(Box<TlsStream<Socket>>),
 }
@@ -198,20 +197,20 @@ impl AsyncRead for Transport {
     }
 }
 
-/// An open connection; the preface that was read off it is handed out once more.
+/// An open connection. Reads first replay the preface that validation consumed.
 #[derive(Debug)]
 pub struct Connection {
     transport: Transport,
-    /// Bytes of the preface handed out so far.
+    /// Number of preface bytes replayed so far.
     replayed: usize,
     peer: Peer,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// None for one from within this process.
+    /// `None` for an in-process connection.
     _room: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
-    /// One from within this process, which begins with the preface, too.
+    /// Wraps an in-process stream. Its preface has not been consumed, so none is replayed.
     pub fn inside(stream: DuplexStream, peer: Peer) -> Connection {
         let closed = Box::pin(peer.close.clone().cancelled_owned());
         Connection {
@@ -223,7 +222,7 @@ impl Connection {
         }
     }
 
-    /// An error once the connection is to be closed; wakes the caller when that happens.
+    /// Fails if the connection was told to close. Otherwise registers the waker for that event.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         match self.closed.as_mut().poll(context) {
             Poll::Pending => Ok(()),

@@ -1,8 +1,8 @@
-//! What the server refuses, as data: error class, gRPC status, error code.
+//! Server errors and their mapping to gRPC statuses and error codes.
 //!
-//! Published clients branch on the status and on the JSON body, and on whether there is a JSON body at all,
-//! so each class is one row of the table below. The domain raises [`ServerError`]s; only `api` turns them
-//! into `tonic::Status`.
+//! Upstream clients branch on the status, on the JSON body and on whether there is a JSON body, so the table
+//! below fixes these for each class. Domain code returns [`ServerError`]s, which become `tonic::Status` at
+//! the API boundary.
 
 use hstream_cluster::ownership::ClaimError;
 use hstream_store::{StampError, StoreError};
@@ -15,21 +15,21 @@ use tonic::Code;
 /// Result of a domain operation.
 pub type Result<T, E = ServerError> = std::result::Result<T, E>;
 
-/// One refused operation.
+/// The error of a failed or rejected operation.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ServerError {
-    /// Travels as status + JSON body.
+    /// Sent as a status with a JSON body.
     Classified {
-        /// The row of the table.
+        /// The error class.
         class: Class,
         /// Detail, often the resource name.
         extra: Value,
     },
-    /// Travels as status + plain text; what the original's storage layer raises.
+    /// Sent as a status with plain text, like errors from the upstream server's storage layer.
     Plain {
         /// gRPC status.
         status: Code,
-        /// The sentence.
+        /// The message.
         text: String,
     },
 }
@@ -49,12 +49,12 @@ macro_rules! classes {
                 match self { $(Class::$name => Code::$status,)* }
             }
 
-            /// `error` member of the JSON body.
+            /// Returns the `error` field of the JSON body.
             pub fn code(self) -> ErrorCode {
                 match self { $(Class::$name => ErrorCode::$code,)* }
             }
 
-            /// `message` member of the JSON body.
+            /// Returns the `message` field of the JSON body.
             pub fn message(self) -> &'static str {
                 match self { $(Class::$name => $message,)* }
             }
@@ -65,19 +65,19 @@ macro_rules! classes {
 classes! {
     /// `replicationFactor` is 0.
     InvalidReplicaFactor => InvalidArgument, StreamInvalidReplicaFactor, "InvalidReplicaFactor";
-    /// A stream name breaks the rules.
+    /// A stream name is invalid.
     InvalidStreamName => InvalidArgument, StreamInvalidObjectIdentifier, "InvalidObjectIdentifier";
-    /// A subscription id breaks the rules.
+    /// A subscription id is invalid.
     InvalidSubscriptionId => InvalidArgument, SubscriptionInvalidObjectIdentifier, "InvalidObjectIdentifier";
-    /// A shard reader id breaks the rules.
+    /// A shard reader id is invalid.
     InvalidReaderId => InvalidArgument, ShardReaderInvalidObjectIdentifier, "InvalidObjectIdentifier";
-    /// A shard id in a lookup breaks the rules.
+    /// A shard id in a lookup is invalid.
     InvalidShardId => InvalidArgument, InternalError, "InvalidObjectIdentifier";
-    /// A query id in a lookup breaks the rules.
+    /// A query id in a lookup is invalid.
     InvalidQueryId => InvalidArgument, QueryInvalidObjectIdentifier, "InvalidObjectIdentifier";
-    /// A view id in a lookup breaks the rules.
+    /// A view id in a lookup is invalid.
     InvalidViewId => InvalidArgument, ViewInvalidObjectIdentifier, "InvalidObjectIdentifier";
-    /// A connector name breaks the rules.
+    /// A connector name is invalid.
     InvalidConnectorName => InvalidArgument, ConnectorInvalidObjectIdentifier, "InvalidObjectIdentifier";
     /// A connector is neither a source nor a sink.
     InvalidConnectorType => InvalidArgument, ConnectorInvalidType, "InvalidConnectorType";
@@ -91,7 +91,7 @@ classes! {
     InvalidShardOffset => InvalidArgument, StreamInvalidOffset, "InvalidShardOffset";
     /// Trim without a trim point.
     InvalidTrimPoint => InvalidArgument, StreamInvalidOffset, "InvalidTrimPoint";
-    /// TrimShards with an id that is not one or lies beyond the tail.
+    /// TrimShards with a record id that is malformed or beyond the tail.
     InvalidRecordId => InvalidArgument, StreamInvalidRecordId, "InvalidRecordId";
     /// TrimShards with a shard of another stream.
     ShardNotExists => InvalidArgument, StreamShardNotExists, "ShardNotExists";
@@ -107,7 +107,7 @@ classes! {
     InvalidStatsType => InvalidArgument, InternalError, "InvalidStatsType";
     /// Statistics with an invalid interval.
     InvalidStatsInterval => InvalidArgument, InternalError, "InvalidStatsInterval";
-    /// A request is malformed in a way the original does not check.
+    /// A request is malformed in a way that the upstream server does not check.
     InvalidRequest => InvalidArgument, InternalError, "InvalidRequest";
     /// No such stream.
     StreamNotFound => NotFound, StreamNotFound, "StreamNotFound";
@@ -119,17 +119,17 @@ classes! {
     QueryNotFound => NotFound, QueryNotFound, "QueryNotFound";
     /// The query exists.
     QueryExists => AlreadyExists, QueryExists, "QueryExists";
-    /// A text is no SQL, or asks for something that cannot run.
+    /// The text is not valid SQL, or the statement cannot be run.
     InvalidQuerySql => InvalidArgument, QueryInvalidSql, "InvalidQuerySql";
-    /// A statement of another kind than the call is for.
+    /// The call does not accept this kind of statement.
     InvalidSqlStatement => InvalidArgument, InternalError, "InvalidSqlStatement";
-    /// ParseSql is for reads of views.
+    /// ParseSql supports only view reads.
     SqlNotSupportedByParseSql => InvalidArgument, InternalError, "SQLNotSupportedByParseSQL";
-    /// A statement that makes no query, or a cluster that takes none now.
+    /// The statement does not create a query, or the cluster cannot accept queries now.
     WrongExecutionPlan => FailedPrecondition, InternalError, "WrongExecutionPlan";
     /// The view exists.
     ViewExists => AlreadyExists, ViewExists, "ViewExists";
-    /// The query fills a view, and goes with that.
+    /// The query maintains a view, and is deleted only with that view.
     FoundAssociatedView => FailedPrecondition, QueryFoundAssociatedView, "FoundAssociatedView";
     /// The query has ended.
     QueryNotRunning => Aborted, QueryNotRunning, "QueryNotRunning";
@@ -153,11 +153,11 @@ classes! {
     ShardReaderExists => AlreadyExists, InternalError, "ShardReaderExists";
     /// DeleteStream without force while subscriptions refer to it.
     FoundSubscription => FailedPrecondition, StreamFoundSubscription, "Stream still has subscription";
-    /// CreateSubscription on a stream that is not there.
+    /// CreateSubscription on a stream that does not exist.
     NonExistentStream => FailedPrecondition, SubscriptionCreationOnNonExistentStream, "NonExistentStream";
     /// DeleteSubscription without force while consumers are attached.
     FoundActiveConsumers => FailedPrecondition, SubscriptionFoundActiveConsumers, "FoundActiveConsumers";
-    /// The configuration of a connector is wrong, or its program refuses it.
+    /// A connector's configuration is invalid, or its program rejects it.
     ConnectorCheckFailed => FailedPrecondition, ConnectorCheckFailed, "ConnectorCheckFailed";
     /// Another node owns the resource.
     WrongServer => FailedPrecondition, WrongServer, "WrongServer";
@@ -173,9 +173,9 @@ classes! {
     StreamReadClose => Cancelled, InternalError, "StreamReadClose";
     /// A bidirectional call could not be read.
     StreamReadError => Cancelled, InternalError, "StreamReadError";
-    /// A read met data that was acknowledged and is lost.
+    /// A read reached acknowledged data that is lost.
     DataLossGapError => DataLoss, ShardReaderDataLossGap, "DataLossGapError";
-    /// A batch cannot be decoded where its records are needed one by one.
+    /// A batch cannot be decoded into individual records.
     DecodeHStreamRecordErr => InvalidArgument, InternalError, "DecodeHStreamRecordErr";
     /// The node is stopping, starting or cannot serve.
     ServerNotAvailable => Unavailable, InternalError, "ServerNotAvailable";
@@ -189,29 +189,29 @@ classes! {
     PermissionDenied => PermissionDenied, InternalError, "PermissionDenied";
     /// There is no program for the target of a connector.
     ConnectorUnimplemented => Unimplemented, ConnectorUnimplemented, "ConnectorUnimplemented";
-    /// The server does not do this.
+    /// The operation is not supported.
     Unimplemented => Unimplemented, InternalError, "Unimplemented";
-    /// Something inside failed.
+    /// An internal error.
     UnexpectedError => Internal, InternalError, "UnexpectedError";
     /// A producer's batch arrived before its predecessors.
     ProducerSequenceGap => Aborted, InternalError, producer_error::SEQUENCE_GAP;
     /// A producer with a higher epoch has written.
     ProducerFenced => FailedPrecondition, InternalError, producer_error::FENCED;
-    /// A repeat of a batch stored so long ago that its ids are forgotten.
+    /// A duplicate batch is too old for its record ids to be known.
     ProducerSequenceTooOld => FailedPrecondition, InternalError, producer_error::SEQUENCE_TOO_OLD;
-    /// The producer is not remembered.
+    /// The producer is unknown or was evicted.
     ProducerExpired => FailedPrecondition, InternalError, producer_error::EXPIRED;
-    /// No room for another producer.
+    /// The shard's producer table is full.
     ProducerTableFull => ResourceExhausted, InternalError, producer_error::TABLE_FULL;
 }
 
 impl ServerError {
-    /// A classified error with its detail.
+    /// Creates a classified error with a detail.
     pub fn new(class: Class, extra: impl Into<Value>) -> Self {
         ServerError::Classified { class, extra: extra.into() }
     }
 
-    /// A plain-text error.
+    /// Creates a plain-text error.
     pub fn plain(status: Code, text: impl Into<String>) -> Self {
         ServerError::Plain { status, text: text.into() }
     }
@@ -224,7 +224,7 @@ impl ServerError {
         }
     }
 
-    /// Status and status message as they go over the wire.
+    /// Returns the gRPC status code and message to send.
     pub fn to_wire(&self) -> (Code, String) {
         match self {
             ServerError::Classified { class, extra } => {
@@ -251,7 +251,7 @@ impl std::fmt::Display for ServerError {
 
 impl std::error::Error for ServerError {}
 
-/// Store errors that no caller gave a better meaning.
+/// The default mapping for store errors that the caller does not handle.
 impl From<StoreError> for ServerError {
     fn from(error: StoreError) -> Self {
         match &error {
@@ -266,7 +266,7 @@ impl From<StoreError> for ServerError {
                 };
                 ServerError::new(class, stamp.to_string())
             }
-            // Clients take RESOURCE_EXHAUSTED as "nothing was stored, come back later".
+            // Clients treat RESOURCE_EXHAUSTED as "nothing was stored, retry later".
             StoreError::DiskFull(_) => ServerError::plain(Code::ResourceExhausted, error.to_string()),
             StoreError::Poisoned(_) | StoreError::Closed | StoreError::Unreachable(_) => {
                 ServerError::plain(Code::Unavailable, error.to_string())
@@ -278,7 +278,7 @@ impl From<StoreError> for ServerError {
     }
 }
 
-/// For calls that are not passed on to the owner.
+/// The mapping for calls that are not forwarded to the owner.
 impl From<ClaimError> for ServerError {
     fn from(error: ClaimError) -> Self {
         match error {
@@ -286,7 +286,7 @@ impl From<ClaimError> for ServerError {
             ClaimError::NoTaker | ClaimError::NotYet(_) => {
                 ServerError::new(Class::ServerNotAvailable, error.to_string())
             }
-            // Nothing was done yet: a conflict is a race that the next try ends.
+            // Nothing was applied yet, so the client can safely retry.
             ClaimError::Store(StoreError::Conflict { .. }) => {
                 ServerError::plain(Code::Unavailable, error.to_string())
             }

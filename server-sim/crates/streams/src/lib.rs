@@ -1,6 +1,7 @@
-//! What a node serves to its clients: streams, subscriptions and readers, within limits and rights.
+//! Streams, subscriptions and readers, with the limits and access control that apply to them.
 //!
-//! Every record that a client appends or receives passes through this crate. The calls that use it are in `hstream-server`.
+//! Every record that a client appends or receives passes through this crate. The RPC handlers that use it are
+//! in `hstream-server`.
 #![warn(missing_docs)]
 
 pub mod auth;

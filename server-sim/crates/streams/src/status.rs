@@ -1,14 +1,16 @@
-//! Errors of the domain as statuses of the wire.
+//! Converts server errors to gRPC statuses.
 
 use crate::error::ServerError;
 use serde_json::Value;
 use tonic::Status;
 
-/// Longest detail of an error in bytes as they are written into a header. Details quote what a client sent, and clients take
-/// 8 KiB of headers. A valid name, of 255 letters of any script, is never cut.
+/// Maximum size of an error's detail once encoded in a header, in bytes.
+///
+/// Details quote client input, and clients accept 8 KiB of headers. A valid name of 255 characters in any
+/// script is never truncated.
 const MAX_DETAIL: usize = 4096;
 
-/// A domain error as it goes over the wire.
+/// Converts an error to a gRPC status, truncating long details.
 pub fn status(mut error: ServerError) -> Status {
     let mut room = MAX_DETAIL;
     match &mut error {
@@ -28,7 +30,7 @@ pub fn status(mut error: ServerError) -> Status {
     Status::new(code, message)
 }
 
-/// Leaves what has room.
+/// Truncates `text` to the remaining `room`, and subtracts its encoded size from `room`.
 fn cut(text: &mut String, room: &mut usize) {
     let end = text.char_indices().find(|(_, c)| match room.checked_sub(written_len(*c)) {
         Some(left) => {
@@ -42,7 +44,7 @@ fn cut(text: &mut String, room: &mut usize) {
     }
 }
 
-/// Bytes of a character at most, inside of JSON and percent-encoded.
+/// Returns the maximum size of a character after JSON escaping and percent-encoding.
 fn written_len(c: char) -> usize {
     match c {
         '"' | '\\' => 2,

@@ -1,4 +1,4 @@
-//! HTTP/2 on the connections of a port, with the same settings for clients and for other nodes.
+//! The HTTP/2 server, with the same settings for clients and for other nodes.
 
 use crate::connection::Connection;
 use hstream_store::background;
@@ -13,32 +13,34 @@ use tonic::body::Body;
 use tonic::transport::Server;
 use tower::util::BoxCloneService;
 
-/// Calls of one connection at a time; further ones wait at the peer. Every consumer and every reader that follows the tail is one call for
-/// as long as it lives.
+/// Maximum concurrent calls per connection. Further calls wait at the peer.
+///
+/// Each consumer and each tailing reader holds one call for its lifetime.
 const MAX_CALLS_PER_CONNECTION: u32 = 8192;
-/// Calls of one connection that were cancelled before the node got to see them; more end the connection. After a pause of
-/// the node a client gives up all that it had under way at once, which must not cost it everything else on the connection.
+/// Maximum calls per connection that are cancelled before they are accepted. More close the connection.
+///
+/// If the node stalls, a client cancels all its pending calls at once, and that must not end the connection.
 const MAX_CANCELLED_UNSEEN: usize = 1024;
-/// Bytes under way on one call and on one connection before the sender has to wait.
+/// HTTP/2 flow-control windows per call and per connection, in bytes.
 const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
 
-/// The services of a port behind their layers. They are boxed, so that HTTP/2 is compiled once, and in this crate.
+/// A port's services with their middleware. Boxing them compiles the HTTP/2 server once, in this crate.
 pub type Services = BoxCloneService<http::Request<Body>, http::Response<Body>, Infallible>;
 
-/// Ends when a port is no longer served.
+/// The handle of the task that serves a port.
 pub type Serving = JoinHandle<Result<(), tonic::transport::Error>>;
 
-/// When the node gives up a silent peer.
+/// HTTP/2 keepalive settings.
 #[derive(Debug, Clone, Copy)]
 pub struct Keepalive {
-    /// The node pings the peer this often.
+    /// Interval between pings.
     pub interval: Duration,
-    /// It closes the connection if the answer takes longer.
+    /// The connection is closed if a ping is not acknowledged within this time.
     pub timeout: Duration,
 }
 
-/// Answers the calls on these connections in a task. After `stop` the task ends when the running calls have ended.
+/// Spawns a task that serves these connections. After `stop`, it ends once the running calls have ended.
 pub fn serve(
     services: Services,
     connections: mpsc::Receiver<io::Result<Connection>>,

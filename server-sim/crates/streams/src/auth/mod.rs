@@ -1,14 +1,14 @@
-//! Who may call, and what they may do.
+//! Authentication by token, and authorisation by rights on streams.
 //!
-//! | file | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `token` | one token: as it is written, as it is kept |
-//! | `token_file` | the file or folder of `--token-path` |
-//! | `tokens` | all of them, from options and a file, and changes to them |
-//! | `rights` | what a token allows |
-//! | `principal` | who calls, with these rights |
+//! | `token` | parses and hashes one token |
+//! | `token_file` | reads the file or folder of `--token-path` |
+//! | `tokens` | the set of valid tokens, and its reloading |
+//! | `rights` | the permissions that a token grants |
+//! | `principal` | an authenticated caller and its rights |
 //!
-//! Rights are checked where names become resources: `node::access`.
+//! The server checks rights in `node::access`, where it resolves names to resources.
 
 mod principal;
 mod rights;

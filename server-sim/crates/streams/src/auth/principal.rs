@@ -1,4 +1,4 @@
-//! Who calls, as the server knows it from then on.
+//! The identity and rights of an authenticated caller.
 
 use super::rights::{Right, Rights, StreamPattern, refusal};
 use crate::error::{Class, ServerError};
@@ -8,12 +8,12 @@ use std::sync::{Arc, LazyLock};
 /// The SHA-256 hash of a token. The server does not keep the token itself.
 pub(super) type Hash = [u8; 32];
 
-/// Who calls and what they may do. Cheap to clone.
+/// A caller's name and rights. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Principal {
     name: Arc<str>,
     rights: Rights,
-    /// The token that the caller showed to this node. `None` if another node has checked the token, or the server has no tokens.
+    /// Hash of the token presented to this node. `None` if another node checked it, or authentication is off.
     token: Option<Hash>,
 }
 
@@ -27,12 +27,12 @@ impl fmt::Debug for Principal {
 }
 
 impl Principal {
-    /// Someone of this name with these rights.
+    /// Creates a principal with a name and rights.
     pub fn new(name: &str, rights: Rights) -> Principal {
         Principal { name: name.into(), rights, token: None }
     }
 
-    /// The holder of a token.
+    /// Creates the principal for a token.
     pub(super) fn holding(token: Hash, name: &str, rights: Rights) -> Principal {
         Principal { name: name.into(), rights, token: Some(token) }
     }
@@ -41,7 +41,7 @@ impl Principal {
         self.token.as_ref()
     }
 
-    /// A caller of a server without tokens.
+    /// Returns the principal used when the server has no tokens. It has all rights.
     pub fn anonymous() -> Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(|| Principal::new("", Rights::ALL));
         ANONYMOUS.clone()
@@ -53,30 +53,30 @@ impl Principal {
         Self::anonymous()
     }
 
-    /// A call that no entrance has looked at.
+    /// Returns the principal for a call that was not authenticated. It has no rights.
     pub fn unknown() -> Principal {
         Principal::new("unknown", Rights::none())
     }
 
-    /// As the file of tokens has it.
+    /// Returns the name given with the token, or the token's fingerprint if it has no name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// What they may do.
+    /// Returns the caller's rights.
     pub fn rights(&self) -> &Rights {
         &self.rights
     }
 
-    /// Checks a right for one stream, whether it exists or not.
+    /// Checks a right on one stream, which need not exist.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`] with who may not do what.
+    /// Returns [`Class::PermissionDenied`], naming the caller, the right and the stream.
     pub fn check(&self, right: Right, stream: &str) -> Result<(), ServerError> {
         if self.rights.allow_one(right, stream) { Ok(()) } else { Err(self.refused(right, stream)) }
     }
 
-    /// Checks a right for all these streams at once.
+    /// Checks a right on all streams that match a pattern.
     ///
     /// # Errors
     /// As [`Principal::check`].
@@ -88,18 +88,18 @@ impl Principal {
         Err(self.refused(right, &what))
     }
 
-    /// As other nodes are told: the name and the rights, on a line each.
+    /// Encodes the principal for other nodes: the name and the rights, each on one line.
     pub fn to_text(&self) -> String {
         format!("{}\n{}", self.name, self.rights)
     }
 
-    /// Reads what another node has told; `None` if this release does not know the rights.
+    /// Decodes the output of [`Principal::to_text`]. Returns `None` if this release cannot parse the rights.
     pub fn from_text(text: &str) -> Option<Principal> {
         let (name, rights) = text.split_once('\n')?;
         Some(Principal::new(name, Rights::read(rights.split_whitespace()).ok()?))
     }
 
-    /// The error for a right that is missing.
+    /// Returns the error for a missing right.
     pub fn refused(&self, right: Right, what: &str) -> ServerError {
         ServerError::new(Class::PermissionDenied, format!("{} {}", self.name, refusal(right, what)))
     }

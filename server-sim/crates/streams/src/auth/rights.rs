@@ -1,4 +1,4 @@
-//! What a token allows: rights, each for all streams, for one, or for those whose names begin alike.
+//! Rights that a token grants on all streams, on one stream, or on a name prefix.
 //!
 //! Rights are written as words: `read`, `write:clicks`, `manage:orders-*,returns-*`, or `all` for everything.
 
@@ -7,16 +7,16 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// What can be done with a stream and what belongs to it.
+/// A permission on a stream and its related resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Right {
-    /// See that it is there, its settings and its figures. Each of the others includes this.
+    /// View the stream's existence, settings and statistics. Every other right includes this one.
     Describe,
-    /// Read its records; create, use, move and delete its subscriptions and readers.
+    /// Read its records, and create, use, seek and delete its subscriptions and readers.
     Read,
-    /// Append.
+    /// Append records.
     Write,
-    /// Create, trim and delete it; with the right to read or write, run connectors for it.
+    /// Create, trim and delete the stream. Together with `Read` or `Write`, run connectors for it.
     Manage,
 }
 
@@ -32,7 +32,7 @@ impl Right {
         }
     }
 
-    /// What a caller lacks without it, behind "may not".
+    /// Returns the verb that follows "may not" in an error message.
     fn deed(self) -> &'static str {
         match self {
             Right::Describe => "see",
@@ -47,17 +47,17 @@ impl Right {
     }
 }
 
-/// Names of streams.
+/// A pattern that matches stream names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StreamPattern {
-    /// Those that begin so; all of them if it is empty.
+    /// Matches names with this prefix. An empty prefix matches all names.
     Beginning(String),
-    /// This one.
+    /// Matches exactly this name.
     One(String),
 }
 
 impl StreamPattern {
-    /// Whether all of `others` are among these.
+    /// Returns whether this pattern matches every name that `others` matches.
     fn hold(&self, others: &StreamPattern) -> bool {
         match (self, others) {
             (StreamPattern::Beginning(prefix), StreamPattern::Beginning(name) | StreamPattern::One(name)) => {
@@ -99,46 +99,46 @@ impl fmt::Display for StreamPattern {
     }
 }
 
-/// Why a word is not a right. It never shows the word, which may be a part of a token.
+/// The error for an invalid right. It never quotes the input, which may be part of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ParseRightError {
-    /// It begins with no right.
+    /// The word does not start with a known right.
     #[error("rights are all, describe, read, write and manage, as in read:orders-*")]
     Word,
-    /// What follows the colon is no name of a stream.
+    /// The text after the colon is not a list of stream names or prefixes.
     #[error(
         "behind the colon stand names of streams with commas between them, or beginnings of names with a star, as in read:orders-*"
     )]
     Name,
 }
 
-/// Everything that a token allows.
+/// The set of rights that a token grants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rights(
-    /// None is everything, also what belongs to no stream.
+    /// `None` grants everything, including operations that concern no stream.
     Option<Arc<[(Right, StreamPattern)]>>,
 );
 
 impl Rights {
-    /// Everything.
+    /// Unrestricted access.
     pub const ALL: Rights = Rights(None);
 
-    /// Nothing.
+    /// Returns an empty set of rights.
     pub fn none() -> Rights {
         Rights(Some(Arc::default()))
     }
 
-    /// Whether they hold for everything.
+    /// Returns whether access is unrestricted.
     pub fn are_all(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Whether they allow this for all of these names.
+    /// Returns whether `right` is granted on every stream that matches `names`.
     pub fn allow(&self, right: Right, names: &StreamPattern) -> bool {
         self.any(|granted, of| granted.includes(right) && of.hold(names))
     }
 
-    /// The same for one stream.
+    /// Returns whether `right` is granted on one stream.
     pub fn allow_one(&self, right: Right, name: &str) -> bool {
         self.any(|granted, of| {
             granted.includes(right)
@@ -149,12 +149,12 @@ impl Rights {
         })
     }
 
-    /// Whether they allow this for all streams.
+    /// Returns whether `right` is granted on all streams.
     pub fn allow_everywhere(&self, right: Right) -> bool {
         self.any(|granted, of| granted.includes(right) && of.are_all())
     }
 
-    /// Whether they allow this for any stream.
+    /// Returns whether `right` is granted on at least one stream.
     pub fn allow_somewhere(&self, right: Right) -> bool {
         self.any(|granted, _| granted.includes(right))
     }
@@ -163,7 +163,7 @@ impl Rights {
         self.0.as_ref().is_none_or(|granted| granted.iter().any(|(right, names)| holds(*right, names)))
     }
 
-    /// What either allows.
+    /// Returns the union of two sets of rights.
     pub fn with(&self, others: &Rights) -> Rights {
         match (&self.0, &others.0) {
             (Some(own), Some(others)) => Rights(Some(own.iter().chain(&**others).cloned().collect())),
@@ -184,10 +184,10 @@ impl Rights {
         Rights::is_right(word) || Right::ALL.iter().any(|right| lower_case.starts_with(right.word()))
     }
 
-    /// Reads rights with blanks between them.
+    /// Parses one right per word.
     ///
     /// # Errors
-    /// There is none, or one of them is wrong.
+    /// Fails if there are no words or a word is invalid.
     pub(super) fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Rights, ParseRightError> {
         let mut granted = Vec::new();
         let mut are_all = false;
@@ -211,7 +211,7 @@ impl Rights {
     }
 }
 
-/// As they are written.
+/// Formats the rights in the syntax of the token file.
 impl fmt::Display for Rights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(granted) = &self.0 else { return f.write_str("all") };
@@ -222,7 +222,7 @@ impl fmt::Display for Rights {
     }
 }
 
-/// What is refused, as a sentence without its subject.
+/// Describes a missing right, as in `may not read orders`.
 pub(super) fn refusal(right: Right, what: &str) -> String {
     format!("may not {} {what}", right.deed())
 }
@@ -293,7 +293,7 @@ mod tests {
             let held = rights(&words.join(" ")).unwrap();
             prop_assert_eq!(&rights(&held.to_string()).unwrap(), &held);
             for right in Right::ALL {
-                // A stream is one of those that begin as it does.
+                // A name matches itself as a prefix.
                 prop_assert!(!held.allow(right, &StreamPattern::Beginning(name.clone())) || held.allow_one(right, &name));
                 prop_assert!(!held.allow_one(right, &name) || held.allow_somewhere(right));
             }

@@ -1,4 +1,4 @@
-//! One token, as it is given in options and files.
+//! Parses a token and its rights from an option or a line of a token file.
 
 use super::principal::{Hash, Principal};
 use super::rights::{ParseRightError, Rights};
@@ -6,13 +6,13 @@ use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::str::FromStr;
 
-/// One token, with what it allows if that is not everything; it never shows in logs.
+/// A token with optional rights. Its `Debug` output is redacted.
 #[derive(Clone, serde::Deserialize)]
 #[serde(try_from = "String")]
 pub struct Token(String);
 
 impl Token {
-    /// The token itself.
+    /// Returns the secret text.
     pub fn reveal(self) -> String {
         self.0
     }
@@ -44,16 +44,16 @@ impl fmt::Debug for Token {
     }
 }
 
-/// How a hash is written in place of its token, before 64 hexadecimal digits.
+/// Prefix of a token that is given as a hash of 64 hexadecimal digits.
 const HASH_PREFIX: &str = "sha256:";
-/// Before the name of whom a token is for.
+/// Prefix of the word that names the token's holder.
 const NAME_PREFIX: &str = "name=";
 
 pub(super) fn hash(token: &str) -> Hash {
     Sha256::digest(token.as_bytes()).into()
 }
 
-/// A token and what it allows.
+/// A parsed token and its principal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) hash: Hash,
@@ -62,10 +62,10 @@ pub(super) struct Entry {
     pub(super) has_spaces: bool,
 }
 
-/// Longest rights of one token in bytes: other nodes are told them with every call that is passed on.
+/// Maximum length of a token's rights in bytes. They accompany every call forwarded to another node.
 const MAX_RIGHTS_BYTES: usize = 2048;
 
-/// Why a line is no token with rights. It never shows the line.
+/// The error for an invalid token line. It never quotes the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ParseEntryError {
     #[error(
@@ -94,13 +94,13 @@ pub(super) enum ParseEntryError {
 }
 
 impl Entry {
-    /// Reads a token, or its hash, with what it allows behind it. Without that it allows everything.
+    /// Parses a token or its hash, followed by optional rights. A token without rights allows everything.
     ///
     /// # Errors
-    /// [`ParseEntryError`].
+    /// Returns [`ParseEntryError`] if the line is malformed.
     pub(super) fn read(line: &str) -> Result<Entry, ParseEntryError> {
         let line = line.trim();
-        // Some copy the whole header.
+        // Accept a pasted header value, including its scheme.
         let line = match line.split_once(' ').unwrap_or((line, "")) {
             ("Basic" | "Bearer", rest) => rest.trim(),
             _ => line,
@@ -147,7 +147,7 @@ fn is_name(name: &str) -> bool {
     (1..=64).contains(&name.len()) && name.bytes().all(allowed)
 }
 
-/// What tells a token without a name from others, and tells nothing about it.
+/// Returns a short hash prefix that names an unnamed token without revealing it.
 fn fingerprint(hash: &Hash) -> String {
     let digits: String = hash.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     format!("token-{digits}")

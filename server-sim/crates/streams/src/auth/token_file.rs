@@ -55,7 +55,7 @@ impl TokenFile {
             let about = |what: &dyn std::fmt::Display| format!("{prefix}line {number}: {what}");
             let entry = Entry::read(content).map_err(|why| about(&why))?;
             let indent = line.len() - line.trim_start().len();
-            // `raed:orders` cannot be told from the token `ops:secret`, except by its place.
+            // Only the indentation distinguishes the typo `raed:orders` from a token such as `ops:secret`.
             let continues = previous_indent.replace(indent).is_some_and(|previous| indent > previous);
             if continues && entry.principal.rights().are_all() {
                 return Err(about(

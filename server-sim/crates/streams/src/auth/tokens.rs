@@ -1,4 +1,4 @@
-//! All tokens of a server, some of them from a file that is read again.
+//! The set of valid tokens, from options and from a reloadable file.
 
 use super::principal::{Hash, Principal};
 use super::rights::Rights;
@@ -22,13 +22,13 @@ use tonic::{Request, Status};
 /// The valid tokens at one moment.
 #[derive(Default, PartialEq)]
 struct Accepted {
-    /// Who a token is for, by its hash. The time of a look-up says nothing about a near hit.
+    /// Principals by token hash. Hashing keeps the lookup time from revealing a partial match.
     principals: HashMap<Hash, Principal>,
-    /// About lines of the token file.
+    /// Warnings about lines of the token file.
     warnings: Vec<String>,
 }
 
-/// Lets calls through that carry one of the tokens, or all when there are none.
+/// Authenticates calls by token. If there are no tokens, all calls are accepted.
 #[derive(Clone, Default)]
 pub struct Tokens {
     accepted: watch::Sender<Arc<Accepted>>,
@@ -36,22 +36,22 @@ pub struct Tokens {
     refused: Arc<Refused>,
 }
 
-/// Calls without a valid token.
+/// Counts and logs calls without a valid token.
 #[derive(Default)]
 struct Refused {
     count: AtomicU64,
     throttle: LogThrottle,
 }
 
-/// Tokens that are read again.
+/// The source of reloadable tokens.
 struct Reloaded {
     path: PathBuf,
-    /// What is accepted besides.
+    /// Tokens from options, accepted in addition to those in the file.
     given: Vec<Entry>,
 }
 
 impl Reloaded {
-    /// All that is accepted now.
+    /// Reads the file and returns all valid tokens.
     fn read(&self) -> Result<Arc<Accepted>, String> {
         let path = self.path.display();
         let TokenFile { entries, warnings } =
@@ -64,7 +64,7 @@ impl Reloaded {
 fn principals(entries: impl IntoIterator<Item = Entry>) -> HashMap<Hash, Principal> {
     let mut principals = HashMap::new();
     for Entry { hash, principal, .. } in entries {
-        // A token on several lines has the rights of all.
+        // A token that appears on several lines gets the union of their rights.
         let both = |known: &Principal| {
             Principal::holding(hash, known.name(), known.rights().with(principal.rights()))
         };
@@ -74,13 +74,14 @@ fn principals(entries: impl IntoIterator<Item = Entry>) -> HashMap<Hash, Princip
     principals
 }
 
-/// What a client has encoded that was given a name and a password, as `name:password`.
+/// Decodes Base64 Basic credentials to `name:password`. Returns `None` for any other text.
 pub fn credentials(token: &str) -> Option<String> {
     let text = String::from_utf8(BASE64_STANDARD.decode(token).ok()?).ok()?;
     text.contains(':').then_some(text)
 }
 
-/// Tokens as options have them. [`Token`](super::Token) refuses malformed ones before; one that still arrives here allows nothing.
+/// Parses tokens from options. [`Token`](super::Token) rejects malformed ones earlier; here they get no
+/// rights.
 fn given(tokens: impl IntoIterator<Item = String>) -> Vec<Entry> {
     let without_rights = |token: &str| {
         let hash = hash(token);
@@ -100,30 +101,30 @@ impl Tokens {
         Tokens { accepted: watch::Sender::new(Arc::new(accepted)), ..Tokens::default() }
     }
 
-    /// Accepts those in a file, one a line, besides these. [`Tokens::reload`] reads it again.
+    /// Accepts the given tokens and those in a file, one per line. [`Tokens::reload`] rereads the file.
     ///
     /// # Errors
-    /// One sentence with the file and what is wrong with it.
+    /// Returns a message that names the file and the problem.
     pub fn with_file(tokens: impl IntoIterator<Item = String>, path: PathBuf) -> Result<Self, String> {
         let file = Reloaded { path, given: given(tokens) };
         let accepted = watch::Sender::new(file.read()?);
         Ok(Tokens { accepted, file: Some(Arc::new(file)), refused: Arc::default() })
     }
 
-    /// Whether some of them come from a file.
+    /// Returns whether a token file is configured.
     pub fn have_file(&self) -> bool {
         self.file.is_some()
     }
 
-    /// Whether there are none, so that everybody may call.
+    /// Returns whether there are no tokens, which disables authentication.
     pub fn are_none(&self) -> bool {
         self.accepted().principals.is_empty()
     }
 
-    /// Takes what the file holds now; whether that is new.
+    /// Rereads the token file and returns whether anything changed.
     ///
     /// # Errors
-    /// As [`Tokens::with_file`]. Everything stays as it was then.
+    /// As [`Tokens::with_file`]. The previous tokens then stay in effect.
     pub fn reload(&self) -> Result<bool, String> {
         let Some(file) = &self.file else { return Ok(false) };
         let new = file.read()?;
@@ -145,8 +146,9 @@ impl Tokens {
         self.accepted().warnings.clone()
     }
 
-    /// Runs `check` now and after each change of the tokens, and resolves with its first error. Work that has no end of its own races
-    /// this with the check that admitted it.
+    /// Runs `check` now and after each token change, and returns its first error.
+    ///
+    /// Long-running work selects on this with the check that authorised it, and stops if access is revoked.
     pub async fn until_refused<E>(&self, check: impl Fn(&Tokens) -> Result<(), E>) -> E {
         let mut changes = self.accepted.subscribe();
         loop {
@@ -163,22 +165,24 @@ impl Tokens {
         self.until_refused(|tokens| if check(tokens).is_ok() { Err(()) } else { Ok(()) }).await;
     }
 
-    /// A caller that was accepted earlier, with today's rights: those of its token or, if the token was replaced, those of its name.
-    /// `None` if both are gone. A caller that another node has accepted is returned unchanged; that node follows its token.
+    /// Returns a previously authenticated caller with its current rights.
+    ///
+    /// If its token was replaced, the rights of its name apply. Returns `None` if both are gone. A caller
+    /// that another node authenticated is returned unchanged, because that node tracks its token.
     pub fn current(&self, caller: &Principal) -> Option<Principal> {
         let Some(token) = caller.token() else { return Some(caller.clone()) };
         let same_token = self.accepted().principals.get(token).cloned();
         same_token.or_else(|| Some(Principal::holding(*token, caller.name(), self.rights_of(caller.name())?)))
     }
 
-    /// What the tokens of this name allow now; `None` if there is none any more.
+    /// Returns the combined rights of all tokens with this name, or `None` if there is none.
     pub fn rights_of(&self, name: &str) -> Option<Rights> {
         let accepted = self.accepted();
         let named = accepted.principals.values().filter(|principal| principal.name() == name);
         named.map(|principal| principal.rights().clone()).reduce(|rights, others| rights.with(&others))
     }
 
-    /// How many calls came without a valid token.
+    /// Returns the number of calls rejected for lack of a valid token.
     pub fn refused(&self) -> u64 {
         self.refused.count.load(Ordering::Relaxed)
     }
@@ -187,7 +191,7 @@ impl Tokens {
         self.accepted.borrow().clone()
     }
 
-    /// Who calls with this token, without the word before it.
+    /// Returns the principal for a token, given without its scheme, or `None` if it is invalid.
     pub fn accept(&self, token: Option<&str>) -> Option<Principal> {
         let accepted = self.accepted();
         if accepted.principals.is_empty() {
@@ -196,10 +200,10 @@ impl Tokens {
         accepted.principals.get(&hash(token?)).cloned()
     }
 
-    /// Who makes a call with this metadata.
+    /// Authenticates a call from its metadata.
     ///
     /// # Errors
-    /// UNAUTHENTICATED, with what to send.
+    /// Returns UNAUTHENTICATED, with a message that says which metadata to send.
     pub fn check(&self, keys: &MetadataMap) -> Result<Principal, Status> {
         let header = keys.get("authorization").and_then(|value| value.to_str().ok());
         let token = header.and_then(|header| header.strip_prefix("Basic "));
@@ -214,7 +218,7 @@ impl Tokens {
         })
     }
 
-    /// Counts a call without a valid token, and tells of it now and then.
+    /// Counts a call without a valid token and logs a rate-limited warning.
     pub fn note_refused(&self, from: impl fmt::Display) {
         self.refused.count.fetch_add(1, Ordering::Relaxed);
         if let Some(times) = self.refused.throttle.due() {
@@ -229,7 +233,7 @@ impl fmt::Debug for Tokens {
     }
 }
 
-/// Handlers find the [`Principal`] among the extensions of their request.
+/// Adds the [`Principal`] to the request's extensions.
 impl Interceptor for Tokens {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let principal =

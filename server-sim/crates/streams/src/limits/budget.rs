@@ -1,4 +1,4 @@
-//! Bytes that all calls of a node share.
+//! A memory budget shared by the calls of a node.
 
 use super::{LogThrottle, Usage};
 use parking_lot::Mutex;
@@ -9,13 +9,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How often somebody who waits looks for peers that have stalled.
+/// Interval at which a waiter checks for stalled connections.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A number of bytes, handed out in the order in which they are asked for.
+/// A byte budget that is granted in request order.
 ///
-/// What lies in the transport is registered with its connection. While somebody waits, connections that have
-/// left something lying for longer than `stall` are closed, so that nobody waits for ever.
+/// Responses that the transport still buffers are tracked by connection. When the budget is exhausted,
+/// connections that have left a response unread for longer than `stall` are closed, so that waiters make
+/// progress.
 #[derive(Debug)]
 pub struct Budget {
     room: Arc<Semaphore>,
@@ -28,18 +29,18 @@ pub struct Budget {
 #[derive(Debug, Default)]
 struct UnreadResponses {
     next: u64,
-    /// In the order of age.
+    /// Oldest first.
     entries: BTreeMap<u64, (Instant, CancellationToken)>,
 }
 
-/// A part of a [`Budget`], given back when dropped.
+/// A reservation from a [`Budget`], released on drop.
 #[derive(Debug)]
 pub struct Charge {
     permit: Option<OwnedSemaphorePermit>,
     budget: Arc<Budget>,
 }
 
-/// Something that lies in the transport until the peer takes it.
+/// A charge for data that the transport buffers until the peer reads it.
 #[derive(Debug)]
 pub(super) struct InTransport {
     number: u64,
@@ -47,7 +48,7 @@ pub(super) struct InTransport {
 }
 
 impl Budget {
-    /// A budget of `total` bytes.
+    /// Creates a budget of `total` bytes.
     pub fn new(total: usize, stall: Duration) -> Arc<Self> {
         let total = total.min(u32::MAX as usize);
         Arc::new(Budget {
@@ -60,17 +61,17 @@ impl Budget {
     }
 
     fn permits(&self, bytes: usize) -> u32 {
-        // Whoever asks for more than there is gets all of it, once.
+        // A request larger than the budget takes all of it.
         u32::try_from(bytes.min(self.total)).unwrap_or(u32::MAX)
     }
 
-    /// How much is handed out, under the name of the limit.
+    /// Returns the current usage, labelled with `limit`.
     pub fn usage(&self, limit: &'static str) -> Usage {
         let used = self.total.saturating_sub(self.room.available_permits());
         Usage { limit, used: used as u64, most: self.total as u64, refused: None }
     }
 
-    /// Waits for `bytes`.
+    /// Reserves `bytes`, waiting until they are available.
     pub async fn reserve(self: &Arc<Self>, bytes: usize) -> Charge {
         let acquired = self.room.clone().acquire_many_owned(self.permits(bytes));
         tokio::pin!(acquired);
@@ -83,7 +84,7 @@ impl Budget {
         }
     }
 
-    /// Whether `bytes` are there now.
+    /// Returns whether `bytes` are available now. If not, closes stalled connections.
     pub fn has_room(&self, bytes: usize) -> bool {
         let room = self.room.available_permits() >= bytes.min(self.total);
         if !room {
@@ -92,7 +93,7 @@ impl Budget {
         room
     }
 
-    /// `bytes`, if they are there and nobody waits for them.
+    /// Reserves `bytes` if they are available and no other caller is waiting.
     pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
         match self.room.clone().try_acquire_many_owned(self.permits(bytes)) {
             Ok(permit) => Some(Charge { permit: Some(permit), budget: self.clone() }),
@@ -103,7 +104,7 @@ impl Budget {
         }
     }
 
-    /// Closes the connections of those who have not taken what lies there for them.
+    /// Closes the connections that have left a response unread for too long.
     fn close_stalled(&self) {
         let now = Instant::now();
         let unread = self.unread.lock();
@@ -125,7 +126,7 @@ impl Budget {
 }
 
 impl Charge {
-    /// Gives back what exceeds `bytes`.
+    /// Releases everything above `bytes`.
     pub fn shrink(&mut self, bytes: usize) {
         if let Some(permit) = &mut self.permit {
             let surplus = permit.num_permits().saturating_sub(bytes);
@@ -133,13 +134,13 @@ impl Charge {
         }
     }
 
-    /// Cuts off a part of `bytes`, or what there is.
+    /// Splits off a charge of up to `bytes`.
     pub fn split(&mut self, bytes: usize) -> Charge {
         let permit = self.permit.as_mut().and_then(|permit| permit.split(bytes.min(permit.num_permits())));
         Charge { permit, budget: self.budget.clone() }
     }
 
-    /// Bytes of this part.
+    /// Returns the size of the charge in bytes.
     pub fn bytes(&self) -> usize {
         self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }

@@ -1,4 +1,4 @@
-//! Every call passes here: it takes its place among the calls of the node, and its bodies are charged.
+//! Middleware that limits concurrent calls and charges their bodies to memory budgets.
 
 use super::budget::Budget;
 use super::request::{Message, RequestBody};
@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::{BoxError, Layer, Service};
 
-/// Calls that last as long as their client wants, by the last part of their path.
+/// Methods that stay open for as long as the client wants.
 const LONG_CALLS: [&str; 8] = [
     "PushQuery",
     "StreamingFetch",
@@ -26,12 +26,12 @@ const LONG_CALLS: [&str; 8] = [
     "ReadSingleShardStream",
     "Watch",
 ];
-/// Those of them whose requests keep coming.
+/// Long calls that also stream their requests.
 const STREAMING_CALLS: [&str; 3] = ["StreamingFetch", "ReadStreamByKey", "PushQuery"];
-/// A call that holds its request until its answer has ended.
+/// The method that holds its request until its response has ended.
 const REQUEST_HOLDING_CALL: &str = "AppendBatches";
 
-/// Calls whose answers grow with what there is on the node.
+/// Methods whose response size grows with the number of resources or rows.
 const LIST_CALLS: [&str; 18] = [
     "ListStreams",
     "ListStreamsWithPrefix",
@@ -52,7 +52,7 @@ const LIST_CALLS: [&str; 18] = [
     "ExecuteViewQuery",
     "ExecuteViewQueryWithNamespace",
 ];
-/// What one of them is charged until its size is known; clients take no more than 4 MiB.
+/// The initial charge for a list response of unknown size. Clients accept at most 4 MiB.
 const LIST_BYTES: usize = 4 << 20;
 
 /// Applies the limits of a node to its calls.
@@ -68,7 +68,7 @@ pub struct CallLimits {
 }
 
 impl CallLimits {
-    /// Takes messages of up to `most` bytes.
+    /// Creates the layer. `most` is the maximum message size in bytes.
     pub fn new(limits: &Limits, most: usize) -> Self {
         CallLimits {
             short: Arc::new(PermitPool::new("short_calls", limits.max_short_calls)),
@@ -81,7 +81,7 @@ impl CallLimits {
         }
     }
 
-    /// How much of each limit is taken.
+    /// Returns the usage of each limit.
     pub fn usage(&self) -> [Usage; 5] {
         [
             self.short.usage(),
@@ -101,7 +101,7 @@ impl<S> Layer<S> for CallLimits {
     }
 }
 
-/// See [`CallLimits`].
+/// The service that [`CallLimits`] wraps around an inner service.
 #[derive(Debug, Clone)]
 pub struct Limited<S> {
     inner: S,
@@ -163,7 +163,7 @@ where
         let lists = list.then(|| limits.lists.clone());
         let answer = self.inner.call(request);
         Box::pin(async move {
-            // Nothing of the call has run yet: it runs when it is polled.
+            // The handler has not run yet, because its future has not been polled.
             let list = match lists {
                 Some(lists) => Some(lists.reserve(LIST_BYTES).await),
                 None => None,

@@ -1,4 +1,4 @@
-//! What one node lets its peers take, so that no peer can take everything.
+//! Per-node limits on connections, calls and memory.
 
 mod budget;
 mod calls;
@@ -18,26 +18,30 @@ use std::time::Duration;
 /// The limits of a node. [`Default`] suits a machine of a few gigabytes.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Connections at a time, over all listeners; further ones are closed at once. Default 10,000.
+    /// Maximum open connections across all listeners. Further ones are closed immediately. Default 10,000.
     pub max_connections: u32,
-    /// How long a new connection may take for its TLS handshake and its first HTTP/2 bytes. Default 10 s.
+    /// Timeout for a new connection's TLS handshake and HTTP/2 preface. Default 10 s.
     pub opening: Duration,
-    /// Calls at a time that end by themselves; further ones are refused. Default 8,192.
+    /// Maximum concurrent short calls, such as appends. Further ones are rejected. Default 8,192.
     pub max_short_calls: u32,
-    /// Reads and consumers at a time; further ones are refused. Default 12,288.
+    /// Maximum concurrent streaming reads and consumers. Further ones are rejected. Default 12,288.
     pub max_long_calls: u32,
-    /// Reads by key at a time; further ones are refused. Each may hold one unpacked batch of up to 64 MiB and 4 MiB
-    /// of packed ones while its client takes its time. Default 64.
+    /// Maximum concurrent reads by key. Further ones are rejected. Default 64.
+    ///
+    /// Each can hold one decompressed batch of up to 64 MiB, and 4 MiB of stored batches, while it waits for
+    /// its client.
     pub max_key_reads: u32,
-    /// Bytes of requests that are incomplete or not answered yet, small ones aside. Default 256 MiB.
+    /// Memory in bytes for incomplete or unanswered requests, excluding small ones. Default 256 MiB.
     pub request_memory: usize,
-    /// Bytes of records on their way to readers. Consumers, lists, answers over HTTP and the content of large batches in those have as much
-    /// each. Default 128 MiB.
+    /// Memory in bytes for responses to readers. Default 128 MiB.
+    ///
+    /// Consumers, lists, HTTP responses, and large batches unpacked for HTTP each have a separate budget of
+    /// this size.
     pub response_memory: usize,
-    /// Time for a request from its first to its last byte. Default 60 s.
+    /// Timeout for receiving a request, from its first byte to its last. Default 60 s.
     pub complete_within: Duration,
-    /// How long an answer may lie unread while others wait for its memory; then its connection is closed.
-    /// Default 60 s.
+    /// How long a response can stay unread while memory is short, before its connection is closed. Default 60
+    /// s.
     pub stall: Duration,
 }
 

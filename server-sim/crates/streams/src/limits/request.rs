@@ -1,5 +1,7 @@
-//! Requests are charged by message, whole, before most of it is taken off the connection: a message that has
-//! begun never waits for memory another half message holds.
+//! Charges request messages to a memory budget.
+//!
+//! Each message is charged in full as soon as its length is known. Partly received messages therefore cannot
+//! deadlock on each other's memory.
 
 use super::budget::{Budget, Charge};
 use crate::error::{Class, ServerError};
@@ -15,12 +17,12 @@ use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
 
-/// Messages up to this size are free; every call may hold one.
+/// Messages up to this size are not charged. Each call can hold one.
 const MAX_UNCHARGED_REQUEST_BYTES: usize = 16 * 1024;
 /// Compression flag and length before every message.
 const PREFIX: usize = 5;
 
-/// What one call's requests were charged; it outlives the body when the answer needs the message.
+/// The charge for a call's current request. It outlives the body while the handler needs the message.
 pub(super) type Charges = Arc<Mutex<Option<Charge>>>;
 
 type Waiting = Pin<Box<dyn Future<Output = Charge> + Send>>;
@@ -30,20 +32,20 @@ pub(super) struct RequestBody {
     pub(super) inner: Body,
     pub(super) budget: Arc<Budget>,
     pub(super) charges: Charges,
-    /// Largest message.
+    /// Maximum message size in bytes.
     pub(super) most: usize,
-    /// Time for a message from its first to its last byte; for the whole request if it is one message.
+    /// Timeout for receiving one message, or the whole request if the call is not streaming.
     pub(super) complete_within: Duration,
-    /// Whether more messages than one may come, so that each is let go when the next is asked for.
+    /// Whether the client streams messages. Each charge is then released when the next message is polled.
     pub(super) streaming: bool,
-    /// What a message that is too large is told.
+    /// Whether this is `Append`, which has its own error for an oversized message.
     pub(super) append: bool,
     pub(super) message: Message,
     pub(super) waiting: Option<(Bytes, Waiting)>,
     pub(super) deadline: Option<Pin<Box<Sleep>>>,
 }
 
-/// Where in a message the body is.
+/// The parser's position in the current gRPC message.
 #[derive(Debug, Default)]
 pub(super) struct Message {
     prefix: [u8; PREFIX],
@@ -56,8 +58,9 @@ impl Message {
         self.seen == 0 && self.left == 0
     }
 
-    /// Goes over more bytes; returns the size of what begins there and is not free, or the message that is too
-    /// large.
+    /// Consumes bytes and returns the size to charge for the messages that start in them.
+    ///
+    /// Fails with the length of a message that exceeds `most`.
     fn advance(&mut self, mut bytes: &[u8], most: usize) -> Result<usize, usize> {
         let mut charged = 0;
         while !bytes.is_empty() {
@@ -134,7 +137,7 @@ impl HttpBody for RequestBody {
                 if this.streaming && this.message.between() {
                     return Poll::Pending;
                 }
-                // From the moment on in which there was nothing to read: what holds a place or memory has to end.
+                // Start the timeout at the first wait, so that a silent client cannot hold a permit for ever.
                 let within = this.complete_within;
                 let deadline = this.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(within)));
                 ready!(deadline.as_mut().poll(context));
@@ -154,7 +157,7 @@ impl HttpBody for RequestBody {
             this.deadline = Some(Box::pin(tokio::time::sleep(this.complete_within)));
         }
         if charged > 0 {
-            // Given back first: nobody holds a part while waiting for another.
+            // Release the old charge first. Holding it while waiting could deadlock.
             this.keep(None);
             match this.budget.try_reserve(charged) {
                 Some(charge) => this.keep(Some(charge)),

@@ -1,4 +1,4 @@
-//! Responses are charged until the transport has let go of them.
+//! Keeps responses charged to a memory budget until the transport drops them.
 
 use super::budget::{Charge, InTransport};
 use super::request::Charges;
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 
-/// Answers up to this many bytes that are no streams are free; every call may have one.
+/// Unary responses up to this size in bytes are not charged. Each call can hold one.
 pub const MAX_UNCHARGED_RESPONSE_BYTES: usize = 16 * 1024;
 
 thread_local! {
@@ -22,17 +22,19 @@ thread_local! {
     static HANDED_OVER: RefCell<Vec<Charge>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Called by a response stream, while it is polled, for a message it yields: the charge stays with the
-/// message until the peer has taken it.
+/// Attaches a charge to the message that a response stream is about to yield.
+///
+/// Call this while the stream is being polled. The charge is released once the transport has sent the
+/// message.
 pub fn hand_over(charge: Charge) {
     HANDED_OVER.with(|charges| charges.borrow_mut().push(charge));
 }
 
-/// The charge of an answer that is no stream, on its way from the handler to the body. Of clones only one gets it.
+/// Carries a unary response's charge from the handler to the body. Only one clone can take it.
 #[derive(Debug, Clone)]
 struct ResponseCharge(Arc<Mutex<Option<Charge>>>);
 
-/// Leaves a charge with an answer until the peer has taken it.
+/// Attaches a charge to a unary response until the transport has sent it.
 pub fn charge_response<T>(response: &mut tonic::Response<T>, charge: Charge) {
     response.extensions_mut().insert(ResponseCharge(Arc::new(Mutex::new(Some(charge)))));
 }
@@ -57,14 +59,14 @@ fn handed_over() -> Vec<Charge> {
 pub(super) struct ResponseBody {
     pub(super) inner: Body,
     pub(super) connection: CancellationToken,
-    /// Charged for the answer before its size was known.
+    /// The charge reserved before the response size was known.
     pub(super) answer: Option<Charge>,
-    /// Of a request that is needed until the answer has ended.
+    /// Keeps the request charged until the response has ended.
     pub(super) _request: Option<Charges>,
     pub(super) _call: OwnedSemaphorePermit,
 }
 
-/// Bytes with what they were charged; HTTP/2 drops them when they are on the socket.
+/// Bytes with their charges. HTTP/2 drops them after writing them to the socket.
 struct Charged {
     bytes: Bytes,
     _charges: Vec<InTransport>,

@@ -1,23 +1,23 @@
-//! How much of the limits is taken.
+//! Permit pools, and usage reports for limits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How much of a limit is taken.
+/// The current usage of one limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     /// Name of the limit.
     pub limit: &'static str,
-    /// Places or bytes that are taken.
+    /// Permits or bytes in use.
     pub used: u64,
-    /// Places or bytes there are.
+    /// Capacity in permits or bytes.
     pub most: u64,
-    /// How often something was refused because all were taken; `None` where callers wait instead.
+    /// Number of rejections because the limit was reached. `None` if callers wait instead.
     pub refused: Option<u64>,
 }
 
-/// A number of places that is never waited for.
+/// A fixed number of permits. Callers are rejected, not queued, when none is free.
 #[derive(Debug)]
 pub struct PermitPool {
     limit: &'static str,
@@ -27,12 +27,12 @@ pub struct PermitPool {
 }
 
 impl PermitPool {
-    /// So many places.
+    /// Creates a pool of `most` permits, named `limit`.
     pub fn new(limit: &'static str, most: u32) -> PermitPool {
         PermitPool { limit, room: Arc::new(Semaphore::new(most as usize)), most, refused: AtomicU64::new(0) }
     }
 
-    /// A place, if there is one.
+    /// Takes a permit, or counts a rejection and returns `None`.
     pub fn take(&self) -> Option<OwnedSemaphorePermit> {
         let place = self.room.clone().try_acquire_owned().ok();
         if place.is_none() {
@@ -41,7 +41,7 @@ impl PermitPool {
         place
     }
 
-    /// How many there are.
+    /// Returns the total number of permits.
     pub fn capacity(&self) -> u32 {
         self.most
     }
@@ -52,7 +52,7 @@ impl PermitPool {
         self.capacity()
     }
 
-    /// How many are taken.
+    /// Returns the current usage.
     pub fn usage(&self) -> Usage {
         let free = self.room.available_permits() as u64;
         let (most, refused) = (u64::from(self.most), self.refused.load(Ordering::Relaxed));

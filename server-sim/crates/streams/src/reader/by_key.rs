@@ -1,4 +1,4 @@
-//! Reading the records of one key: a finite range of one shard, record by record, as fast as the client asks.
+//! Reads the records of one key from a finite range of a shard, with client-driven flow control.
 
 use super::feed::{Responses, finish};
 use super::range::{Offset, ShardRange};
@@ -18,10 +18,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tonic::Status;
 
-/// How much is read at a time.
+/// Limits of one read from the log.
 const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 32, max_bytes: MAX_MESSAGE_BYTES };
 
-/// Serves one call, of the stream that `find` finds, until its range is exhausted, the client closes, an error or until `ended` says why it has to end.
+/// Serves one read by key. `find` resolves the stream name.
+///
+/// The call ends when the range is exhausted, the client closes it, an error occurs, or `ended` resolves.
 pub async fn run(
     log: Arc<dyn LogStore>,
     find: impl FnOnce(String) -> BoxFuture<'static, Result<Arc<Stream>>> + Send,
@@ -56,18 +58,18 @@ async fn serve(
         .ok_or_else(|| ServerError::new(Class::ShardNotFound, first.key.clone()))?
         .id;
     let from = Offset::of_shard(first.from)?;
-    // Without an end the read is finite all the same: it ends at the present tail.
+    // By default, the read ends at the current tail.
     let until = Offset::of_shard(first.until)?.unwrap_or(Offset::Latest);
     let range = ShardRange::resolve(log, shard, from, Some(until)).await?;
     let mut cursor = Cursor::open(log, shard, range.start, range.end)?;
     let mut credit = first.read_record_count;
-    // Read, but not unpacked yet: what is unpacked at a time is one batch, whose content may be large.
+    // Batches are unpacked one at a time, because their content may be large.
     let mut ahead: VecDeque<StoredBatch> = VecDeque::new();
     let mut found: VecDeque<(RecordId, HStreamRecord)> = VecDeque::new();
     loop {
         if found.is_empty() {
-            // Without credit the search goes on all the same, because the end of the range ends the call, but
-            // the client can end it, too.
+            // Keep searching without credit, because reaching the end of the range ends the call. Also watch
+            // for the client closing it.
             let step = tokio::select! {
                 biased;
                 message = next(&mut requests), if credit == 0 => match message? {
@@ -82,7 +84,7 @@ async fn serve(
             match step {
                 Step::Done => return Ok(()),
                 Step::Batches(batches) => {
-                    // Steps that only unpack are none of the cursor's.
+                    // Report a gap only after a real cursor step, not after a step that only unpacks.
                     if tell_gaps
                         && ahead.is_empty()
                         && let Some(ids) = cursor.gap_ids()
@@ -123,12 +125,12 @@ async fn serve(
     }
 }
 
-/// Reads on unless there is something to unpack.
+/// Reads more batches, unless some are still waiting to be unpacked.
 async fn search(log: &dyn LogStore, cursor: &mut Cursor, ahead: &mut VecDeque<StoredBatch>) -> Result<Step> {
     if ahead.is_empty() {
         return Ok(cursor.step(log, READ_LIMITS).await?);
     }
-    // Unpacking takes its time; others get a turn in between.
+    // Unpacking is CPU-intensive, so yield between batches.
     tokio::task::yield_now().await;
     Ok(Step::Batches(Vec::new()))
 }
@@ -161,9 +163,10 @@ fn cut(found: &mut VecDeque<(RecordId, HStreamRecord)>, credit: u64) -> ReadStre
     response
 }
 
-/// Finds the records of a batch that carry the key. What cannot be decoded belongs to no key that anybody could
-/// name, so it is passed over and logged: one batch that its writer spoilt must not end the reads of every key
-/// of its shard for ever.
+/// Collects the records of a batch that have the key.
+///
+/// Undecodable data is logged and skipped. Otherwise one malformed batch would break reads of every key in
+/// its shard.
 fn matching(shard: ShardId, batch: StoredBatch, key: &str, found: &mut VecDeque<(RecordId, HStreamRecord)>) {
     let lsn = batch.lsn;
     let unreadable = match envelope(&batch).and_then(|batch| content(&batch)) {

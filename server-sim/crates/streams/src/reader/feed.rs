@@ -12,29 +12,31 @@ use hstreamdb_proto::api::{ReceivedRecord, RecordId};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Most batches in one response.
+/// Maximum number of batches in one response.
 pub const MAX_BATCHES_PER_MESSAGE: usize = 10;
 
-/// Most bytes of one read, the first batch aside; what a read is charged before it begins.
+/// Byte limit of one read, which only the first batch can exceed. Reserved before each read.
 const MAX_READ_BYTES: usize = 1024 * 1024;
 
-/// Where a call's responses go: messages, then `None` for a good end or an error. Nothing but the channel's
-/// end without either means that the sending task failed.
+/// The channel for a call's responses: messages, followed by `None` on success or by an error.
+///
+/// If the channel closes without either, the sending task has failed.
 pub type Responses<R> = mpsc::Sender<Result<Option<(R, Charge)>>>;
 
-/// What one call reads.
+/// The parameters of one streaming read.
 #[derive(Debug)]
 pub struct ReadPlan {
     /// Shards and their ranges.
     pub shards: Vec<(ShardId, ShardRange)>,
-    /// Batches over the whole call; 0 is no limit.
+    /// Maximum number of batches in the whole call. 0 means no limit.
     pub max_batches: u64,
-    /// The client wants to know what is missing.
+    /// Whether the client asked to be notified of gaps.
     pub tell_gaps: bool,
 }
 
-/// Reads as planned and sends responses until the end, an error, the receiver's departure or until `ended` says why it has
-/// to end.
+/// Executes a read plan and sends its responses.
+///
+/// The call ends when the plan is complete, the receiver is dropped, an error occurs, or `ended` resolves.
 pub async fn run<R: Send>(
     log: Arc<dyn LogStore>,
     plan: ReadPlan,
@@ -51,9 +53,9 @@ pub async fn run<R: Send>(
     finish(&responses, outcome).await;
 }
 
-/// Says how a call ended. Waits for room, at most as long as the client's connection lasts.
+/// Sends the outcome of a call. Waits for channel capacity for as long as the connection lasts.
 pub(super) async fn finish<R>(responses: &Responses<R>, outcome: Result<()>) {
-    // A receiver that left needs no answer.
+    // The receiver may have been dropped.
     let _ = responses.send(outcome.map(|()| None)).await;
 }
 
@@ -109,7 +111,7 @@ async fn feed<R: Send>(
     Ok(())
 }
 
-/// Sends ids without a batch: what lies between them is missing. False when nobody listens any more.
+/// Sends a gap as its first and last id, without a batch. Returns false if the receiver is gone.
 async fn tell<R: Send>(
     responses: &Responses<R>,
     charge: Charge,
@@ -120,7 +122,7 @@ async fn tell<R: Send>(
     responses.send(Ok(Some((message, charge)))).await.is_ok()
 }
 
-/// Sends batches in as many responses as their size asks for; false when nobody listens any more.
+/// Sends batches in as many responses as their size requires. Returns false if the receiver is gone.
 async fn send<R: Send>(
     responses: &Responses<R>,
     memory: &Arc<Budget>,
@@ -151,14 +153,14 @@ async fn send<R: Send>(
     responses.send(Ok(Some((respond(message), charge)))).await.is_ok()
 }
 
-/// A charge of `bytes`, out of one that was made before the size was known.
+/// Resizes a provisional charge to `bytes`.
 async fn fit(memory: &Arc<Budget>, charge: Option<Charge>, bytes: usize) -> Charge {
     match charge {
         Some(mut charge) if charge.bytes() >= bytes => {
             charge.shrink(bytes);
             charge
         }
-        // Given back first: nobody holds a part while waiting for another.
+        // Release the old charge first. Holding it while waiting could deadlock.
         charge => {
             drop(charge);
             memory.reserve(bytes).await

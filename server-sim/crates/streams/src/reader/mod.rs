@@ -1,4 +1,4 @@
-//! Reading without subscriptions: offsets, cursors over shards, polled readers, reading by key.
+//! Reads without a subscription: streaming reads, polled readers and reads by key.
 
 pub mod by_key;
 mod feed;

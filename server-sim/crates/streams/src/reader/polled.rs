@@ -1,4 +1,5 @@
-//! Readers that are created once and polled. What they read is durable at once, how far they are a moment later.
+//! Polled shard readers. A reader's definition is durable on creation, and its position is saved
+//! asynchronously.
 
 use super::position::Position;
 use crate::error::{Class, Result, ServerError};
@@ -24,34 +25,34 @@ use tonic::Code;
 
 const PREFIX: &str = "reader/";
 
-/// Longest time one poll waits, whatever the reader's timeout says.
+/// Upper bound on the wait of one poll, regardless of the reader's timeout.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// More batches than this fit into no answer, however small they are.
+/// The most batches that can fit in one response.
 const MAX_BATCHES_PER_POLL: usize = MAX_MESSAGE_BYTES / MAX_ID_BYTES;
 
-/// Positions are collected for this long before they are written.
+/// Position changes are batched for this long before they are saved.
 const SAVE_DELAY: Duration = Duration::from_secs(1);
 
-/// A reader as created.
+/// The definition of a polled reader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NewReader {
-    /// Identity chosen by the client.
+    /// The id chosen by the client.
     pub id: String,
-    /// Stream name as given; informative.
+    /// The stream name as given, for information only.
     pub stream: String,
     /// The shard it reads.
     pub shard: ShardId,
-    /// Where it starts.
+    /// The LSN to start at.
     pub start: Lsn,
-    /// Index of the record it starts with in the batch at `start`.
+    /// Index of the first record to read in the batch at `start`.
     #[serde(default)]
     pub first_index: u32,
     /// How long a poll waits for data, in milliseconds.
     pub timeout_ms: u32,
 }
 
-/// Every polled reader of this node.
+/// Manages the polled readers of a node.
 #[derive(Debug)]
 pub struct PolledReaders {
     log: Arc<dyn LogStore>,
@@ -61,7 +62,7 @@ pub struct PolledReaders {
     _saver: DropGuard,
 }
 
-/// What the task that writes positions needs to know.
+/// State shared with the task that saves positions.
 #[derive(Debug)]
 struct SaveState {
     meta: Arc<dyn MetaStore>,
@@ -86,7 +87,7 @@ struct ReaderState {
 }
 
 impl SaveState {
-    /// Two first polls at once must share one position; a reader deleted meanwhile has to give way.
+    /// Registers an opened reader. Concurrent first polls share one, and a stale one is replaced.
     fn share(&self, id: &str, opened: Arc<Reader>) -> Arc<Reader> {
         let mut open = self.open.lock();
         match open.get(id) {
@@ -115,7 +116,7 @@ impl SaveState {
             self.open.lock().iter().map(|(id, reader)| (id.clone(), reader.clone())).collect();
         let positions = open.iter().map(|(id, reader)| (id.as_str(), &reader.position));
         let saved = Position::save(&*self.meta, &self.ownership, positions).await;
-        // What is polled elsewhere now is opened anew should it come back.
+        // Drop readers that moved to another node. They are reopened if they return.
         self.open.lock().retain(|_, reader| reader.position.claim().is_valid());
         saved
     }
@@ -140,7 +141,7 @@ impl SaveState {
 
 #[async_trait]
 impl Keeper for SaveState {
-    /// A reader that moves costs its client one look-up.
+    /// Always idle, because moving a reader costs its client only one lookup.
     fn is_idle(&self, _: &str) -> bool {
         true
     }
@@ -155,10 +156,10 @@ impl Keeper for SaveState {
 }
 
 impl PolledReaders {
-    /// Readers over the two stores, whose answers are charged to `memory`.
+    /// Opens the reader registry. Responses are charged to `memory`.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn open(
         log: Arc<dyn LogStore>,
         meta: Arc<dyn MetaStore>,
@@ -172,7 +173,7 @@ impl PolledReaders {
             .collect();
         let positions = Position::forget_gone(&*meta, &readers, key).await?;
         let passed = entries.iter().filter_map(|(key, found)| {
-            // What cannot be read is told when the reader is polled.
+            // An unreadable definition is reported when the reader is polled.
             let reader: NewReader = serde_json::from_slice(&found.value).ok()?;
             Some((reader.shard, positions.get(key.strip_prefix(PREFIX)?)?.saturating_sub(1)))
         });
@@ -185,7 +186,7 @@ impl PolledReaders {
         Ok(PolledReaders { log, memory, saved, _saver: stop.drop_guard() })
     }
 
-    /// Saves where every reader is. Called when no poll runs any more: every answer counts as received.
+    /// Saves all positions, counting every response as received. Call this after all polls have ended.
     pub async fn close(&self) {
         for reader in self.saved.open.lock().values() {
             reader.position.receive();
@@ -195,10 +196,10 @@ impl PolledReaders {
         }
     }
 
-    /// Tells whether an id is free right now.
+    /// Checks that no reader has this id.
     ///
     /// # Errors
-    /// [`Class::ShardReaderExists`]; what the store reports.
+    /// Returns [`Class::ShardReaderExists`] or any store error.
     pub async fn check_free(&self, id: &str) -> Result<()> {
         match self.saved.meta.get(&key(id)).await? {
             Some(_) => Err(exists(id)),
@@ -206,10 +207,10 @@ impl PolledReaders {
         }
     }
 
-    /// Creates a reader; durable on return.
+    /// Creates a reader. It is durable on return.
     ///
     /// # Errors
-    /// [`Class::ShardReaderExists`]; what the store reports.
+    /// Returns [`Class::ShardReaderExists`] or any store error.
     pub async fn create(&self, reader: NewReader) -> Result<()> {
         let value = serde_json::to_vec(&reader).map_err(|error| unreadable(&reader.id, &error))?;
         match self.saved.meta.put(&key(&reader.id), Bytes::from(value), Expect::Absent).await {
@@ -219,18 +220,18 @@ impl PolledReaders {
         }
     }
 
-    /// Ids of all readers, in order.
+    /// Returns the ids of all readers, sorted.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn list(&self) -> Result<Vec<String>> {
         Ok(self.list_with_shards().await?.into_iter().map(|(id, _)| id).collect())
     }
 
-    /// The same with what each reads, if that can be told.
+    /// Returns each reader's id and shard. The shard is `None` if the definition is unreadable.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn list_with_shards(&self) -> Result<Vec<(String, Option<ShardId>)>> {
         let entries = self.saved.meta.list(PREFIX).await?;
         let shard = |value: &[u8]| Some(serde_json::from_slice::<NewReader>(value).ok()?.shard);
@@ -241,10 +242,10 @@ impl PolledReaders {
         Ok(listed.collect())
     }
 
-    /// The shard that a reader reads.
+    /// Returns the shard of a reader.
     ///
     /// # Errors
-    /// [`Class::EmptyShardReader`] when there is no such reader; what the store reports.
+    /// Returns [`Class::EmptyShardReader`] if the reader does not exist, or any store error.
     pub async fn shard_of(&self, id: &str) -> Result<ShardId> {
         if let Some(reader) = self.saved.open.lock().get(id) {
             return Ok(reader.shard);
@@ -254,10 +255,11 @@ impl PolledReaders {
         Ok(spec.shard)
     }
 
-    /// Removes a reader; durable on return.
+    /// Deletes a reader. The deletion is durable on return.
     ///
     /// # Errors
-    /// [`Class::EmptyShardReader`] when there is none; [`Class::WrongServer`]; what the store reports.
+    /// Returns [`Class::EmptyShardReader`] if the reader does not exist, [`Class::WrongServer`] if another
+    /// node owns it, or any store error.
     pub async fn delete(&self, id: &str) -> Result<()> {
         let Some(found) = self.saved.meta.get(&key(id)).await? else { return Err(no_reader()) };
         let claim = self.saved.ownership.claim(Kind::ShardReader, id).await?;
@@ -271,24 +273,25 @@ impl PolledReaders {
         Ok(self.saved.ownership.forget(&claim).await?)
     }
 
-    /// Up to `max_batches` batches from where the previous poll ended, as far as they fit into one answer; waits up to the
-    /// reader's timeout, at most a minute, when nothing is there, and answers with nothing after that. Polls of one reader are
-    /// served one by one.
+    /// Returns the next batches of a reader, limited by `max_batches` and the response size.
+    ///
+    /// If none is available, waits for the reader's timeout, at most a minute, and then returns an empty
+    /// result. Polls of one reader run one at a time.
     ///
     /// # Errors
-    /// [`Class::EmptyShardReader`] when there is no such reader; [`Class::WrongServer`] if another node serves it; what
-    /// the store reports.
+    /// Returns [`Class::EmptyShardReader`] if the reader does not exist, [`Class::WrongServer`] if another
+    /// node owns it, or any store error.
     pub async fn poll(&self, id: &str, max_batches: u32) -> Result<(Vec<ReceivedRecord>, Option<Charge>)> {
         let reader = self.reader(id).await?;
         let mut turn = reader.turn.lock().await;
-        // Whoever asks again has the answer before.
+        // A new poll implies that the client received the previous response.
         if reader.position.receive() {
             self.saved.moved.notify_one();
         }
         let claim = reader.position.claim();
         let answer = tokio::select! {
             answer = turn.read(&*self.log, &self.memory, max_batches) => answer,
-            // Waiting any longer keeps the client from the node that has it now.
+            // Stop waiting, so that the client can find the new owner.
             () = claim.lost().cancelled() => Ok((Vec::new(), None)),
         };
         if !claim.is_valid() {
@@ -309,7 +312,7 @@ impl PolledReaders {
             return Err(no_reader());
         }
         let claim = self.saved.ownership.claim(Kind::ShardReader, id).await?;
-        // Only now: no earlier owner can move it any more.
+        // Read again after claiming, when no previous owner can change the position.
         let Some(found) = self.saved.meta.get(&key(id)).await? else { return Err(no_reader()) };
         let spec: NewReader = serde_json::from_slice(&found.value).map_err(|error| unreadable(id, &error))?;
         let saved = Position::load(&*self.saved.meta, id, found.version).await?.unwrap_or(0);
@@ -321,7 +324,7 @@ impl PolledReaders {
             turn: tokio::sync::Mutex::new(ReaderState { spec, cursor }),
         });
         let opened = self.saved.share(id, opened);
-        // Deleted, and perhaps created anew, while it was opened here: then this one must not stay.
+        // Discard the reader if it was deleted or re-created while it was being opened.
         match self.saved.meta.get(&key(id)).await? {
             Some(now) if now.version == found.version => Ok(opened),
             _ => {
@@ -333,7 +336,7 @@ impl PolledReaders {
 }
 
 impl ReaderState {
-    /// What comes next, and what it was charged; nothing when nothing came in time.
+    /// Returns the next batches and their charge, or nothing after the timeout.
     async fn read(
         &mut self,
         log: &dyn LogStore,
@@ -352,7 +355,7 @@ impl ReaderState {
             {
                 Step::Batches(batches) => {
                     if let Some(gap) = self.cursor.lost() {
-                        // Told once; the next poll goes on behind the gap.
+                        // Report the gap once. The next poll continues after it.
                         if let Some(first) = batches.first() {
                             self.cursor.back_to(first.lsn);
                         }
@@ -362,7 +365,8 @@ impl ReaderState {
                     if !batches.is_empty() {
                         let batches = self.fill(log, batches, most).await?;
                         let records = self.take(batches).await;
-                        // A reader may begin behind the last record of a batch. An empty answer would look like the end.
+                        // The start index may be past the batch's last record. An empty response would look
+                        // like the end.
                         if !records.is_empty() {
                             return Ok((records, Some(charge)));
                         }
@@ -380,7 +384,7 @@ impl ReaderState {
         }
     }
 
-    /// Adds what is there already, as a store may give less at a time than it was asked for.
+    /// Adds further available batches, because a store may return fewer than requested.
     async fn fill(
         &mut self,
         log: &dyn LogStore,
@@ -403,7 +407,7 @@ impl ReaderState {
                     size += more.iter().map(received_bytes).sum::<usize>();
                     batches.extend(more);
                 }
-                // The next poll meets it again and tells.
+                // The next poll hits the same gap or error and reports it.
                 _ => {
                     self.cursor.back_to(next);
                     break;
@@ -413,7 +417,7 @@ impl ReaderState {
         Ok(batches)
     }
 
-    /// As many batches as fit into one answer; the others are read again.
+    /// Converts the batches that fit in one response, and rewinds the cursor to the rest.
     async fn take(&mut self, batches: Vec<StoredBatch>) -> Vec<ReceivedRecord> {
         let mut records = Vec::new();
         let mut size = 0;
@@ -439,7 +443,7 @@ fn key(id: &str) -> String {
     format!("{PREFIX}{id}")
 }
 
-/// The detail is a word of the published servers, not the id.
+/// The detail is the upstream server's fixed text, not the id.
 fn no_reader() -> ServerError {
     ServerError::new(Class::EmptyShardReader, "ShardReaderNotExists")
 }

@@ -1,7 +1,7 @@
-//! How far a polled reader is, in memory at once and on disk a little later.
+//! The position of a polled reader, updated in memory and saved asynchronously.
 //!
-//! An answer counts as received when the client polls again, or when the node stops in order: what an answer
-//! carried that may have been lost with the node is read again after a restart, never passed over.
+//! A response counts as received when the client polls again, or when the node shuts down gracefully. After a
+//! crash, unconfirmed records are read again, never skipped.
 
 use crate::error::{Result, ServerError};
 use bytes::Bytes;
@@ -13,22 +13,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::Code;
 
 const PREFIX: &str = "reader-position/";
-/// Positions written at the same time, each under a guard of its own.
+/// Maximum concurrent position writes. Each has its own guard.
 const MAX_CONCURRENT_WRITES: usize = 64;
 
-/// Position of one reader; what it starts at while it has none is 0.
+/// The position of one reader.
 #[derive(Debug)]
 pub(super) struct Position {
-    /// Version of the reader's entry: a reader deleted and created again begins anew.
+    /// Version of the reader's definition, so that a re-created reader starts afresh.
     reader: u64,
-    /// First LSN that no answer carried.
+    /// The first LSN not yet sent.
     answered: AtomicU64,
-    /// First LSN that no answer carried which is known to have been received.
+    /// The first LSN not known to have been received.
     received: AtomicU64,
     saved: AtomicU64,
-    /// The right to poll it, which guards what is written.
+    /// The ownership claim, which guards position writes.
     claim: Claim,
-    /// Held by one write at a time: an earlier one must not land after a later one.
+    /// Serialises writes, so that an older position cannot overwrite a newer one.
     writing: tokio::sync::Mutex<()>,
 }
 
@@ -49,18 +49,18 @@ impl Position {
         self.reader
     }
 
-    /// The right to poll it.
+    /// Returns the ownership claim.
     pub(super) fn claim(&self) -> &Claim {
         &self.claim
     }
 
-    /// The last answer arrived; true if that is news.
+    /// Marks the last response as received. Returns true if the position advanced.
     pub(super) fn receive(&self) -> bool {
         let answered = self.answered.load(Ordering::Relaxed);
         self.received.swap(answered, Ordering::Relaxed) != answered
     }
 
-    /// An answer is on its way; the next one begins at `next`.
+    /// Records that a response was sent, and that the next one starts at `next`.
     pub(super) fn answer(&self, next: Lsn) {
         self.answered.store(next, Ordering::Relaxed);
     }
@@ -77,8 +77,10 @@ impl Position {
         Ok((its == reader).then_some(next))
     }
 
-    /// Writes the positions that moved: all with one sync where nobody else can use the store, else each guarded by
-    /// its claim. One whose reader is polled elsewhere by now is left alone, and its claim ends.
+    /// Saves the positions that changed.
+    ///
+    /// If the store is not shared, they are written with one sync. Otherwise each write is guarded by its
+    /// claim. A reader that moved to another node is skipped, and its claim ends.
     pub(super) async fn save<'a>(
         meta: &dyn MetaStore,
         ownership: &Ownership,
@@ -105,7 +107,7 @@ impl Position {
         let _writing = self.writing.lock().await;
         let Some(next) = self.unsaved() else { return Ok(()) };
         match ownership.write(&self.claim, meta, vec![self.entry(id, next)]).await {
-            // If it is polled elsewhere there is nothing more to write here.
+            // A conflict means that another node owns the reader, so there is nothing to retry.
             Ok(()) | Err(StoreError::Conflict { .. }) => {
                 self.saved.store(next, Ordering::Relaxed);
                 Ok(())
@@ -123,8 +125,10 @@ impl Position {
         Ok(meta.delete(&key(id), Expect::Any).await?)
     }
 
-    /// Removes positions of readers that are gone and returns the others; `readers` are the versions of those there are. What is
-    /// missing there is looked up again under `reader_key`: another node may have created it a moment ago.
+    /// Removes the positions of deleted readers and returns the others.
+    ///
+    /// `readers` has the versions of the known readers. Unknown ones are looked up under `reader_key`,
+    /// because another node may have just created them.
     pub(super) async fn forget_gone(
         meta: &dyn MetaStore,
         readers: &HashMap<String, u64>,
@@ -190,7 +194,7 @@ mod tests {
             Reader { staged, ownership, position: Arc::new(Position::new(7, 1, claim)) }
         }
 
-        /// It received everything before `next`, which is being written.
+        /// Marks everything before `next` as received and starts saving it.
         fn polled(&self, next: Lsn) -> tokio::task::JoinHandle<Result<()>> {
             self.position.answer(next);
             assert!(self.position.receive());
@@ -212,7 +216,7 @@ mod tests {
         let first = reader.polled(5);
         writes.reached().await;
         let mut second = reader.polled(9);
-        // It would be through by then if nothing held it.
+        // The second write would have finished by now unless it is blocked.
         let through = tokio::time::timeout(Duration::from_millis(100), &mut second).await;
         writes.go();
         first.await.unwrap().unwrap();

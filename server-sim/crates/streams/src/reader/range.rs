@@ -1,31 +1,32 @@
-//! Offsets as clients name them, and the LSNs they mean on a shard at the time of the call.
+//! Resolves the offsets in read requests to LSN ranges.
 
 use crate::error::{Class, Result, ServerError};
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId};
 use hstreamdb_proto::api::{RecordId, ShardOffset, SpecialOffset, StreamOffset};
 use hstreamdb_proto::api::{shard_offset, stream_offset};
 
-/// LSN that stands for "the oldest": below everything, so that it conflicts with no end.
+/// The LSN for "earliest". It is below all real LSNs, so it never lies after the end of a range.
 const OLDEST: Lsn = 1;
 
-/// A place in a shard as a client names it.
+/// A position in a shard, as given by a client.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Offset {
-    /// The oldest record there is.
+    /// The oldest stored record.
     Earliest,
-    /// As a start only what comes later; as an end everything there is now.
+    /// The current tail. A read from here gets only new records, and a read until here gets all existing
+    /// ones.
     Latest,
-    /// The batch of this record, whole.
+    /// The whole batch that contains this record.
     Record(RecordId),
-    /// The first batch appended at or after this time, in milliseconds since 1970.
+    /// The first batch appended at or after this time, in milliseconds since the Unix epoch.
     Time(u64),
 }
 
 impl Offset {
-    /// Reads an offset off the wire; `None` where the message or its content is absent.
+    /// Converts a shard offset from a request. Returns `None` if it is unset.
     ///
     /// # Errors
-    /// [`Class::InvalidShardOffset`] for a special offset that is none.
+    /// Returns [`Class::InvalidShardOffset`] for an unknown special offset.
     pub fn of_shard(offset: Option<ShardOffset>) -> Result<Option<Self>> {
         match offset.and_then(|offset| offset.offset) {
             None => Ok(None),
@@ -35,10 +36,10 @@ impl Offset {
         }
     }
 
-    /// As [`Offset::of_shard`], for the offsets of a whole stream.
+    /// Converts a stream offset from a request. Returns `None` if it is unset.
     ///
     /// # Errors
-    /// [`Class::InvalidShardOffset`] for a special offset that is none.
+    /// Returns [`Class::InvalidShardOffset`] for an unknown special offset.
     pub fn of_stream(offset: Option<StreamOffset>) -> Result<Option<Self>> {
         match offset.and_then(|offset| offset.offset) {
             None => Ok(None),
@@ -72,10 +73,10 @@ impl Offset {
         }
     }
 
-    /// LSN to start at; `None` means the oldest.
+    /// Resolves a start offset to an LSN. `None` means the earliest record.
     ///
     /// # Errors
-    /// [`Class::ConflictShardReaderOffset`] for a record of another shard; what the store reports.
+    /// Returns [`Class::ConflictShardReaderOffset`] for a record of another shard, or any store error.
     pub async fn start(offset: Option<Self>, log: &dyn LogStore, shard: ShardId) -> Result<Lsn> {
         if offset == Some(Offset::Latest) {
             log.catch_up(&[shard]).await?;
@@ -92,7 +93,7 @@ impl Offset {
     }
 }
 
-/// The LSNs one call reads of one shard.
+/// The LSN range that a call reads from one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardRange {
     /// First LSN to read.
@@ -102,11 +103,11 @@ pub struct ShardRange {
 }
 
 impl ShardRange {
-    /// Resolves the two ends of a read now.
+    /// Resolves the start and end offsets against the current state of the shard.
     ///
     /// # Errors
-    /// [`Class::ConflictShardReaderOffset`] when the start lies behind the end or an offset names another
-    /// shard; what the store reports.
+    /// Returns [`Class::ConflictShardReaderOffset`] if the start is after the end or an offset names another
+    /// shard, or any store error.
     pub async fn resolve(
         log: &dyn LogStore,
         shard: ShardId,
@@ -127,12 +128,12 @@ impl ShardRange {
             Offset::Latest => (tail, tail),
             Offset::Record(id) => (id.batch_id, id.batch_id),
             Offset::Time(ms) => {
-                // What lies at or before `ms` ends right before the first batch that is later: times that step
-                // back belong to a clock that was ahead, and the log passes them over.
+                // The range ends just before the first batch later than `ms`. The log ignores times from a
+                // clock that was ahead.
                 let at = log.find_time(shard, ms).await?.min(tail);
                 let later = log.find_time(shard, ms.saturating_add(1)).await?;
                 let end = later.saturating_sub(1).min(tail);
-                // Several batches may be of this time, and the read may start at any of them.
+                // Several batches can have this time, and the read may start at any of them.
                 (at.max(end), end)
             }
         };

@@ -1,4 +1,4 @@
-//! The door to the log for everybody who reads or writes records of streams.
+//! The `LogStore` decorator through which all appends and reads of stream records go.
 
 use super::Stats;
 use hstream_store::{
@@ -8,7 +8,7 @@ use hstream_store::{Layer, Layered};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Takes records for streams only that have not been deleted, and counts what is appended and read, for the stream and for the node.
+/// A log decorator that counts appends and reads per stream and node, and rejects appends to deleted streams.
 #[derive(Debug)]
 pub struct CountedLog {
     log: Arc<dyn LogStore>,
@@ -16,7 +16,7 @@ pub struct CountedLog {
 }
 
 impl CountedLog {
-    /// The door to a log.
+    /// Wraps a log.
     pub fn over(log: Arc<dyn LogStore>, stats: Arc<Stats>) -> Arc<dyn LogStore> {
         Arc::new(Layered(CountedLog { log, stats }))
     }
@@ -28,7 +28,7 @@ impl Layer for CountedLog {
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
-        // The shards of a stream that was deleted under its subscriptions stay until these have read them.
+        // The shards of a force-deleted stream remain until its subscriptions have drained them.
         let counters = self.stats.taking(shard).ok_or(StoreError::ShardNotFound(shard))?;
         let (started, bytes) = (Instant::now(), batch.bytes.len());
         let outcome = self.log.append(shard, batch).await;
@@ -37,7 +37,7 @@ impl Layer for CountedLog {
                 self.stats.append_latency().record(started.elapsed());
                 counters.append(Some((bytes, appended.records)));
             }
-            // It comes again behind those that are missing.
+            // Not a failure: the producer resends the batch after the missing ones.
             Err(StoreError::Stamp(StampError::Gap { .. })) => {}
             Err(_) => counters.append(None),
         }

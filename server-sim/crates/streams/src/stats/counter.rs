@@ -1,4 +1,4 @@
 //! The accessor type for counters that clients request by name.
 
-/// A counter of `T` as it is read.
+/// A function that reads one counter from `T`.
 pub type Counter<T> = fn(&T) -> u64;

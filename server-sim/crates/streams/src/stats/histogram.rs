@@ -1,21 +1,21 @@
-//! How long something takes, as percentiles.
+//! A lock-free latency histogram.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Each power of two is cut into this many parts, so a percentile is at most 1/8 too high.
+/// Buckets per power of two, so a percentile is at most 1/8 too high.
 const SUB_BUCKETS: u64 = 8;
-/// Up to 2^38 microseconds, which is three days; what takes longer counts as that.
+/// Covers up to 2^38 microseconds, about three days. Longer durations go in the last bucket.
 const BUCKETS: usize = 36 * SUB_BUCKETS as usize;
 
-/// Powers of two whose bounds are told, as microseconds: 64 µs to 17 s.
+/// Exponents of the exported bucket bounds, in microseconds: 64 µs to 17 s.
 const EXPORTED_POWERS: std::ops::RangeInclusive<u32> = 6..=24;
 
-/// Counts of durations in microseconds.
+/// A histogram of durations in microseconds.
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
-    /// Of all durations, in microseconds.
+    /// Sum of all durations, in microseconds.
     sum: AtomicU64,
 }
 
@@ -35,8 +35,9 @@ impl Histogram {
         }
     }
 
-    /// The sum of all durations, and how many lay below each of some powers of two (in microseconds) and not below the one
-    /// before; without a bound those above the last one.
+    /// Returns the sum of all durations, and the non-cumulative count of each exported bucket.
+    ///
+    /// Bounds are exclusive, in microseconds. The last bucket has no bound.
     pub fn spread(&self) -> (Duration, Vec<(Option<u64>, u64)>) {
         let mut counts = self.buckets.iter().map(|count| count.load(Relaxed));
         let mut begin = 0;
@@ -51,8 +52,7 @@ impl Histogram {
         (Duration::from_micros(self.sum.load(Relaxed)), spread)
     }
 
-    /// Microseconds that the given part (0 to 1) of all durations did not exceed, at most 1/8 too high; 0 when
-    /// nothing was counted.
+    /// Returns the quantile `part` (0 to 1) in microseconds, at most 1/8 too high. Returns 0 if empty.
     pub fn percentile(&self, part: f64) -> u64 {
         let counts: Vec<u64> = self.buckets.iter().map(|count| count.load(Relaxed)).collect();
         let all: u64 = counts.iter().sum();
@@ -68,7 +68,7 @@ impl Histogram {
         found.map_or(0, highest)
     }
 
-    /// Forgets everything.
+    /// Clears the histogram.
     pub fn reset(&self) {
         for count in &self.buckets {
             count.store(0, Relaxed);

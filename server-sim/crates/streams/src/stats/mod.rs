@@ -1,13 +1,14 @@
-//! What this process has counted since its start, and how fast.
+//! Counters, rates and latencies of this node since it started.
 //!
-//! | file | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `series` | totals with their past: a rate per second over any of the last ten minutes |
-//! | `histogram` | how long something takes, as percentiles |
-//! | `stream`, `subscription` | what is counted about one of them, and under which names it is asked for |
-//! | `counted_log` | the door to the log: it counts what is appended and read |
+//! | `series` | counters with history, for rates over up to ten minutes |
+//! | `histogram` | latency percentiles |
+//! | `stream`, `subscription` | the counters of one resource, and their public names |
+//! | `counted_log` | the log decorator that counts appends and reads |
 //!
-//! Counters belong to objects that exist: names a client invents create none, and what is deleted is forgotten.
+//! Only existing resources have counters. A request for an unknown name creates none, and deleting a resource
+//! removes its counters.
 
 mod counted_log;
 mod counter;
@@ -45,23 +46,23 @@ pub const HISTOGRAMS: &[&str] = &[
     "check_meta_cluster_healthy_latency",
 ];
 
-/// What one node counts about itself and its streams. A subscription's counters are kept with the subscription.
+/// Statistics of a node and its streams. Each subscription holds its own counters.
 #[derive(Debug)]
 pub struct Stats {
     began: Instant,
     catalog: Arc<Streams>,
     streams: RwLock<HashMap<StreamId, Arc<StreamStats>>>,
-    /// Calls of `Append`, refused ones included.
+    /// Calls of `Append`, including rejected ones.
     append_calls: Series<1>,
     append_request_latency: Histogram,
     append_latency: Histogram,
     read_latency: Histogram,
-    /// Of parts this server does not have: they stay empty.
+    /// An empty histogram for upstream components that this server does not have.
     absent: Histogram,
 }
 
 impl Stats {
-    /// Counters for the streams of a catalog, all at 0.
+    /// Creates empty statistics for the streams of a catalog.
     pub fn new(catalog: Arc<Streams>) -> Arc<Self> {
         let stats = Arc::new(Stats {
             began: Instant::now(),
@@ -82,47 +83,47 @@ impl Stats {
         stats
     }
 
-    /// The counters of a stream. Of one that is deleted or archived they lead nowhere.
+    /// Returns the counters of a stream. For a deleted or archived stream, they are discarded after use.
     pub fn stream(&self, id: StreamId) -> Arc<StreamStats> {
         if let Some(found) = self.find_stream(id) {
             return found;
         }
         let stats = self.streams.write().entry(id).or_default().clone();
-        // The catalog tells that a stream is gone when it takes that in, which this look waits for: either it or
-        // that call removes what was inserted too late.
+        // The removal callback runs under the catalog's lock, which this lookup also takes. So either the
+        // callback or this check removes a late insert.
         if self.catalog.by_id(id).is_none_or(|stream| stream.archived) {
             self.streams.write().remove(&id);
         }
         stats
     }
 
-    /// The counters of a stream, if anything was counted.
+    /// Returns the counters of a stream, if it has any.
     pub fn find_stream(&self, id: StreamId) -> Option<Arc<StreamStats>> {
         self.streams.read().get(&id).cloned()
     }
 
-    /// How long the node has been counting, whatever was reset since.
+    /// Returns the time since the node started counting. Resets do not affect it.
     pub fn age(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// Every stream that anything was counted about.
+    /// Returns all streams that have counters.
     pub fn streams(&self) -> Vec<(StreamId, Arc<StreamStats>)> {
         self.streams.read().iter().map(|(id, stats)| (*id, stats.clone())).collect()
     }
 
-    /// Forgets a stream that the catalog has no more, or has archived.
+    /// Removes the counters of a deleted or archived stream.
     fn forget_stream(&self, id: StreamId) {
         self.streams.write().remove(&id);
     }
 
-    /// The counters of the stream that takes records into a shard, if there is one.
+    /// Returns the counters of a shard's stream, or `None` if the stream no longer accepts appends.
     pub fn taking(&self, shard: ShardId) -> Option<Arc<StreamStats>> {
         let stream = self.catalog.by_shard(shard).filter(|stream| !stream.archived)?;
         Some(self.stream(stream.id))
     }
 
-    /// Counts a read of the log: what it gave, and how long it took.
+    /// Counts the result and duration of a log read.
     fn read_log(&self, shard: ShardId, batches: &[StoredBatch], took: Duration) {
         self.read_latency.record(took);
         if batches.is_empty() {
@@ -140,22 +141,22 @@ impl Stats {
         &self.append_calls
     }
 
-    /// Time from the arrival of an append to its answer.
+    /// Returns the latency of append requests, from arrival to response.
     pub fn append_request_latency(&self) -> &Histogram {
         &self.append_request_latency
     }
 
-    /// Time the log takes to store a batch.
+    /// Returns the latency of appends to the log.
     pub fn append_latency(&self) -> &Histogram {
         &self.append_latency
     }
 
-    /// Time that a read of the log takes.
+    /// Returns the latency of reads from the log.
     pub fn read_latency(&self) -> &Histogram {
         &self.read_latency
     }
 
-    /// The histogram of this name; those of parts this server does not have are empty.
+    /// Returns a histogram by name. Those of upstream components that this server lacks are empty.
     pub fn histogram(&self, name: &str) -> Option<&Histogram> {
         match name {
             "append_request_latency" => Some(&self.append_request_latency),
@@ -165,7 +166,7 @@ impl Stats {
         }
     }
 
-    /// Sets everything to 0, as at the start of the process; subscriptions keep their own.
+    /// Resets the statistics of the node and its streams, but not of subscriptions.
     pub fn reset(&self) {
         self.streams.read().values().for_each(|stats| stats.reset());
         self.append_calls.reset();

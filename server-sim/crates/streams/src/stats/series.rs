@@ -1,8 +1,8 @@
-//! Totals with their past.
+//! Counters with a bounded history, for computing rates.
 //!
-//! Counting costs one atomic addition per total. The past is kept as marks: the first count in a tick writes down
-//! what the totals were before it. A rate is then a difference of totals over a time. Marks thin out with age, so
-//! the memory is bounded whatever is counted, and what counts nothing keeps no marks at all.
+//! An increment costs one atomic addition per counter. The first increment in a tick also records a sample of
+//! the previous totals. A rate is the difference between totals divided by the interval. Older samples are
+//! downsampled, so memory is bounded, and a series that was never incremented has no samples.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -10,32 +10,32 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The past reaches back this far.
+/// The longest interval that the history covers.
 pub const MAX_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Length of a tick.
 const TICK: Duration = Duration::from_millis(200);
 
-/// A series younger than this is taken to be this old: one count right after the start is no high rate.
+/// Minimum age used for rates, so that one increment just after the start does not look like a high rate.
 const MIN_AGE: Duration = Duration::from_secs(1);
 
-/// What a level keeps.
+/// The resolution and capacity of one level of history.
 struct Level {
-    /// Ticks between two marks.
+    /// Ticks between two samples.
     stride: u64,
     marks: usize,
 }
 
-/// Youngest first. They reach back 4 s, 60 s and 600 s.
+/// Newest first. The levels cover 4 s, 60 s and 600 s.
 const LEVELS: [Level; 3] =
     [Level { stride: 1, marks: 21 }, Level { stride: 10, marks: 31 }, Level { stride: 100, marks: 31 }];
 
-/// `N` totals that grow together, with the rates at which they grew.
+/// `N` counters with a shared history of samples.
 #[derive(Debug)]
 pub struct Series<const N: usize> {
     started: Instant,
     totals: [AtomicU64; N],
-    /// One more than the tick of the youngest mark; 0 before the first.
+    /// The tick of the newest sample plus one, or 0 if there is none.
     marked: AtomicU64,
     history: Mutex<History<N>>,
 }
@@ -47,7 +47,7 @@ impl<const N: usize> Default for Series<N> {
 }
 
 impl<const N: usize> Series<N> {
-    /// All totals at 0.
+    /// Creates a series with all counters at 0.
     pub fn new() -> Self {
         Series {
             started: Instant::now(),
@@ -57,7 +57,7 @@ impl<const N: usize> Series<N> {
         }
     }
 
-    /// Adds to every total; 0 leaves one as it is.
+    /// Adds one amount to each counter.
     pub fn add(&self, amounts: [u64; N]) {
         self.add_at(Instant::now(), amounts);
     }
@@ -66,7 +66,7 @@ impl<const N: usize> Series<N> {
         let tick = ticks(now.saturating_duration_since(self.started));
         if self.marked.load(Relaxed) <= tick {
             let mut history = self.history.lock();
-            // Others may have come first.
+            // Check again under the lock.
             if self.marked.load(Relaxed) <= tick {
                 history.push(Sample { tick, totals: self.totals() });
                 self.marked.store(tick + 1, Relaxed);
@@ -79,7 +79,7 @@ impl<const N: usize> Series<N> {
         }
     }
 
-    /// One of the totals; 0 if there is none of that number.
+    /// Returns a counter's total, or 0 if the index is out of range.
     pub fn total(&self, which: usize) -> u64 {
         self.totals.get(which).map_or(0, |total| total.load(Relaxed))
     }
@@ -88,9 +88,10 @@ impl<const N: usize> Series<N> {
         std::array::from_fn(|which| self.total(which))
     }
 
-    /// How much one total grew per second in each of these intervals up to now. A series younger than an interval
-    /// answers for its age, so that its beginning does not look slow. Beyond [`MAX_INTERVAL`] the answers are
-    /// rough.
+    /// Returns a counter's average rate per second over each interval, ending now.
+    ///
+    /// A series younger than an interval uses its age instead. Results beyond [`MAX_INTERVAL`] are
+    /// approximate.
     pub fn rates(&self, which: usize, intervals: &[Duration]) -> Vec<f64> {
         self.rates_at(Instant::now(), which, intervals)
     }
@@ -108,13 +109,13 @@ impl<const N: usize> Series<N> {
         intervals.iter().map(rate).collect()
     }
 
-    /// Memory it takes now, its past included.
+    /// Returns the memory use in bytes, including the history.
     pub fn bytes(&self) -> usize {
         let marks: usize = self.history.lock().levels.iter().map(VecDeque::capacity).sum();
         size_of::<Self>() + marks * size_of::<Sample<N>>()
     }
 
-    /// Everything at 0, as if it began now.
+    /// Resets the counters, the history and the age.
     pub fn reset(&self) {
         let mut history = self.history.lock();
         *history =
@@ -126,7 +127,7 @@ impl<const N: usize> Series<N> {
     }
 }
 
-/// Marks of one series, in order of time from the last level's first to the first level's last.
+/// The samples of a series. Time ascends from the front of the last level to the back of the first.
 #[derive(Debug)]
 struct History<const N: usize> {
     levels: [VecDeque<Sample<N>>; LEVELS.len()],
@@ -134,7 +135,7 @@ struct History<const N: usize> {
     since: Duration,
 }
 
-/// What the totals were when a tick began.
+/// The totals at the start of a tick.
 #[derive(Debug, Clone, Copy)]
 struct Sample<const N: usize> {
     tick: u64,
@@ -148,8 +149,8 @@ impl<const N: usize> Default for History<N> {
 }
 
 impl<const N: usize> History<N> {
-    /// Adds the youngest mark. What becomes too old for a level moves to the next one, unless that has a mark for
-    /// the longer span of time already.
+    /// Adds a sample. A full level moves its oldest sample to the next level, unless that covers its period
+    /// already.
     fn push(&mut self, mut mark: Sample<N>) {
         for (level, marks) in LEVELS.iter().zip(&mut self.levels) {
             mark.tick -= mark.tick % level.stride;
@@ -167,7 +168,7 @@ impl<const N: usize> History<N> {
         }
     }
 
-    /// What a total was at a time. Between two marks it is taken to have grown evenly.
+    /// Estimates a total at a given time by linear interpolation between samples.
     fn total_at(&self, at: Duration, which: usize, now: Duration, total: f64) -> f64 {
         let marks = LEVELS.iter().zip(&self.levels).rev();
         let marks = marks.flat_map(|(level, marks)| marks.iter().map(|mark| (level.stride, mark)));
@@ -183,10 +184,10 @@ impl<const N: usize> History<N> {
             before = Some((begin, time(stride), value));
         }
         let Some((begin, span, value)) = before else {
-            // Nothing was counted before the first mark.
+            // Nothing was counted before the first sample.
             return grown;
         };
-        // Counts come within the span of a mark; without a further mark nothing was counted after it.
+        // All increments before the next sample fall within this sample's period.
         let span = span.min(after.saturating_sub(begin)).as_secs_f64();
         let part = if span > 0.0 { ((at - begin).as_secs_f64() / span).min(1.0) } else { 1.0 };
         value + (grown - value) * part
@@ -208,7 +209,7 @@ mod tests {
 
     const INTERVALS: [u64; 9] = [500, 1_000, 4_000, 10_000, 60_000, 61_000, 123_456, 300_000, 600_000];
 
-    /// A total between two marks is not known better than this.
+    /// Returns the time resolution of the history at this distance.
     fn resolution(interval_ms: u64) -> u64 {
         match interval_ms {
             0..=4_000 => 200,

@@ -1,10 +1,10 @@
-//! What is counted about one stream.
+//! Statistics of one stream.
 
 use super::counter::Counter;
 use super::series::Series;
 use std::time::Duration;
 
-/// Totals of the series of a stream.
+/// Indexes of the counters in a stream's series.
 const BYTES: usize = 0;
 const RECORDS: usize = 1;
 const REQUESTS: usize = 2;
@@ -55,7 +55,7 @@ impl StreamStats {
         self.traffic.add([0, 0, 0, 0, bytes as u64, records, batches as u64]);
     }
 
-    /// True once anything was to be appended.
+    /// Returns whether any append was attempted.
     pub fn has_appends(&self) -> bool {
         self.traffic.total(REQUESTS) > 0
     }
@@ -65,12 +65,12 @@ impl StreamStats {
         self.traffic.rates(series, intervals)
     }
 
-    /// Memory it takes now.
+    /// Returns the memory use in bytes.
     pub fn bytes(&self) -> usize {
         self.traffic.bytes()
     }
 
-    /// Everything at 0.
+    /// Resets all counters.
     pub fn reset(&self) {
         self.traffic.reset();
     }

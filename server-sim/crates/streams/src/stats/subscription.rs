@@ -1,11 +1,11 @@
-//! What is counted about one subscription.
+//! Statistics of one subscription.
 
 use super::counter::Counter;
 use super::series::Series;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Totals of the series of a subscription.
+/// Indexes of the counters in a subscription's series.
 const BYTES: usize = 0;
 const RECORDS: usize = 1;
 const ACKS: usize = 2;
@@ -48,32 +48,32 @@ impl SubscriptionStats {
         ("response_messages", RESPONSES),
     ];
 
-    /// A message from a consumer, with this many acknowledgements.
+    /// Counts a request from a consumer and its acknowledgements.
     pub fn request(&self, acks: usize) {
         self.traffic.add([0, 0, acks as u64, 1, 0]);
     }
 
-    /// A message left for a consumer: its bytes and records.
+    /// Counts a response to a consumer, with its bytes and records.
     pub fn sent(&self, bytes: usize, records: usize) {
         self.traffic.add([bytes as u64, records as u64, 0, 0, 1]);
     }
 
-    /// Records that could not be sent to a consumer because it is gone.
+    /// Counts records that were not sent because their consumer is gone.
     pub fn not_sent(&self, records: usize) {
         self.failed_records.fetch_add(records as u64, Relaxed);
     }
 
-    /// Records that are on their way once more; those that leave are counted by [`sent`](Self::sent), too.
+    /// Counts records queued for redelivery. [`sent`](Self::sent) also counts them when they are sent.
     pub fn resent(&self, records: usize) {
         self.resent_records.fetch_add(records as u64, Relaxed);
     }
 
-    /// Records that should have been sent once more and could not.
+    /// Counts records whose redelivery failed.
     pub fn not_resent(&self, records: usize) {
         self.resend_failed_records.fetch_add(records as u64, Relaxed);
     }
 
-    /// Batches in flight now.
+    /// Sets the number of batches in flight.
     pub fn in_flight(&self, batches: usize) {
         self.in_flight.store(batches as u64, Relaxed);
     }
@@ -83,7 +83,7 @@ impl SubscriptionStats {
         self.traffic.rates(series, intervals)
     }
 
-    /// Everything at 0, except what is in flight.
+    /// Resets all counters except the number of batches in flight.
     pub fn reset(&self) {
         self.traffic.reset();
         for counter in [&self.failed_records, &self.resent_records, &self.resend_failed_records] {

@@ -1,4 +1,4 @@
-//! Identities of streams and shards.
+//! Allocates ids for streams and shards.
 
 use super::index::{decode, encode};
 use crate::error::{Result, ServerError};
@@ -6,40 +6,41 @@ use hstream_store::{Expect, MetaStore, StoreError};
 use std::sync::Arc;
 use tonic::Code;
 
-/// Below this number every identity may have been given away, whatever became of its owner.
+/// The key of the high-water mark. Any id below it may have been allocated.
 const IDS_BELOW: &str = "stream-ids-below";
-/// Identities that one write sets aside: those of a minute, so that creating rarely waits for a second sync.
+/// Ids reserved per write: one minute's range, so that a creation rarely needs a second sync.
 const IDS_PER_RESERVATION: u64 = 60_000 << 20;
 
-/// Hands out identities that were never handed out before, by whatever node.
+/// Allocates ids that are unique across all nodes.
 ///
-/// A node sets a range aside by compare-and-set on the one number below which all may be taken, and hands out of that;
-/// what it does not use is never used.
+/// A node reserves a range by compare-and-set on the high-water mark, and allocates from it. Unused ids of a
+/// range are never reused.
 #[derive(Debug)]
 pub(super) struct Ids {
     meta: Arc<dyn MetaStore>,
-    /// Milliseconds since 1970.
+    /// Returns milliseconds since the Unix epoch.
     clock: fn() -> u64,
     range: tokio::sync::Mutex<Range>,
 }
 
 #[derive(Debug)]
 struct Range {
-    /// The next one of this node's; above all that existed when the node started, for stores that are older than
-    /// the number.
+    /// The next free id. It starts above all existing ids, for stores that predate the high-water mark.
     next: u64,
-    /// First one that is not this node's.
+    /// The exclusive end of the reserved range.
     end: u64,
 }
 
 impl Ids {
-    /// Identities from `next` on.
+    /// Creates an allocator whose ids are at least `next`.
     pub(super) fn above(meta: Arc<dyn MetaStore>, clock: fn() -> u64, next: u64) -> Self {
         Ids { meta, clock, range: tokio::sync::Mutex::new(Range { next, end: 0 }) }
     }
 
-    /// Hands out `count` in a row: milliseconds since 1970 times 2^20 plus chance, above all that may have been, so a
-    /// deleted stream's ids stay retired even if the clock steps back across a restart. Below 2^63 until the year 2248.
+    /// Allocates `count` consecutive ids and returns the first.
+    ///
+    /// An id is the time in milliseconds times 2^20, plus a random part. It is above all earlier ids, even if
+    /// the clock steps back across a restart. Ids stay below 2^63 until the year 2248.
     pub(super) async fn take(&self, count: u64) -> Result<u64> {
         let by_clock = ((self.clock)() << 20) | u64::from(rand::random::<u32>() & 0xf_ffff);
         let mut range = self.range.lock().await;
@@ -62,7 +63,7 @@ impl Ids {
                     *range = Range { next: end, end: set_aside };
                     return Ok(first);
                 }
-                // Another node has set some aside; there are enough.
+                // Another node reserved a range first. Retry above it.
                 Err(StoreError::Conflict { .. }) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,4 +1,4 @@
-//! What is stored about streams, and the copy of it that a node keeps in memory.
+//! The stored catalog entries and their in-memory index.
 
 use super::{Stream, StreamId, is_hidden};
 use crate::error::{Result, ServerError};
@@ -10,23 +10,23 @@ use std::fmt;
 use std::sync::Arc;
 use tonic::Code;
 
-/// Streams that have a name, by name.
+/// Key prefix of live streams, by name.
 pub(super) const LIVE: &str = "stream/";
-/// Streams that lost theirs, by identity.
+/// Key prefix of archived streams, by id.
 pub(super) const ARCHIVE: &str = "archive/";
 
-/// How far a stream is on its way out.
+/// The deletion state of a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// Not at all.
+    /// No deletion is in progress.
     #[default]
     Stays,
-    /// Somebody wants to delete it and looks whether a subscription reads it. It is there as before; whoever creates a
-    /// subscription takes this back.
+    /// A deleter is checking for subscriptions. The stream is still live, and a new subscription cancels
+    /// this.
     Asked,
-    /// Its name is gone, its data stays for the subscriptions that read it.
+    /// Deleted. Its data is kept for its remaining readers.
     Kept,
-    /// It is gone; so is its data in a moment.
+    /// Deleted. Its data is about to be removed.
     Doomed,
 }
 
@@ -41,7 +41,7 @@ impl Stage {
     }
 }
 
-/// What stands under `stream/`.
+/// The value stored under `stream/`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Entry {
     #[serde(flatten)]
@@ -50,15 +50,15 @@ pub(super) struct Entry {
     pub(super) stage: Stage,
 }
 
-/// What stands under `archive/`.
+/// The value stored under `archive/`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Leaving {
     pub(super) stream: Stream,
-    /// Its data goes, too; false while subscriptions still read it.
+    /// True once the data is being removed. False while the stream has readers.
     pub(super) doomed: bool,
 }
 
-/// A stream under a name.
+/// A `stream/` entry with its version.
 #[derive(Debug, Clone)]
 pub(super) struct Named {
     pub(super) stream: Arc<Stream>,
@@ -66,7 +66,7 @@ pub(super) struct Named {
     pub(super) version: u64,
 }
 
-/// A stream under its identity.
+/// An `archive/` entry with its version.
 #[derive(Debug, Clone)]
 pub(super) struct Archived {
     pub(super) stream: Arc<Stream>,
@@ -74,10 +74,10 @@ pub(super) struct Archived {
     pub(super) version: u64,
 }
 
-/// Told of every stream that is gone or archived.
+/// Called for each stream that is deleted or archived.
 type RemovalCallback = Box<dyn Fn(StreamId) + Send + Sync>;
 
-/// Every stream as this node knows it.
+/// This node's index of all streams.
 #[derive(Default)]
 pub(super) struct Index {
     named: BTreeMap<String, Named>,
@@ -94,7 +94,7 @@ impl fmt::Debug for Index {
 }
 
 impl Index {
-    /// What stands under a name, on its way out or not.
+    /// Returns the entry of a name, even if its stream is being deleted.
     pub(super) fn entry(&self, name: &str) -> Option<&Named> {
         self.named.get(name)
     }
@@ -111,7 +111,7 @@ impl Index {
         self.by_shard.get(&shard).filter(|stream| !is_hidden(&stream.name))
     }
 
-    /// Whether a shard is one of a stream that no client can name.
+    /// Returns whether a shard belongs to a hidden, internal stream.
     pub(super) fn hides(&self, shard: ShardId) -> bool {
         self.by_shard.get(&shard).is_some_and(|stream| is_hidden(&stream.name))
     }
@@ -125,7 +125,7 @@ impl Index {
             .filter(move |stream| !is_hidden(&stream.name) || is_hidden(prefix))
     }
 
-    /// Streams that are on their way out under their name.
+    /// Returns the deleted streams whose name entry still exists.
     pub(super) fn leaving(&self) -> Vec<Named> {
         let leaving = |named: &&Named| !named.stage.is_named() || self.is_archived(named.stream.id);
         self.named.values().filter(leaving).cloned().collect()
@@ -135,12 +135,12 @@ impl Index {
         self.archived.values()
     }
 
-    /// What stands under an identity.
+    /// Returns the archive entry of a stream.
     pub(super) fn archived_entry(&self, id: StreamId) -> Option<&Archived> {
         self.archived.get(&id)
     }
 
-    /// Every shard that a stream has.
+    /// Returns all shards with their streams.
     pub(super) fn shards(&self) -> impl Iterator<Item = (ShardId, &Arc<Stream>)> {
         self.by_shard.iter().map(|(shard, stream)| (*shard, stream))
     }
@@ -149,7 +149,7 @@ impl Index {
         self.by_shard.contains_key(&shard)
     }
 
-    /// Tells `when_gone` of every stream that goes from now on.
+    /// Registers a callback for deleted and archived streams.
     pub(super) fn on_removal(&mut self, when_gone: RemovalCallback) {
         self.when_gone.push(when_gone);
     }
@@ -162,7 +162,7 @@ impl Index {
         (named.stage.is_named() && !self.is_archived(named.stream.id)).then_some(&named.stream)
     }
 
-    /// Follows what stands under a name from now on.
+    /// Applies a change of a `stream/` entry.
     fn name(&mut self, name: &str, named: Option<Named>) {
         let id = named.as_ref().map(|named| named.stream.id);
         let before = match named {
@@ -189,7 +189,7 @@ impl Index {
         self.find(id, name.as_deref().unwrap_or_default());
     }
 
-    /// Sees what is known of an identity, which has or had this name.
+    /// Updates the id and shard lookups of a stream that has or had this name.
     fn find(&mut self, id: StreamId, name: &str) {
         let named = self.named.get(name).filter(|named| named.stream.id == id);
         let found = self.archived.get(&id).map(|archived| &archived.stream);

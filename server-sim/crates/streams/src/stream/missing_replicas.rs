@@ -1,35 +1,35 @@
-//! Streams whose records lack copies, in words for operators.
+//! Warnings for operators about under-replicated streams.
 
 use super::Streams;
 use hstream_store::LogStore;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Streams that a sentence names; the others are counted.
+/// Maximum number of streams that a warning lists by name.
 const MAX_NAMED_STREAMS: usize = 5;
 
-/// Streams whose records lack copies for the same reason.
+/// A warning about streams that are under-replicated for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaWarning {
-    /// Whether their records can be read, and new ones appended, all the same.
+    /// Whether the streams can still be read and appended to.
     pub is_reachable: bool,
-    /// Their names.
+    /// The names of the streams.
     pub streams: BTreeSet<String>,
-    /// Which streams, why, and what to do.
+    /// The message, with the streams, the cause and the remedy.
     pub text: String,
 }
 
-/// Why copies are missing; the worst first.
+/// The cause of missing replicas, most severe first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
-    /// The only copy is on these servers.
+    /// The only replica is on these unavailable servers.
     Only(Vec<String>),
-    /// Too few of the servers with copies answer.
+    /// Too few of the replicas' servers respond.
     TooFew,
-    /// These servers are away or behind.
+    /// These servers are unavailable or lagging.
     Some(Vec<String>),
 }
 
-/// Notices about the streams that are seen, the worst first.
+/// Returns warnings for the streams that `is_seen` accepts, most severe first.
 pub fn replica_warnings(
     log: &dyn LogStore,
     streams: &Streams,

@@ -1,4 +1,4 @@
-//! Streams and their shards: which exist, under which identity, and in which order they come and go.
+//! Streams, their shards, and the catalog that creates and deletes them.
 
 mod catalog;
 mod ids;
@@ -16,10 +16,10 @@ use hstream_store::ShardId;
 use hstreamdb_proto::partition::key_hash;
 use serde::{Deserialize, Serialize};
 
-/// Most shards one stream may have; keeps one small message from asking for 2^32 of them.
+/// Maximum number of shards per stream, so that one small request cannot create billions.
 const MAX_SHARDS: u32 = 10_000;
 
-/// Checks how many shards a new stream is to have.
+/// Checks the shard count of a new stream against the limit.
 pub fn check_shard_count(count: u32) -> Result<()> {
     if count > MAX_SHARDS {
         let text = format!("shardCount is {count}, at most {MAX_SHARDS} are possible");
@@ -28,7 +28,7 @@ pub fn check_shard_count(count: u32) -> Result<()> {
     Ok(())
 }
 
-/// Identity of a stream. Unique for ever: a stream created again under an old name has another one.
+/// A stream id. It is never reused, so a stream re-created under the same name has a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StreamId(pub u64);
 
@@ -38,51 +38,51 @@ impl std::fmt::Display for StreamId {
     }
 }
 
-/// One shard of a stream and the key range it takes, both ends inclusive.
+/// A shard of a stream and its range of key hashes, inclusive at both ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// Identity of the shard: positive, below 2^63, never used again.
+    /// The shard id: positive, below 2^63 and never reused.
     pub id: ShardId,
-    /// First point of the key space it takes.
+    /// The first key hash of the range.
     #[serde(with = "decimal")]
     pub start: u128,
-    /// Last point of the key space it takes.
+    /// The last key hash of the range.
     #[serde(with = "decimal")]
     pub end: u128,
 }
 
-/// A stream as created.
+/// The definition of a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stream {
-    /// Identity.
+    /// The stream id.
     pub id: StreamId,
-    /// Name; of an archived stream the one it had.
+    /// The name, or the former name of an archived stream.
     pub name: String,
-    /// As asked for by the creator; this store keeps one copy.
+    /// The replication factor. The embedded store records it but keeps one replica.
     pub replication_factor: u32,
     /// Records older than this many seconds may be removed; 0 keeps them for ever.
     pub backlog_secs: u32,
-    /// Creation time in milliseconds since 1970.
+    /// Creation time in milliseconds since the Unix epoch.
     pub created_ms: u64,
     /// Shards in key order.
     pub shards: Vec<Shard>,
-    /// Deleted by force while subscriptions referred to it: has no name any more, only they still read it.
+    /// True if the stream was force-deleted. It then has no name, and only its existing readers can read it.
     pub archived: bool,
 }
 
 impl Stream {
-    /// The shard of that identity, if it is one of this stream's.
+    /// Returns the stream's shard with this id.
     pub fn shard(&self, id: ShardId) -> Option<&Shard> {
         self.shards.iter().find(|shard| shard.id == id)
     }
 
-    /// The shard that takes `point` of the key space.
+    /// Returns the shard whose range contains a key hash.
     pub fn shard_of(&self, point: u128) -> Option<&Shard> {
         let place = self.shards.partition_point(|shard| shard.end < point);
         self.shards.get(place).filter(|shard| shard.start <= point)
     }
 
-    /// The shard that takes the records of a key.
+    /// Returns the shard for a partition key.
     pub fn shard_of_key(&self, key: &str) -> Option<&Shard> {
         match &self.shards[..] {
             [only] => Some(only),

@@ -1,22 +1,24 @@
-//! Which names resources may have.
+//! Validation of resource names.
 
 use crate::error::{Class, Result, ServerError};
 use hstreamdb_proto::written::name::{self, BadName};
 
-/// Whether a stream belongs to the server itself. Names of clients begin with a letter, so none can name it, and no list shows it.
+/// Returns whether a stream is internal to the server.
+///
+/// Client names start with a letter, so clients cannot refer to such a stream, and lists omit it.
 pub fn is_hidden(name: &str) -> bool {
     name.starts_with('.')
 }
 
-/// Checks the name of a stream, subscription, reader, query, view or connector; `class` tells which.
+/// Validates the name of a stream, subscription, reader, query, view or connector.
 ///
 /// # Errors
-/// `class`, with the sentence published servers answer as its detail.
+/// Returns an error of `class`, with the upstream server's message as its detail.
 pub fn check_name(class: Class, name: &str) -> Result<()> {
     name::check(name).map_err(|bad| refused(class, bad))
 }
 
-/// The weaker rule of lookups, where an id may begin with a digit.
+/// Validates an id in a lookup. Unlike a name, it may start with a digit.
 ///
 /// # Errors
 /// As [`check_name`].

@@ -1,8 +1,8 @@
-//! Which consumer owns which shard.
+//! Assigns the shards of a subscription to its consumers.
 //!
-//! A shard has one owner at a time. Shards without one go first to newcomers, one each in the order of their
-//! arrival, then to whoever owns fewest. A newcomer takes shards, highest id first, from whoever owns most
-//! until that makes no difference any more; with fewer shards than consumers the latest ones wait.
+//! A shard has one owner at a time. An unowned shard goes to the consumer with the fewest shards, with ties
+//! broken by arrival order. A new consumer takes shards, highest id first, from the consumer with the most,
+//! until their counts differ by at most one. If there are more consumers than shards, the newest stay idle.
 
 use super::ConsumerId;
 use hstream_store::ShardId;
@@ -30,7 +30,7 @@ impl Assignment {
         self.owned.get(&consumer).is_some_and(|shards| !shards.is_empty())
     }
 
-    /// Adds a consumer; ids grow with arrival. Says which shards have another owner now.
+    /// Adds a consumer and returns the shards that changed owner. Consumer ids increase in arrival order.
     pub(super) fn attach(&mut self, consumer: ConsumerId) -> Vec<ShardId> {
         self.owned.entry(consumer).or_default();
         let mut moved = self.hand_out();
@@ -46,7 +46,7 @@ impl Assignment {
         moved
     }
 
-    /// Removes a consumer; its shards go to the others. Says which.
+    /// Removes a consumer and returns the shards that were reassigned.
     pub(super) fn detach(&mut self, consumer: ConsumerId) -> Vec<ShardId> {
         for shard in self.owned.remove(&consumer).unwrap_or_default() {
             self.owners.remove(&shard);
@@ -67,7 +67,7 @@ impl Assignment {
 
     fn hand_out(&mut self) -> Vec<ShardId> {
         let mut given = Vec::new();
-        // Fewest first, ties by arrival: those who wait own nothing, so they come first.
+        // Fewest shards first, with ties broken by arrival order.
         while let Some(fewest) = self.owned.iter().min_by_key(|(id, shards)| (shards.len(), **id))
             && let fewest = *fewest.0
             && let Some(shard) = self.free.pop_first()

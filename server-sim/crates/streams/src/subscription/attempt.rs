@@ -1,38 +1,38 @@
-//! Attempts of records that were delivered together: their number, and the stage of the current one.
+//! Tracks the delivery attempts of a part: their count, and the stage of the current one.
 //!
 //! For a consumer that sends delivery reports, an attempt begins when the application gets the records. For other consumers it begins
 //! when the records are sent. See `docs/decisions/0045-delivery-reports.md`.
 
 use hstreamdb_proto::directives::Directive;
 
-/// Records that failed together are delivered again in this many portions, where deliveries are limited.
+/// With a delivery limit, records that failed together are split into this many groups for redelivery.
 const REDELIVERY_GROUPS: u32 = 8;
 
-/// Where the records are.
+/// The stage of the current delivery attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     /// Sent to a consumer that does not report.
     Sent,
     /// In the buffer of an attached consumer, or on the way there.
     Prefetched,
-    /// In the hands of the application.
+    /// Passed to the application.
     Started,
-    /// In the hands of an application that works on no other record.
+    /// Passed to an application that is processing no other record.
     StartedAlone,
-    /// To be delivered again; the application did not see them.
+    /// Due for redelivery, and not held by any application.
     Returned,
     /// Their consumer ended, and its application saw them or may have.
     Abandoned,
 }
 
-/// How a consumer that reports has ended.
+/// The circumstances in which a reporting consumer left.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Departure {
-    /// It stopped in order, so its reports are complete.
+    /// It stopped gracefully, so its reports are complete.
     pub(super) orderly: bool,
     /// Its application had exactly one unacknowledged record.
     pub(super) single_record: bool,
-    /// The limit of the subscription; 0 is none.
+    /// The subscription's delivery limit. 0 means no limit.
     pub(super) max_deliveries: u32,
 }
 
@@ -42,17 +42,17 @@ pub(super) struct Attempts {
     /// Attempts that have begun.
     pub(super) count: u32,
     pub(super) stage: Stage,
-    /// The records may have ended a consumer.
+    /// The records may have crashed a consumer.
     suspect: bool,
 }
 
 impl Attempts {
-    /// Of records that go out for the first time, to a consumer that `reports` or not.
+    /// Returns the state after the first delivery. `reports` is whether the consumer sends delivery reports.
     pub(super) fn first(reports: bool) -> Self {
         Attempts { count: 0, stage: Stage::Returned, suspect: false }.sent(reports)
     }
 
-    /// After the records went out once more.
+    /// Returns the state after a redelivery.
     pub(super) fn sent(self, reports: bool) -> Self {
         let Attempts { count, suspect, .. } = self.returned();
         match reports {
@@ -61,24 +61,24 @@ impl Attempts {
         }
     }
 
-    /// Ready for the next delivery. Started records have timed out then, so their consumer has survived them.
+    /// Returns the state before a redelivery. Started records that merely timed out are no longer suspect.
     pub(super) fn returned(self) -> Self {
         Attempts { stage: Stage::Returned, suspect: self.suspect && !self.is_started(), ..self }
     }
 
-    /// After the application got the records.
+    /// Returns the state after the application received the records.
     pub(super) fn started(self, alone: bool) -> Self {
         let stage = if alone { Stage::StartedAlone } else { Stage::Started };
         Attempts { count: self.count.saturating_add(1), stage, ..self }
     }
 
-    /// After the consumer said that its application did not see the records, although it may have reported them as started.
+    /// Returns the state after the consumer returned the records unseen. This undoes a reported start.
     pub(super) fn withdrawn(self) -> Self {
         let count = self.count.saturating_sub(u32::from(self.is_started()));
         Attempts { count, stage: Stage::Returned, ..self }
     }
 
-    /// After the consumer has ended. The records were `transmitted` if they left this node.
+    /// Returns the state after the consumer left. `transmitted` is whether the records had left this node.
     pub(super) fn departed(self, departure: Departure, transmitted: bool) -> Self {
         let abandoned = Attempts { stage: Stage::Abandoned, suspect: true, ..self };
         match self.stage {
@@ -99,7 +99,7 @@ impl Attempts {
         matches!(self.stage, Stage::Started | Stage::StartedAlone)
     }
 
-    /// How many of the `open` records go out together next, to a consumer that reports.
+    /// Returns how many of the `open` records to redeliver together to a reporting consumer.
     pub(super) fn portion(self, open: u32, max_deliveries: u32) -> u32 {
         if max_deliveries == 0 || (self.count == 0 && !self.suspect) {
             open
@@ -112,7 +112,7 @@ impl Attempts {
         }
     }
 
-    /// The directive that goes with the next delivery, to a consumer that reports.
+    /// Returns the directive to send to a reporting consumer with the next delivery.
     pub(super) fn warning(self, max_deliveries: u32) -> Option<Directive> {
         let is_last = self.is_next_last(max_deliveries);
         let warning = if is_last { Directive::LastAttempt } else { Directive::Suspect };

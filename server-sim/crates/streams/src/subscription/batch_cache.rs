@@ -1,4 +1,4 @@
-//! Batches that are kept taken apart while their records go out a few at a time.
+//! Caches decompressed batches while they are delivered in parts.
 
 use hstream_records::decoder::Unpacked;
 use hstream_store::{Lsn, ShardId};
@@ -6,12 +6,12 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Most bytes that are kept for all subscriptions of a node, the newest batch aside.
+/// Cache size limit for the whole node. The newest batch is kept even if it is larger.
 const MAX_CACHED_BYTES: usize = 32 << 20;
-/// Most batches that are kept.
+/// Maximum number of cached batches.
 const MAX_CACHED_BATCHES: usize = 256;
 
-/// The batches that were taken apart last. Without them each part of a large batch would cost decompressing all of it.
+/// An LRU cache of unpacked batches. It avoids decompressing a large batch once per part.
 #[derive(Debug, Default)]
 pub(super) struct BatchCache {
     kept: Mutex<CacheState>,
@@ -19,7 +19,7 @@ pub(super) struct BatchCache {
 
 #[derive(Debug, Default)]
 struct CacheState {
-    /// The one used last comes last.
+    /// Least recently used first.
     batches: VecDeque<(ShardId, Lsn, Arc<Unpacked>)>,
     bytes: usize,
 }
@@ -34,7 +34,7 @@ impl CacheState {
 }
 
 impl BatchCache {
-    /// A batch that is kept. Whether it is still stored is for the caller to find out.
+    /// Returns a cached batch. The caller must check that it has not been trimmed.
     pub(super) fn get(&self, shard: ShardId, lsn: Lsn) -> Option<Arc<Unpacked>> {
         let mut kept = self.kept.lock();
         let unpacked = kept.take(shard, lsn)?;
@@ -43,7 +43,7 @@ impl BatchCache {
         Some(unpacked)
     }
 
-    /// Keeps a batch, at the cost of those that were not used for longest.
+    /// Inserts a batch and evicts the least recently used ones as needed.
     pub(super) fn keep(&self, shard: ShardId, lsn: Lsn, unpacked: Arc<Unpacked>) {
         let mut kept = self.kept.lock();
         kept.take(shard, lsn);
@@ -57,7 +57,7 @@ impl BatchCache {
         }
     }
 
-    /// Lets a batch go that has been delivered.
+    /// Removes a batch that has been fully delivered.
     pub(super) fn forget(&self, shard: ShardId, lsn: Lsn) {
         self.kept.lock().take(shard, lsn);
     }

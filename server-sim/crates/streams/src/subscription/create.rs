@@ -1,6 +1,6 @@
-//! How subscriptions come about.
+//! Creates subscriptions.
 //!
-//! How creating one goes together with the deletion of its stream on another node is told in [`Streams`]'s module.
+//! The module of [`Streams`] describes how creation is coordinated with a concurrent deletion of the stream.
 
 use super::definition::Definition;
 use super::policy::{Policy, PolicyChange};
@@ -17,35 +17,37 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tonic::Code;
 
-/// Times that a creation begins anew because the stream was made again, or the name became free, at the same time.
+/// Maximum attempts of a creation that races with changes to its stream or name.
 const MAX_ATTEMPTS: usize = 32;
-/// Pause between attempts to find out whether the stream of a new subscription is still there.
+/// Delay between attempts to confirm that a new subscription's stream still exists.
 const SETTLE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What a creator asks for; names and offset already validated.
+/// The settings of a new subscription. The caller validates the names.
 #[derive(Debug, Clone)]
 pub struct NewSubscription {
     /// Name of the subscription.
     pub id: String,
     /// Name of the stream to read.
     pub stream_name: String,
-    /// Seconds until a delivered record is delivered again.
+    /// Seconds until an unacknowledged record is redelivered.
     pub ack_timeout_secs: i32,
-    /// Most records in flight; 0 delivers nothing.
+    /// Maximum number of unacknowledged records. 0 delivers nothing.
     pub max_unacked: i32,
     /// `SpecialOffset` as sent.
     pub offset: i32,
-    /// What it asks for beyond the published protocol.
+    /// Settings that extend the upstream protocol.
     pub policy: PolicyChange,
 }
 
 impl Subscriptions {
-    /// Creates a subscription; durable on return. What is appended afterwards is delivered even to LATEST. One of the same name
-    /// that has delivered everything of a deleted stream makes room.
+    /// Creates a subscription. It is durable on return.
+    ///
+    /// Records appended after the return are always delivered, even with LATEST. A subscription of the same
+    /// name that has drained a deleted stream is replaced.
     ///
     /// # Errors
-    /// [`Class::NonExistentStream`], [`Class::InvalidSubscriptionOffset`], [`Class::SubscriptionExists`], those of
-    /// a [`PolicyChange`], what the stores report.
+    /// Returns [`Class::NonExistentStream`], [`Class::InvalidSubscriptionOffset`],
+    /// [`Class::SubscriptionExists`], an error for an invalid [`PolicyChange`], or any store error.
     pub async fn create(self: &Arc<Self>, new: NewSubscription) -> Result<Arc<Definition>> {
         let this = self.clone();
         in_task(async move {
@@ -63,7 +65,7 @@ impl Subscriptions {
         .await
     }
 
-    /// `None` if it is worth another try at once.
+    /// Makes one attempt. Returns `None` if the caller should retry immediately.
     async fn try_create(self: &Arc<Self>, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
         let Some(stream) = self.streams.find(&new.stream_name).await? else {
             return Err(no_stream(new));
@@ -74,7 +76,7 @@ impl Subscriptions {
         let policy = Policy::default().changed(new.policy.clone(), stream.id, &self.streams)?;
         let start = match self.first_of(&stream, offset).await {
             Ok(start) => start,
-            // A deletion takes the data first: what has lost them may be on its way.
+            // A deletion removes the shards first, so the stream may be in the middle of one.
             Err(StoreError::ShardNotFound(_)) if !self.streams.is_named(&stream.name, stream.id).await? => {
                 return self.if_made_again(new);
             }
@@ -96,7 +98,7 @@ impl Subscriptions {
         let written = self.entries.put(&key, definition.encode()?, Expect::Absent).await;
         let stays = match written {
             Ok(_) => self.streams.confirm(&definition.stream_name, definition.stream).await,
-            // Another node has created one that this node had not heard of.
+            // Another node created one that this node's mirror does not have yet.
             Err(StoreError::Conflict { .. }) => {
                 self.entries.fetch(&key).await?;
                 return Ok(None);
@@ -117,12 +119,12 @@ impl Subscriptions {
         }
     }
 
-    /// The stream that was found is gone. Another one may have its name by now.
+    /// Handles a stream that was deleted meanwhile. Requests a retry if it has been re-created.
     fn if_made_again(&self, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
         if self.streams.by_name(&new.stream_name).is_some() { Ok(None) } else { Err(no_stream(new)) }
     }
 
-    /// The first record of every shard for a subscription that begins now.
+    /// Returns the start LSN of each shard for a subscription created now.
     async fn first_of(
         &self,
         stream: &Stream,
@@ -137,8 +139,7 @@ impl Subscriptions {
         shards.into_iter().map(|shard| Ok((shard, first(shard)?))).collect()
     }
 
-    /// Takes a subscription back whose stream was deleted while it was created, and lets the data go that were kept
-    /// for it.
+    /// Removes a subscription whose stream was deleted during its creation, and releases the stream's data.
     async fn withdraw(&self, definition: &Definition) -> Result<()> {
         self.remove(definition).await?;
         self.release(definition.stream).await
@@ -149,8 +150,7 @@ fn no_stream(new: &NewSubscription) -> ServerError {
     ServerError::new(Class::NonExistentStream, new.stream_name.clone())
 }
 
-/// Finds out whether a stream is still there to which a subscription was written, or may have been, and takes that back
-/// if not.
+/// Retries confirming the stream of a possibly written subscription, and withdraws it if the stream is gone.
 async fn settle(subscriptions: Weak<Subscriptions>, definition: Definition) {
     loop {
         tokio::time::sleep(SETTLE_RETRY_DELAY).await;

@@ -1,7 +1,7 @@
-//! Records that were delivered too often, on their way to the dead-letter stream.
+//! Builds dead-letter batches from records that reached the delivery limit.
 //!
-//! Each gets three attributes that say where it comes from, keeps its key and goes to the shard that key has in
-//! the dead-letter stream. A batch that cannot be taken apart goes there whole, as stored.
+//! Each record keeps its key, goes to that key's shard in the dead-letter stream, and gets three attributes
+//! that identify its origin. A batch that cannot be unpacked is copied whole.
 
 use crate::stream::Stream;
 use hstream_records::dead_letter::mark;
@@ -15,12 +15,12 @@ use std::ops::Range;
 
 /// Attribute with the subscription's name.
 pub(super) const SUBSCRIPTION: &str = "dead-letter-subscription";
-/// Attribute with how often it was delivered.
+/// Attribute with the number of deliveries.
 pub(super) const DELIVERIES: &str = "dead-letter-deliveries";
-/// Content of one batch, about; the records of one stored batch may become several.
+/// Approximate content size of an output batch. One stored batch can yield several.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// What is put aside and why.
+/// The records to dead-letter, and the values of their attributes.
 #[derive(Debug, Clone)]
 pub(super) struct DeadLetterBatch<'a> {
     pub(super) subscription: &'a str,
@@ -29,10 +29,10 @@ pub(super) struct DeadLetterBatch<'a> {
     pub(super) deliveries: u32,
 }
 
-/// The open records of `batch` as batches for the shards of `target`.
+/// Converts the unacknowledged records of `batch` to batches for the shards of `target`.
 ///
 /// # Errors
-/// Why they cannot be put aside at all.
+/// Fails if `target` has no shards.
 pub(super) fn batches(
     batch: &StoredBatch,
     dead_letters: &DeadLetterBatch<'_>,

@@ -1,4 +1,4 @@
-//! What is stored about a subscription, and under which keys.
+//! The stored definition of a subscription, and its metadata keys.
 
 use super::ack_window::AckedAhead;
 use super::policy::Policy;
@@ -16,34 +16,34 @@ use tonic::Code;
 pub(super) const DEFINITIONS: &str = "subscription/";
 /// Prefix of all checkpoints.
 pub(super) const CHECKPOINTS: &str = "checkpoint/";
-/// Prefix of the acknowledgements behind them. Releases before this one neither read nor remove them.
+/// Prefix of acknowledgements after the checkpoints. Older releases neither read nor remove them.
 pub(super) const ACKNOWLEDGED: &str = "acknowledged/";
-/// Shortest ack timeout: 0 and negative ones would deliver again without end and without pause.
+/// Minimum ack timeout. A timeout of zero or less would redeliver in a busy loop.
 const MIN_ACK_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A subscription as created.
+/// The definition of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     /// Name, unique among subscriptions.
     pub id: String,
-    /// Chance; tells it from earlier and later subscriptions of the same name, and from itself before it was
-    /// moved to another position: their checkpoints and acknowledgements are not its.
+    /// A random number that changes when the subscription is re-created or seeks. Checkpoints and
+    /// acknowledgements apply only to their own incarnation.
     pub incarnation: u64,
-    /// The stream it reads, whatever that is called now.
+    /// The id of the stream.
     pub stream: StreamId,
     /// Name of the stream at creation.
     pub stream_name: String,
-    /// Seconds, as asked for.
+    /// The requested ack timeout in seconds.
     pub ack_timeout_secs: i32,
-    /// Records, as asked for.
+    /// The requested maximum number of unacknowledged records.
     pub max_unacked: i32,
-    /// `SpecialOffset`, as asked for.
+    /// The requested `SpecialOffset`.
     pub offset: i32,
-    /// Creation time in milliseconds since 1970.
+    /// Creation time in milliseconds since the Unix epoch.
     pub created_ms: u64,
     /// First LSN to deliver per shard.
     pub start: BTreeMap<ShardId, Lsn>,
-    /// What it asks for beyond the published protocol.
+    /// Settings that extend the upstream protocol.
     #[serde(default)]
     pub policy: Policy,
 }
@@ -58,17 +58,17 @@ impl Definition {
         format!("{CHECKPOINTS}{}/", self.incarnation)
     }
 
-    /// Prefix of the acknowledgements behind them.
+    /// Prefix of this incarnation's acknowledgements after the checkpoints.
     pub(super) fn acknowledged(&self) -> String {
         format!("{ACKNOWLEDGED}{}/", self.incarnation)
     }
 
-    /// Whether this is the same subscription, wherever it was moved and whatever its policy became.
+    /// Returns whether both are the same subscription, ignoring seeks and policy changes.
     pub(super) fn is_same(&self, other: &Definition) -> bool {
         (self.stream, self.created_ms) == (other.stream, other.created_ms)
     }
 
-    /// Incarnation and shard in the key of a checkpoint, or of the acknowledgements behind it.
+    /// Parses the incarnation and shard from a checkpoint or acknowledgement key.
     pub(super) fn parse_checkpoint(key: &str) -> Option<(u64, ShardId)> {
         let rest = key.strip_prefix(CHECKPOINTS).or_else(|| key.strip_prefix(ACKNOWLEDGED))?;
         let (incarnation, shard) = rest.split_once('/')?;
@@ -80,12 +80,12 @@ impl Definition {
         Duration::from_secs(u64::try_from(self.ack_timeout_secs).unwrap_or(0)).max(MIN_ACK_TIMEOUT)
     }
 
-    /// Most records in flight; 0 delivers nothing.
+    /// Returns the maximum number of unacknowledged records. 0 delivers nothing.
     pub(super) fn max_unacked(&self) -> u64 {
         u64::try_from(self.max_unacked).unwrap_or(0)
     }
 
-    /// As clients see it, under the stream name given.
+    /// Converts the definition to its protobuf message, with the given stream name.
     pub fn to_wire(&self, stream_name: &str) -> Subscription {
         Subscription {
             subscription_id: self.id.clone(),
@@ -106,7 +106,7 @@ impl Definition {
         })
     }
 
-    /// What is stored of acknowledgements behind the checkpoints.
+    /// Encodes the acknowledgements after the checkpoints as metadata entries.
     pub(super) fn encode_acknowledged(
         &self,
         acked: &[(ShardId, AckedAhead)],

@@ -1,4 +1,4 @@
-//! A stored batch as a consumer receives it: whole, or some of its records.
+//! Builds consumer messages from a whole batch or from some of its records.
 
 use hstream_records::MAX_ID_BYTES;
 use hstream_records::decoder::{Unpacked, envelope};
@@ -9,7 +9,7 @@ use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::id_runs;
 use std::ops::Range;
 
-/// A message, its ids in short, and about how many bytes it takes with all of them.
+/// A message with run-length encoded ids, and its approximate size once the ids are expanded.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) message: StreamingFetchResponse,
@@ -21,13 +21,13 @@ impl Outgoing {
         records(&self.message)
     }
 
-    /// Index behind its last record.
+    /// Returns the index after its last record.
     pub(super) fn end(&self) -> u32 {
         let ids = self.message.received_records.as_ref().map_or(&[][..], |received| &received.record_ids);
         id_runs::runs(ids).last().map_or(0, |run| run.last.saturating_add(1))
     }
 
-    /// Adds a directive behind the ids.
+    /// Appends a directive after the ids.
     pub(super) fn add(&mut self, directive: Directive) {
         if let Some(received) = &mut self.message.received_records {
             received.record_ids.push(directive.entry());
@@ -35,25 +35,25 @@ impl Outgoing {
     }
 }
 
-/// Records in a message.
+/// Returns the number of records in a message.
 pub(super) fn records(message: &StreamingFetchResponse) -> usize {
     let ids = message.received_records.as_ref().map_or(&[][..], |received| &received.record_ids);
     id_runs::count(ids.split_at(directives::start(ids)).0)
 }
 
-/// The batch as stored, with its append time.
+/// Builds a message from a whole batch, with its append time.
 ///
 /// # Errors
-/// Why it can never be delivered.
+/// Returns the reason if the batch can never be delivered.
 pub(super) fn whole(shard: ShardId, batch: &StoredBatch) -> Result<Outgoing, String> {
     let record = envelope(batch)?;
     Ok(outgoing(shard, batch.lsn, record, std::iter::once(0..batch.records)))
 }
 
-/// Some records of a batch, compressed as it is.
+/// Builds a message from some records of a batch, with the batch's compression type.
 ///
 /// # Errors
-/// Why they can never be delivered on their own.
+/// Returns the reason if the records cannot be delivered separately.
 pub(super) fn part(
     shard: ShardId,
     lsn: Lsn,

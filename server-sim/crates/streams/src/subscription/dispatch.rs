@@ -1,4 +1,4 @@
-//! The task that delivers: does what [`State`](super::state::State) decides, one read at a time.
+//! The dispatcher task, which executes the jobs that [`State`](super::state::State) chooses, one at a time.
 
 use super::ack_window::Part;
 use super::dead_letter::{self, DeadLetterBatch};
@@ -28,7 +28,7 @@ impl LiveSubscription {
         }
     }
 
-    /// Delivers until something makes that impossible.
+    /// Delivers until a fatal error occurs.
     async fn dispatch(&self) -> ServerError {
         let mut tails = FuturesUnordered::new();
         let moved = |shard: ShardId, mut tail: TailWatch| async move {
@@ -114,7 +114,7 @@ impl LiveSubscription {
                             None => std::future::pending().await,
                         }
                     };
-                    // With nobody to deliver to, appends need not wake anybody.
+                    // Without consumers, appends need not wake the dispatcher.
                     let listened_to = self.state().has_consumers();
                     tokio::select! {
                         () = self.wake.notified() => {}
@@ -125,12 +125,12 @@ impl LiveSubscription {
                     }
                 }
             }
-            // Reads from memory never wait; give others a turn.
+            // Cached reads never suspend, so yield to other tasks.
             tokio::task::yield_now().await;
         }
     }
 
-    /// A batch that is to be delivered, or was before; `None` when it is gone, which counts as acknowledged.
+    /// Reads one batch. Returns `None` if it is gone, in which case it counts as acknowledged.
     async fn read_one(&self, shard: ShardId, lsn: Lsn) -> Result<Option<StoredBatch>, StoreError> {
         let limits = ReadLimits { max_batches: 1, max_bytes: 0 };
         let chunk = self.log.read(shard, lsn, limits).await?;
@@ -146,7 +146,7 @@ impl LiveSubscription {
         Ok(found)
     }
 
-    /// Some records of a batch as a message.
+    /// Builds a message from some records of a batch.
     async fn cut(
         &self,
         shard: ShardId,
@@ -168,7 +168,7 @@ impl LiveSubscription {
             },
         };
         let unpacked = self.batch_cache.clone();
-        // Taking a batch apart may mean decompressing megabytes.
+        // Unpacking can decompress megabytes.
         let cut = tokio::task::spawn_blocking(move || {
             let batch = match (kept, stored) {
                 (Some(kept), _) => kept,
@@ -208,7 +208,7 @@ impl LiveSubscription {
         Ok(cut)
     }
 
-    /// Sends new records of a batch that does not fit whole.
+    /// Sends new records from a batch that does not fit in the window whole.
     async fn deliver_part(
         &self,
         shard: ShardId,
@@ -246,8 +246,9 @@ impl LiveSubscription {
         self.dirty.notify_one();
     }
 
-    /// Puts the open records of a batch into the dead-letter stream; they count as acknowledged once that is
-    /// durable. A stop in between, or a move to another node, puts them there twice.
+    /// Appends the unacknowledged records of a part to the dead-letter stream, and then acknowledges them.
+    ///
+    /// A crash or a change of owner between the two steps appends them twice.
     async fn move_to_dead_letter(
         &self,
         shard: ShardId,
@@ -268,7 +269,7 @@ impl LiveSubscription {
             dead_letter::batches(&batch, &dead_letters, &target)
         });
         for (to, batch) in apart.await.map_err(|error| error.to_string())?? {
-            // The next owner puts aside what it finds open.
+            // The next owner dead-letters whatever is still unacknowledged.
             if !self.owned() {
                 return Err("the subscription moves to another node".to_owned());
             }
@@ -285,8 +286,7 @@ impl LiveSubscription {
         Ok(())
     }
 
-    /// A shard that cannot be read is tried again later, without holding up the others; an error is returned
-    /// when nothing can be read any more.
+    /// Handles a failed read. The shard is retried later. Returns an error only if the store is closed.
     fn read_failed(&self, shard: ShardId, error: StoreError) -> Option<ServerError> {
         match error {
             StoreError::Closed => Some(error.into()),
@@ -307,12 +307,12 @@ impl LiveSubscription {
     }
 }
 
-/// What became of records that were to be cut out of their batch.
+/// The result of extracting records from a batch.
 enum Cut {
     Part(Outgoing),
-    /// The whole batch, with its number of records: it cannot be taken apart.
+    /// The whole batch and its record count, because all records were requested or it cannot be unpacked.
     Whole(Outgoing, u32),
-    /// It is not stored any more.
+    /// The batch is no longer stored.
     Gone,
     /// It can never be delivered, for this reason.
     Never(String),
@@ -324,7 +324,7 @@ impl Cut {
     }
 }
 
-/// Consumers hear about it even if the dispatcher panics.
+/// Ends the consumers' calls when the dispatcher exits or panics.
 struct EndOnDrop<'a>(&'a LiveSubscription);
 
 impl Drop for EndOnDrop<'_> {

@@ -1,15 +1,15 @@
-//! Subscriptions of a deleted stream: they deliver the records that are left, and end.
+//! Drains the subscriptions of a deleted stream, and removes them once all records are acknowledged.
 //!
-//! A stream that is deleted by force lives on without a name until its subscriptions have had everything. The node that serves
-//! a subscription, or would, ends it then, whether consumers are attached or not. It looks
+//! A force-deleted stream is archived until its subscriptions have drained it. The node that owns a
+//! subscription, or would own it, then removes it, even if consumers are attached. The node checks:
 //!
-//! - when a stream is deleted, by whatever node,
-//! - when the last record of a deleted stream was acknowledged,
-//! - when it may have got the subscription from another node, and
-//! - from time to time, because records expire.
+//! - when any node deletes a stream,
+//! - when the last record of a deleted stream is acknowledged,
+//! - when it may have taken over the subscription, and
+//! - periodically, because records expire.
 //!
-//! A node that is to create a subscription looks, too, if one of a deleted stream still has the name. So set-up code that makes
-//! a stream again continues with its subscriptions at once.
+//! A node also checks before it creates a subscription whose name a draining one still has. Set-up code can
+//! therefore re-create a stream and its subscriptions without waiting.
 
 use super::ack_window::AckedAhead;
 use super::definition::Definition;
@@ -32,17 +32,17 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Pause between looks for records that have expired.
+/// Interval between checks for expired records.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a creator waits for acknowledgements that are on their way, and for the node that serves the old subscription.
+/// How long a creation waits for in-flight acknowledgements and for the old subscription's owner.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause between two looks of a creator.
+/// Interval between a creation's checks of the old subscription.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// What is read at a time to find a record that is not acknowledged.
+/// Limits of one read when scanning for an unacknowledged record.
 const SCAN_LIMITS: ReadLimits = ReadLimits { max_batches: 16, max_bytes: 64 << 10 };
 
 impl Subscriptions {
-    /// Ends the subscriptions of deleted streams from now on, for as long as this node serves any.
+    /// Starts the task that removes drained subscriptions. It runs until the registry is closed.
     pub fn end_with_streams(self: &Arc<Self>) {
         let news = self.finished.clone();
         self.streams.on_removal({
@@ -52,13 +52,13 @@ impl Subscriptions {
         background::spawn(follow(Arc::downgrade(self), news));
     }
 
-    /// Ends those that this node serves, or would, and that have nothing left to deliver.
+    /// Removes the drained subscriptions that this node owns or would own.
     pub async fn end_finished(self: &Arc<Self>) {
         let deleted = self.streams.archived();
         self.end_finished_of(&deleted.iter().map(|stream| stream.id).collect()).await;
     }
 
-    /// The same for the subscriptions of some deleted streams.
+    /// Like [`Subscriptions::end_finished`], for the given deleted streams only.
     pub async fn end_finished_of(self: &Arc<Self>, deleted: &HashSet<StreamId>) {
         if deleted.is_empty() {
             return;
@@ -73,26 +73,26 @@ impl Subscriptions {
             }
             let _turn = entry.ending.lock().await;
             if !self.entry(subscription).is_ok_and(|there| Arc::ptr_eq(&there, &entry)) {
-                // Another look has ended it.
+                // A concurrent check removed it.
                 continue;
             }
             match self.end_if_finished(&entry, Claiming::IfPlacedHere).await {
                 Ok(true) => tracing::info!(subscription, "it has ended with its deleted stream"),
                 Ok(false) => {}
-                // The next look may succeed.
+                // The next check retries.
                 Err(error) => tracing::debug!(subscription, %error, "whether it has ended is not known"),
             }
         }
     }
 
-    /// Ends a subscription of a deleted stream if it has nothing left to deliver; false if it stays.
+    /// Removes a subscription of a deleted stream if it is drained. Returns false if it remains.
     async fn end_if_finished(self: &Arc<Self>, entry: &Arc<Entry>, how: Claiming) -> Result<bool> {
         if self.has_left(entry).await? {
             return Ok(false);
         }
         let definition = entry.definition();
         let claim = self.claim(&definition.id, how).await?;
-        // Another node may have moved or deleted it before.
+        // A previous owner may have changed or deleted it.
         self.ownership.settle(&claim).await?;
         self.entries.catch_up().await?;
         match self.entry(&definition.id) {
@@ -103,7 +103,7 @@ impl Subscriptions {
         }
     }
 
-    /// Whether a subscription has records to deliver, or to hear about, that are still stored.
+    /// Returns whether a subscription has stored records that are undelivered or unacknowledged.
     pub(super) async fn has_left(&self, entry: &Entry) -> Result<bool> {
         let live = entry.live().filter(|live| live.owned());
         if let Some(live) = &live {
@@ -132,14 +132,15 @@ impl Subscriptions {
         Ok(false)
     }
 
-    /// Whether a record of a shard is stored that is not acknowledged.
+    /// Returns whether a shard has a stored record that is not acknowledged.
     pub(super) async fn is_open(
         &self,
         progress: &Progress,
         acked: Option<&AckedAhead>,
     ) -> Result<bool, StoreError> {
         let &Progress { shard, delivered, open, .. } = progress;
-        // Records expire in order: if this batch has expired, so have those before it. A batch that is lost says nothing of them.
+        // Records expire in order, so if this batch is trimmed, so are the earlier ones. A lost batch implies
+        // nothing about them.
         if let Some(lsn) = open {
             let limits = ReadLimits { max_batches: 1, max_bytes: 0 };
             let gap = self.log.read(shard, lsn, limits).await?.gap;
@@ -164,12 +165,12 @@ impl Subscriptions {
                 }
             }
             if chunk.next <= next {
-                // The tail says that there is something, and the read does not find it yet.
+                // The tail is ahead of what the read can see yet.
                 return Ok(true);
             }
             next = chunk.next;
         }
-        // Only now: as long as records are left, each look would tell it again.
+        // Log losses only at the end, or every check would repeat them.
         for Gap { from, to, .. } in lost {
             tracing::error!(
                 shard,
@@ -181,15 +182,15 @@ impl Subscriptions {
         Ok(false)
     }
 
-    /// Sees to it that a name is free for a new subscription, if the one that has it can end.
+    /// Frees a name for a new subscription by removing a drained subscription that has it.
     ///
     /// # Errors
-    /// [`Class::SubscriptionExists`] if the name stays taken.
+    /// Returns [`Class::SubscriptionExists`] if the name remains taken.
     pub(super) async fn make_room(self: &Arc<Self>, id: &str) -> Result<()> {
         let until = Instant::now() + DRAIN_TIMEOUT;
         while let Ok(entry) = self.entry(id) {
             let definition = entry.definition();
-            // What the store cannot tell is as this node knows it: there.
+            // If the store fails, assume that the stream still exists.
             let is_named = self.streams.is_named(&definition.stream_name, definition.stream).await;
             if is_named.unwrap_or(true) {
                 return Err(ServerError::new(Class::SubscriptionExists, id));
@@ -200,9 +201,9 @@ impl Subscriptions {
             };
             let stays = match self.end_if_finished(&entry, Claiming::Anyhow).await {
                 Ok(true) => continue,
-                // Without a consumer no acknowledgement is on its way.
+                // Without a consumer, no acknowledgement can be in flight.
                 Ok(false) => !is_served(),
-                // It may be on its way out, or at another node.
+                // It may be in the middle of a deletion, or owned by another node.
                 Err(_) => false,
             };
             if stays || Instant::now() >= until {
@@ -215,7 +216,7 @@ impl Subscriptions {
     }
 }
 
-/// Why the name of a subscription is taken although its stream was deleted, and what to do.
+/// Explains why a deleted stream's subscription still has its name, and what to do.
 fn still_there(definition: &Definition) -> String {
     let Definition { id, stream_name, .. } = definition;
     format!(
@@ -230,7 +231,7 @@ async fn follow(subscriptions: Weak<Subscriptions>, news: Arc<Notify>) {
             Some(subscriptions) => subscriptions.end_finished().await,
             None => return,
         }
-        // It is a look at the time, too.
+        // The timeout triggers the periodic check.
         let _ = timeout(EXPIRY_CHECK_INTERVAL, news.notified()).await;
     }
 }

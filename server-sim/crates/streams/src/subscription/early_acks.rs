@@ -1,16 +1,16 @@
 //! Acknowledgements of records that this process has not delivered.
 //!
-//! After a restart everything behind the checkpoint is delivered again. A consumer that comes back sends what it had
-//! acknowledged before, usually ahead of those deliveries; kept here, it spares it most of them.
+//! After a restart, everything after the checkpoint is redelivered. A reconnecting consumer resends its
+//! earlier acknowledgements, usually before those redeliveries. Keeping them avoids most duplicates.
 
 use hstream_store::{Lsn, ShardId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Most ranges kept, about 2 MB; what comes beyond is ignored and its records are delivered again.
+/// Maximum number of ranges, about 2 MB. Further acknowledgements are ignored and their records redelivered.
 const MAX_RANGES: usize = 50_000;
 
-/// Bounded; forgets as delivery comes by.
+/// A bounded set of early acknowledgements. Entries are removed as delivery passes them.
 #[derive(Debug, Default)]
 pub(super) struct EarlyAcks {
     /// Shard, batch and first index of each range, and its end. Ranges neither overlap nor touch.
@@ -18,7 +18,7 @@ pub(super) struct EarlyAcks {
 }
 
 impl EarlyAcks {
-    /// Notes one acknowledgement.
+    /// Records one acknowledgement.
     pub(super) fn note(&mut self, shard: ShardId, lsn: Lsn, index: u32) {
         let Some(end) = index.checked_add(1) else { return };
         let before = self.ranges.range(..=(shard, lsn, index)).next_back();
@@ -42,14 +42,14 @@ impl EarlyAcks {
         }
     }
 
-    /// Notes acknowledgements of a batch of which nothing is known yet.
+    /// Restores a stored range of acknowledgements. It must not overlap existing ranges.
     pub(super) fn restore(&mut self, shard: ShardId, lsn: Lsn, records: Range<u32>) {
         if self.ranges.len() < MAX_RANGES && !records.is_empty() {
             self.ranges.insert((shard, lsn, records.start), records.end);
         }
     }
 
-    /// Tells what is known of some records of a batch.
+    /// Returns the acknowledged ranges within `records` of a batch.
     pub(super) fn among(&self, shard: ShardId, lsn: Lsn, records: &Range<u32>) -> Vec<Range<u32>> {
         let up_to_end = self.ranges.range((shard, lsn, 0)..(shard, lsn, records.end));
         up_to_end
@@ -58,13 +58,13 @@ impl EarlyAcks {
             .collect()
     }
 
-    /// How many records of a shard are known.
+    /// Returns the number of acknowledged records of a shard.
     pub(super) fn records(&self, shard: ShardId) -> u64 {
         let of_shard = self.ranges.range((shard, 0, 0)..=(shard, Lsn::MAX, u32::MAX));
         of_shard.map(|((_, _, start), end)| u64::from(end - start)).sum()
     }
 
-    /// Forgets what is known up to a record of a batch, without it; all of the shard before that batch as well.
+    /// Removes a shard's acknowledgements before record `end` of batch `lsn`.
     pub(super) fn forget(&mut self, shard: ShardId, lsn: Lsn, end: u32) {
         while let Some((key, last)) =
             self.first(shard).filter(|((_, batch, start), _)| (*batch, *start) < (lsn, end))

@@ -1,4 +1,4 @@
-//! The subscriptions as one node knows them: what is stored about each, and where it stands here.
+//! This node's mirror of the subscription definitions, with the local state of each.
 
 use super::ack_window::AckedAhead;
 use super::definition::{DEFINITIONS, Definition};
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     by_id: BTreeMap<String, Arc<Entry>>,
-    /// How many read a stream.
+    /// Number of subscriptions per stream.
     readers: HashMap<StreamId, usize>,
 }
 
@@ -46,7 +46,7 @@ impl Entries {
         self.by_id.insert(definition.id.clone(), Entry::new(definition));
     }
 
-    /// Ends what runs here; one that is deleted from here has ended already.
+    /// Removes a subscription and stops its local delivery, if that is still running.
     fn remove(&mut self, id: &str) {
         let Some(entry) = self.by_id.remove(id) else { return };
         let definition = entry.definition();
@@ -90,16 +90,16 @@ pub(super) struct Entry {
     definition: RwLock<Arc<Definition>>,
     /// Held while the subscription is started, changed or deleted.
     pub(super) turn: tokio::sync::Mutex<()>,
-    /// Held while this node finds out whether the subscription ends with its stream.
+    /// Held while this node checks whether the subscription is drained.
     pub(super) ending: tokio::sync::Mutex<()>,
     phase: Mutex<Phase>,
     /// Whether it has had consumers since this process started.
     served: AtomicBool,
-    /// Goes with the subscription, so one created again starts at 0.
+    /// Owned by the entry, so a re-created subscription starts at 0.
     pub(super) stats: Arc<SubscriptionStats>,
 }
 
-/// Where a subscription stands on this node.
+/// The state of a subscription on this node.
 #[derive(Debug, Clone)]
 pub(super) enum Phase {
     /// No consumer since this process started, or delivery failed.
@@ -124,8 +124,9 @@ impl Entry {
         self.definition.read().clone()
     }
 
-    /// Replaces the definition once it is durable, with what is `acked` behind a new start; the caller holds the entry's turn and
-    /// the claim.
+    /// Durably replaces the definition, and stores `acked` as the acknowledgements after its new start.
+    ///
+    /// The caller must hold the entry's `turn` lock and the claim.
     pub(super) async fn redefine(
         &self,
         definition: Definition,
@@ -135,7 +136,7 @@ impl Entry {
         claim: &Claim,
     ) -> Result<()> {
         let before = self.definition();
-        // The definition comes first: a node that starts removes acknowledgements whose definition it does not know.
+        // Write the definition first, because a starting node removes acknowledgements that have none.
         let mut values = vec![(Definition::key(&definition.id), definition.encode()?)];
         values.extend(definition.encode_acknowledged(acked)?);
         match ownership.write(claim, meta, values).await {
@@ -148,21 +149,21 @@ impl Entry {
             Err(error) => return Err(error.into()),
         }
         let mut known = self.definition.write();
-        // What has been followed meanwhile is this one, or a later one of another owner.
+        // If the mirror updated it meanwhile, it has this definition or a newer one.
         if Arc::ptr_eq(&known, &before) {
             *known = Arc::new(definition);
         }
         Ok(())
     }
 
-    /// Follows what was written about it, by whatever node.
+    /// Applies a definition that any node wrote.
     fn follow(&self, definition: Definition) {
         let live = self.live();
         if let Some(live) = &live {
             if live.incarnation() == definition.incarnation {
                 live.set_policy(&definition.policy);
             } else {
-                // Without effect if it was moved from here, which has ended it already.
+                // No effect after a seek on this node, which has already ended delivery.
                 let text = format!("subscription {} was moved or created again", definition.id);
                 live.end(ServerError::new(Class::SubscriptionInvalidError, text));
             }
@@ -174,7 +175,7 @@ impl Entry {
         self.phase.lock()
     }
 
-    /// Delivery has begun.
+    /// Marks the subscription as running.
     pub(super) fn run(&self, live: Arc<LiveSubscription>) {
         *self.phase() = Phase::Running(live);
         self.served.store(true, Ordering::Relaxed);

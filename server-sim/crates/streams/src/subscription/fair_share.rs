@@ -1,32 +1,31 @@
-//! How the window of a subscription is shared among its consumers.
+//! Shares a subscription's ack window fairly among its consumers.
 //!
-//! `maxUnackedRecords` holds for all of them together, so a consumer that takes and never acknowledges could
-//! use it up and stall the others. Therefore each consumer can count on half of an even share: if it has less
-//! outstanding than that, the difference is free for it. Large batches go out in steps of a quarter of an even share, so
-//! that several shards, and the consumers that own them, have something to do at the same time.
+//! `maxUnackedRecords` applies to all consumers together, so one that never acknowledges could stall the
+//! others. Each consumer therefore has half of an even share reserved. Large batches are sent in steps of a
+//! quarter of an even share, so that several shards and consumers make progress at once.
 
 use super::ConsumerId;
 use std::collections::HashMap;
 
-/// The window and what each attached consumer has of it.
+/// The window's capacity and each attached consumer's use of it.
 #[derive(Debug)]
 pub(super) struct FairShares {
     max: u64,
-    /// Unacknowledged records of all shards, also of consumers that are gone.
+    /// Unacknowledged records of all shards, including those of departed consumers.
     unacked: u64,
     held: HashMap<ConsumerId, ConsumerLoad>,
-    /// Half of an even share.
+    /// The reservation per consumer: half of an even share.
     part: u64,
     /// A quarter of an even share, at least one record.
     step: u64,
-    /// Sum of what consumers that own shards lack to their part.
+    /// Total unused reservation of the consumers that own shards.
     lacking: u64,
 }
 
 #[derive(Debug, Default)]
 struct ConsumerLoad {
     records: u64,
-    /// Records that it still takes; without a number it takes any.
+    /// Remaining record limit, or `None` if unlimited.
     wants: Option<u64>,
     owns_shards: bool,
 }
@@ -52,7 +51,7 @@ impl FairShares {
         self.unacked
     }
 
-    /// Records that may still go out, to all together.
+    /// Returns the free capacity of the whole window.
     pub(super) fn free(&self) -> u64 {
         self.max.saturating_sub(self.unacked)
     }
@@ -62,24 +61,24 @@ impl FairShares {
         self.held.entry(consumer).or_default();
     }
 
-    /// A consumer takes so many records from now on, and then no more.
+    /// Limits the total number of records that a consumer receives from now on.
     pub(super) fn limit(&mut self, consumer: ConsumerId, records: u64) {
         if let Some(held) = self.held.get_mut(&consumer) {
             held.wants = Some(records);
         }
     }
 
-    /// Records that a consumer still takes, however many may go to it.
+    /// Returns a consumer's remaining record limit, ignoring the window.
     pub(super) fn wants(&self, consumer: ConsumerId) -> u64 {
         self.held.get(&consumer).and_then(|held| held.wants).unwrap_or(u64::MAX)
     }
 
-    /// Removes a consumer; what it has stays unacknowledged.
+    /// Removes a consumer. Its records stay unacknowledged.
     pub(super) fn detach(&mut self, consumer: ConsumerId) {
         self.held.remove(&consumer);
     }
 
-    /// Notes who owns shards now. Follows every [`FairShares::attach`] and [`FairShares::detach`].
+    /// Recomputes the shares. Call this after every [`FairShares::attach`] and [`FairShares::detach`].
     pub(super) fn share_among(&mut self, owns_shards: impl Fn(ConsumerId) -> bool) {
         let mut owners = 0;
         for (id, held) in &mut self.held {
@@ -91,7 +90,7 @@ impl FairShares {
         self.lacking = self.held.values().map(|held| held.lacks(self.part)).sum();
     }
 
-    /// Counts records on their way to a consumer for the first time.
+    /// Counts records delivered to a consumer for the first time.
     pub(super) fn take(&mut self, consumer: ConsumerId, records: u64) {
         self.unacked += records;
         self.change(consumer, |held| held + records);
@@ -119,17 +118,17 @@ impl FairShares {
         }
     }
 
-    /// Records that may go to a consumer now.
+    /// Returns the number of records that can be sent to a consumer now.
     pub(super) fn room(&self, consumer: ConsumerId) -> u64 {
         let Some(held) = self.held.get(&consumer) else { return 0 };
         let free = self.free();
         let of_others = self.lacking - held.lacks(self.part);
-        // One that has nothing to do gets something, although others can count on it.
+        // An idle consumer gets one step, even from the reservations of others.
         let least = if held.records == 0 { free.min(self.step) } else { 0 };
         free.saturating_sub(of_others).max(least).min(held.wants.unwrap_or(u64::MAX))
     }
 
-    /// Records of a large batch that go out together, and of a shard before the next one has its turn.
+    /// Returns the number of records per part of a large batch, and per shard in one turn.
     pub(super) fn step(&self) -> u64 {
         self.step
     }

@@ -1,4 +1,4 @@
-//! One consumer's call: acknowledgements in, batches out.
+//! A consumer's `StreamingFetch` call, which receives acknowledgements and sends batches.
 
 use super::ConsumerId;
 use super::live::LiveSubscription;
@@ -15,51 +15,54 @@ use std::time::Duration;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 
-/// Who opens a fetch.
+/// The properties of a consumer that opens a fetch.
 #[derive(Debug, Clone, Default)]
 pub struct Caller {
-    /// Where it calls from, as `ListConsumers` shows it.
+    /// Its address, as shown by `ListConsumers`.
     pub uri: String,
-    /// Its software, as `ListConsumers` shows it.
+    /// Its user agent, as shown by `ListConsumers`.
     pub user_agent: String,
-    /// Whether it asked to be told which checkpoints are durable.
+    /// Whether it asked for confirmations of durable checkpoints.
     pub confirm: bool,
-    /// The incarnation of the subscription its acknowledgements are for, if it says one.
+    /// The subscription incarnation that its acknowledgements refer to, if given.
     pub incarnation: Option<u64>,
-    /// What tells it from other consumers of its name: it takes the place of an earlier call of its own.
+    /// An id that distinguishes it from consumers with the same name. A call replaces an earlier one with
+    /// this id.
     pub instance: Option<String>,
-    /// How many batches it takes before it allows more, if it says so.
+    /// Its initial credit in batches, if it uses flow control.
     pub credit: Option<u64>,
-    /// How many records it takes altogether, if it says so.
+    /// The total number of records that it accepts, if limited.
     pub record_limit: Option<u64>,
-    /// Whether it understands ids in short.
+    /// Whether it supports run-length encoded record ids.
     pub short_ids: bool,
-    /// Whether it reports which records its application has; this requires `short_ids`.
+    /// Whether it sends delivery reports. This requires `short_ids`.
     pub reports: bool,
-    /// Memory for what is on its way to it.
+    /// The budget that its outgoing messages are charged to.
     pub memory: Option<Arc<Budget>>,
 }
 
-/// How long the last requests of a consumer that has gone may take. What it sent before it went has arrived, but may still wait
-/// for this node's memory.
+/// Time allowed for reading a departed consumer's last requests, which may still be waiting for memory.
 const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Response stream of a consumer; dropping it detaches the consumer, once the acknowledgements that it had sent are taken.
+/// The response stream of a consumer. Dropping it detaches the consumer after its last acknowledgements are
+/// read.
 #[derive(Debug)]
 pub struct Fetch {
     live: Arc<LiveSubscription>,
     id: ConsumerId,
     outbox: Arc<Outbox>,
     over: bool,
-    /// The consumer understands ids in short.
+    /// Whether the consumer supports run-length encoded record ids.
     short_ids: bool,
-    /// Tells the task that reads the consumer's requests.
+    /// Notifies the request reader on drop.
     _gone: DropGuard,
 }
 
 impl Fetch {
-    /// Takes the consumer's acknowledgements from `requests` until the consumer closes its side, which ends the call once everything
-    /// acknowledged is durable. It is `informed` if it knows which incarnation of the subscription it acknowledges.
+    /// Creates the response stream and spawns a task that reads acknowledgements from `requests`.
+    ///
+    /// When the consumer closes its side, the call ends once its acknowledgements are durable. `informed` is
+    /// whether the consumer knows the subscription's incarnation.
     pub(super) fn new<S>(
         live: Arc<LiveSubscription>,
         id: ConsumerId,
@@ -79,21 +82,21 @@ impl Fetch {
         Fetch { live, id, outbox, over: false, short_ids, _gone: gone.drop_guard() }
     }
 
-    /// Incarnation of the subscription: acknowledgements given under another one mean nothing to it.
+    /// Returns the subscription's incarnation. Acknowledgements for other incarnations do not apply.
     pub fn incarnation(&self) -> u64 {
         self.live.incarnation()
     }
 }
 
-/// The other half of a call: what the consumer says.
+/// Reads the request side of a call.
 struct Reader {
     live: Arc<LiveSubscription>,
     id: ConsumerId,
     outbox: Arc<Outbox>,
     informed: bool,
-    /// Its messages may have directives.
+    /// Whether the requests can contain directives.
     reports: bool,
-    /// The client no longer reads the call.
+    /// Cancelled when the response stream is dropped.
     gone: CancellationToken,
 }
 
@@ -104,13 +107,13 @@ impl Reader {
     {
         let given_up = async {
             self.gone.cancelled().await;
-            // An end that came from here does not wait for the consumer to hear of it.
+            // If the server ended the call, do not wait for further requests.
             if !self.live.ended() {
                 tokio::time::sleep(LAST_REQUESTS_TIMEOUT).await;
             }
         };
         tokio::pin!(given_up);
-        // An end alone does not tell whether the consumer left or was cut off.
+        // A final empty request marks a graceful leave. The end of the stream alone could be a disconnect.
         let mut said_all = false;
         let lost = loop {
             let request = tokio::select! {
@@ -133,7 +136,7 @@ impl Reader {
         } else {
             self.live.detach(self.id);
         }
-        // Without anybody to hear that it is done, the checkpoint is written with others.
+        // If the consumer is gone, leave the checkpoint to the periodic write.
         let end = if lost || self.gone.is_cancelled() { Ok(()) } else { self.live.flush().await };
         self.outbox.end(end);
     }
@@ -142,7 +145,7 @@ impl Reader {
         let mut reported = if self.reports { ids.split_off(directives::start(&ids)) } else { Vec::new() };
         reported.truncate(directives::MAX_ENTRIES);
         if self.outbox.is_credited() {
-            // No shard has the id 0: such an entry allows more batches. See `docs/protocol.md`.
+            // No shard has id 0, so such an entry grants credit. See `docs/protocol.md`.
             let allowed =
                 ids.extract_if(.., |id| id.shard_id == 0 && id.batch_id > 0).map(|id| id.batch_id).max();
             if allowed.is_some_and(|allowed| self.outbox.allow(allowed)) {
@@ -163,7 +166,7 @@ impl Stream for Fetch {
         if self.over {
             return Poll::Ready(None);
         }
-        // As late as can be: another node may deliver from the next moment on.
+        // Check ownership as late as possible, because another node can take over at any time.
         if !self.live.owned() {
             self.live.fenced();
         }

@@ -1,4 +1,4 @@
-//! How far subscriptions are behind their streams.
+//! Computes the lag of subscriptions.
 
 use super::ack_window::AckedAhead;
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition};
@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for checkpoints when all subscriptions are looked at.
+/// Timeout for reading the checkpoints of all subscriptions.
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One shard of a subscription against the end of the shard.
+/// The progress and lag of a subscription on one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardLag {
     /// The shard.
@@ -28,8 +28,9 @@ pub struct ShardLag {
     pub delivered: Lsn,
     /// LSN of the last batch in the shard.
     pub tail: Lsn,
-    /// Batches that are not acknowledged completely, delivered or not; those already trimmed do not count. An
-    /// upper bound where LSNs of the store have gaps.
+    /// Number of untrimmed batches that are not fully acknowledged, delivered or not.
+    ///
+    /// This is an upper bound if the store's LSNs have gaps.
     pub batches: u64,
     /// Records delivered and not acknowledged.
     pub unacked_records: u64,
@@ -37,18 +38,18 @@ pub struct ShardLag {
     pub lag: Lag,
 }
 
-/// A subscription against the end of its stream.
+/// The total lag of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubscriptionLag {
     /// Name of the subscription.
     pub id: String,
     /// Records not acknowledged, delivered or not.
     pub lag: Lag,
-    /// Consumers that are attached.
+    /// Number of attached consumers.
     pub consumers: usize,
 }
 
-/// What is stored of all subscriptions, by incarnation and shard.
+/// The stored progress of all subscriptions, by incarnation and shard.
 #[derive(Default)]
 struct Stored {
     checkpoints: HashMap<(u64, ShardId), Lsn>,
@@ -56,10 +57,10 @@ struct Stored {
 }
 
 impl Subscriptions {
-    /// Lag of every shard whose data is still there, in the order of their ids.
+    /// Returns the lag of each existing shard of a subscription, in shard id order.
     ///
     /// # Errors
-    /// [`Class::SubscriptionNotFound`](crate::error::Class::SubscriptionNotFound); what the stores report.
+    /// Returns [`Class::SubscriptionNotFound`](crate::error::Class::SubscriptionNotFound) or any store error.
     pub async fn lag(&self, id: &str) -> Result<Vec<ShardLag>> {
         let entry = self.find(id).await?;
         let progress = match entry.live() {
@@ -78,13 +79,13 @@ impl Subscriptions {
         Ok(lags.collect::<Result<_, StoreError>>()?)
     }
 
-    /// Lag of every subscription that this node serves, or would serve if a consumer came now, in name order. What the stores do
-    /// not tell at once is left out.
+    /// Returns the lag of every subscription that this node owns or would own, in name order.
     ///
-    /// The store is asked the same few questions, however many subscriptions there are.
+    /// Subscriptions whose progress cannot be read promptly are omitted. The number of store requests does
+    /// not depend on the number of subscriptions.
     pub async fn lags(&self) -> Vec<SubscriptionLag> {
         let mut entries = self.entries();
-        // One that delivers nothing is not behind: clients keep what they need for a while with such ones.
+        // A subscription with an empty window has no lag. Clients use those only to retain data.
         entries.retain(|entry| {
             let definition = entry.definition();
             definition.max_unacked() > 0 && self.ownership.is_here(Kind::Subscription, &definition.id)
@@ -96,7 +97,7 @@ impl Subscriptions {
         let mut lags = Vec::with_capacity(entries.len());
         for entry in entries {
             lags.extend(self.summary(&entry, stored.as_ref()));
-            // Each may read many shards, and others want to go on.
+            // Each summary can cover many shards, so yield to other tasks.
             tokio::task::yield_now().await;
         }
         lags
@@ -141,7 +142,7 @@ impl Subscriptions {
         Ok(ShardLag { shard, committed, delivered, tail, batches, unacked_records: unacked, lag })
     }
 
-    /// What is not acknowledged of one shard.
+    /// Returns the unacknowledged records of one shard.
     fn open_records(&self, progress: &Progress) -> Result<Lag, StoreError> {
         let &Progress { shard, committed, delivered, begun, unacked, .. } = progress;
         let open = self.log.lag(shard, committed)?;
@@ -151,13 +152,14 @@ impl Subscriptions {
     }
 }
 
-/// Nothing of a shard whose data is gone.
+/// Filters out the result for a deleted shard.
 fn if_there<T>(found: Result<T, StoreError>) -> Option<Result<T, StoreError>> {
     if matches!(found, Err(StoreError::ShardNotFound(_))) { None } else { Some(found) }
 }
 
-/// How far a subscription is that has no consumers here, as is `stored` of each shard: its checkpoint, and what is acknowledged
-/// behind that.
+/// Computes the progress of a subscription that is not running on this node.
+///
+/// `stored` returns a shard's checkpoint and the acknowledgements after it.
 pub(super) fn progress<'a>(
     definition: &Definition,
     stored: impl Fn(ShardId) -> (Option<Lsn>, Option<&'a AckedAhead>),

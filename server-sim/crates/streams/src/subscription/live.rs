@@ -1,9 +1,9 @@
-//! A subscription that has had consumers since this process started.
+//! A running subscription, started by its first consumer on this node.
 //!
-//! One task delivers (`dispatch`), one writes checkpoints; both end with the subscription. After the last consumer
-//! left, everything stays as it is and the next consumer continues.
+//! One task delivers (`dispatch`) and another writes checkpoints. Both end with the subscription. The state
+//! is kept after the last consumer leaves, so the next one continues from it.
 //!
-//! All of it hangs on the claim: without a valid one nothing leaves, and no checkpoint is written that is not guarded by it.
+//! Nothing is delivered without a valid ownership claim, and the claim guards every checkpoint write.
 
 use super::ConsumerId;
 use super::ack_window::AckedAhead;
@@ -30,11 +30,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-/// Acknowledgements are collected for this long before their checkpoint is written.
+/// Acknowledgements are batched for this long before their checkpoint is written.
 const CHECKPOINT_DELAY: Duration = Duration::from_millis(100);
-/// Pause after a checkpoint that could not be written.
+/// Delay before a failed checkpoint write is retried.
 const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Longest wait for a checkpoint somebody needs to be durable.
+/// Maximum wait for a checkpoint to become durable.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -45,33 +45,33 @@ pub(super) struct LiveSubscription {
     pub(super) streams: Arc<Streams>,
     pub(super) batch_cache: Arc<BatchCache>,
     state: Mutex<State>,
-    /// Where records go that were delivered too often.
+    /// The dead-letter stream, if there is one.
     dead_letter: Mutex<Option<DeadLetter>>,
-    /// Something the dispatcher should look at.
+    /// Wakes the dispatcher.
     pub(super) wake: Notify,
-    /// A checkpoint may have moved.
+    /// Signals that a checkpoint may have advanced.
     pub(super) dirty: Notify,
     pub(super) stop: CancellationToken,
-    /// Told when everything of a deleted stream is acknowledged.
+    /// Notified when all records of a deleted stream are acknowledged.
     finished: Arc<Notify>,
     stats: Arc<SubscriptionStats>,
     ownership: Arc<Ownership>,
     claim: Claim,
-    /// Held while checkpoints are written, so that they never go back.
+    /// Serialises checkpoint writes, so that a checkpoint never moves back.
     writing: tokio::sync::Mutex<CheckpointWrite>,
 }
 
-/// What became of the last checkpoints that were written.
+/// The outcome of the last checkpoint write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum CheckpointWrite {
     Answered,
-    /// They may be stored.
+    /// The write may or may not have been applied.
     Unanswered,
-    /// None is written any more.
+    /// No further checkpoints are written.
     Sealed,
 }
 
-/// What a subscription stands on.
+/// The dependencies of a running subscription.
 pub(super) struct LiveContext {
     pub(super) log: Arc<dyn LogStore>,
     pub(super) meta: Arc<dyn MetaStore>,
@@ -82,8 +82,9 @@ pub(super) struct LiveContext {
 }
 
 impl LiveSubscription {
-    /// Continues a subscription from its checkpoints, which are read after it was claimed: no earlier owner can move
-    /// them any more.
+    /// Resumes a subscription from its checkpoints.
+    ///
+    /// They are read after the claim is taken, so no previous owner can change them.
     pub(super) async fn start(
         definition: Arc<Definition>,
         context: LiveContext,
@@ -132,12 +133,12 @@ impl LiveSubscription {
         Ok(live)
     }
 
-    /// Whether this node may deliver this very moment.
+    /// Returns whether this node's claim is valid right now.
     pub(super) fn owned(&self) -> bool {
         self.claim.is_valid()
     }
 
-    /// Sends all consumers to the node that owns the subscription now.
+    /// Ends all consumers' calls with an error that sends them to the new owner.
     pub(super) fn fenced(&self) {
         self.end(moved(&self.definition.id));
     }
@@ -163,26 +164,26 @@ impl LiveSubscription {
         Ok(attached)
     }
 
-    /// Notes that a client no longer reads its consumer's call; acknowledgements that still arrive count until it is removed.
+    /// Marks a consumer's call as ended. Its remaining acknowledgements still apply until it is removed.
     pub(super) fn depart(&self, id: ConsumerId) {
         self.state().depart(id);
     }
 
-    /// Removes a consumer that is lost; fine if it is gone already.
+    /// Removes a disconnected consumer. Idempotent.
     pub(super) fn detach(&self, id: ConsumerId) {
         self.state().detach(id, Instant::now());
         self.wake.notify_one();
         self.dirty.notify_one();
     }
 
-    /// Removes a consumer that said that it acknowledges nothing more.
+    /// Removes a consumer that left gracefully.
     pub(super) fn leave(&self, id: ConsumerId) {
         self.state().leave(id, Instant::now());
         self.wake.notify_one();
         self.dirty.notify_one();
     }
 
-    /// Takes the acknowledgements of one message, from any consumer.
+    /// Applies the acknowledgements of one request, from any consumer.
     pub(super) fn ack(&self, ids: &[RecordId], informed: bool) {
         self.stats.request(id_runs::count(ids).min(id_runs::MAX_RECORDS as usize));
         if !ids.is_empty() && self.state().ack(ids, informed) {
@@ -191,7 +192,7 @@ impl LiveSubscription {
         }
     }
 
-    /// Takes the directives of one message of a consumer that reports, and whether the message acknowledged records.
+    /// Applies the directives of one request. `acknowledged` is whether it also acknowledged records.
     pub(super) fn report(&self, id: ConsumerId, entries: &[RecordId], acknowledged: bool) {
         self.state().report(id, entries, acknowledged, Instant::now());
         if !entries.is_empty() {
@@ -199,9 +200,9 @@ impl LiveSubscription {
         }
     }
 
-    /// Notes a message that left.
+    /// Counts a sent message.
     pub(super) fn sent(&self, message: &StreamingFetchResponse) {
-        // Without a record it confirms checkpoints.
+        // A message without a batch carries only confirmations or directives.
         let record = message.received_records.as_ref().and_then(|received| received.record.as_ref());
         match record {
             Some(record) => self.stats.sent(record.payload.len(), delivery::records(message)),
@@ -209,7 +210,7 @@ impl LiveSubscription {
         }
     }
 
-    /// Tells the dispatcher that there is room again.
+    /// Wakes the dispatcher because a consumer can accept more messages.
     pub(super) fn room(&self) {
         self.wake.notify_one();
     }
@@ -223,42 +224,43 @@ impl LiveSubscription {
         self.state().consumer_count()
     }
 
-    /// Durable checkpoints, 0 where there is none. `None` when only the store can tell: another node may have moved them since,
-    /// or one that is being written may have been read by another node already.
+    /// Returns the durable checkpoints, with 0 for a shard that has none.
+    ///
+    /// Returns `None` if the caller must ask the store: either another node may have advanced them, or a
+    /// pending write may already be visible to other nodes.
     pub(super) fn checkpoints(&self) -> Option<Vec<(ShardId, Lsn)>> {
         let writing = self.writing.try_lock().ok()?;
         (*writing == CheckpointWrite::Answered && self.owned()).then(|| self.state().checkpoints())
     }
 
-    /// How far every shard is.
+    /// Returns the progress of every shard.
     pub(super) fn progress(&self) -> Vec<Progress> {
         self.state().progress()
     }
 
-    /// Tells the incarnation of the subscription that is running.
+    /// Returns the incarnation of the running subscription.
     pub(super) fn incarnation(&self) -> u64 {
         self.definition.incarnation
     }
 
-    /// Follows another policy from now on.
+    /// Applies a new policy.
     pub(super) fn set_policy(&self, policy: &Policy) {
         *self.dead_letter.lock() = policy.dead_letter.clone();
         self.state().set_policy(policy.redeliver_on_disconnect, policy.max_deliveries);
         self.wake.notify_one();
     }
 
-    /// The stream for records that were delivered too often: the one that was chosen, or the one that was made again under its
-    /// name. `None` while there is neither.
+    /// Returns the configured dead-letter stream, or a stream re-created under its name.
     pub(super) fn dead_letter(&self) -> Option<Arc<Stream>> {
         let chosen = self.dead_letter.lock().clone()?;
         let there = self.streams.by_id(chosen.stream).filter(|stream| !stream.archived);
         there
             .or_else(|| self.streams.by_name(&chosen.name))
-            // Its own records would come back to it.
+            // Dead-lettering to the source stream would create a loop.
             .filter(|stream| stream.id != self.definition.stream)
     }
 
-    /// Whether its stream was deleted and everything of it is acknowledged, as far as is known here.
+    /// Returns whether the stream was deleted and, as far as this node knows, is fully acknowledged.
     fn is_finished(&self) -> bool {
         let is_done = |shard: &Progress| self.log.tail(shard.shard).is_ok_and(|tail| shard.committed >= tail);
         self.streams.by_id(self.definition.stream).is_none_or(|stream| stream.archived)
@@ -275,7 +277,7 @@ impl LiveSubscription {
         self.stop.cancel();
     }
 
-    /// As [`LiveSubscription::end`], but only if nobody is attached; false otherwise.
+    /// Like [`LiveSubscription::end`], but returns false and does nothing if a consumer is attached.
     pub(super) fn end_if_idle(&self, reason: ServerError) -> bool {
         let mut state = self.state();
         if state.has_consumers() {
@@ -286,19 +288,21 @@ impl LiveSubscription {
         true
     }
 
-    /// Makes everything acknowledged so far durable: checkpoints, and what is acknowledged of batches that are not complete.
+    /// Persists the checkpoints and the acknowledgements in partly acknowledged batches.
     ///
     /// # Errors
-    /// What the store reports, or UNAVAILABLE after [`FLUSH_TIMEOUT`]; the acknowledgements still count while
-    /// this process lives, and the write is tried again. UNAVAILABLE if the subscription moved to another node, and the
-    /// reason of its end if it ended before they were written: those acknowledgements are lost.
+    /// Returns any store error, or UNAVAILABLE after [`FLUSH_TIMEOUT`]. The acknowledgements then still apply
+    /// in this process, and the write is retried.
+    ///
+    /// Returns UNAVAILABLE if the subscription moved to another node, or its end reason if it ended first.
+    /// The acknowledgements are then lost.
     pub(super) async fn flush(self: &Arc<Self>) -> Result<()> {
         self.write(true).await
     }
 
-    /// Writes checkpoints, and `all` acknowledgements behind them or none.
+    /// Writes the checkpoints and, with `all`, the acknowledgements after them.
     async fn write(self: &Arc<Self>, all: bool) -> Result<()> {
-        // A task of its own: dropped half-way, the write could land after a later one.
+        // Use a separate task, because a cancelled write could be applied after a later one.
         let written = background::spawn(self.clone().write_once(all));
         match tokio::time::timeout(FLUSH_TIMEOUT, written).await {
             Ok(Ok(result)) => result,
@@ -314,7 +318,7 @@ impl LiveSubscription {
         }
     }
 
-    /// Waits for a checkpoint being written and lets none follow.
+    /// Waits for any checkpoint write in progress and prevents further ones.
     pub(super) async fn seal(&self) {
         *self.writing.lock().await = CheckpointWrite::Sealed;
     }
@@ -376,7 +380,7 @@ impl LiveSubscription {
                 () = tokio::time::sleep(CHECKPOINT_DELAY) => {}
             }
             let flushed = tokio::select! {
-                // A store that does not answer must not keep consumers from hearing of it; the write goes on by itself.
+                // Notify consumers of a lost claim even if the store hangs. The write continues in its task.
                 () = self.claim.lost().cancelled() => return self.lost().await,
                 flushed = self.write(false) => flushed,
             };
@@ -390,16 +394,16 @@ impl LiveSubscription {
         }
     }
 
-    /// The claim has ended.
+    /// Handles the loss of the claim.
     async fn lost(self: Arc<Self>) {
         self.fenced();
-        // Nobody may have taken over yet; then what was acknowledged last is not delivered again.
+        // If no node has taken over yet, this write avoids redelivering the last acknowledged records.
         if let Err(error) = self.flush().await {
             tracing::debug!(subscription = self.definition.id, %error, "acknowledged last and not written");
         }
     }
 
-    /// Removes the checkpoints of a definition that is gone; what remains is removed at the next start.
+    /// Removes the checkpoints of a removed definition. The next start removes any that remain.
     pub(super) async fn forget_checkpoints(definition: &Definition, meta: &dyn MetaStore) {
         let (checkpoints, acknowledged) = (definition.checkpoints(), definition.acknowledged());
         let keys = match futures::future::try_join(meta.list(&checkpoints), meta.list(&acknowledged)).await {
@@ -409,7 +413,7 @@ impl LiveSubscription {
                 return;
             }
         };
-        // Together, so that the store can make them durable together.
+        // Delete concurrently, so that the store can commit them as a group.
         let deletions = keys.iter().map(|key| meta.delete(key, Expect::Any));
         for outcome in futures::future::join_all(deletions).await {
             if let Err(error) = outcome {
@@ -419,13 +423,14 @@ impl LiveSubscription {
     }
 }
 
-/// What consumers are told when the subscription is served by another node, or soon will be.
+/// Returns the error that tells consumers to find the subscription's new owner.
 fn moved(id: &str) -> ServerError {
     let text = format!("subscription {id} moves to another node; look it up and attach again");
     ServerError::new(Class::ServerNotAvailable, text)
 }
 
-/// What is acknowledged of batches behind the checkpoints. Without one that cannot be read its records are delivered again.
+/// Reads the acknowledgements after the checkpoints. An unreadable entry is skipped, so its records are
+/// redelivered.
 pub(super) async fn read_acknowledged(
     definition: &Definition,
     meta: &dyn MetaStore,
@@ -438,10 +443,10 @@ pub(super) async fn read_acknowledged(
     Ok(read.collect())
 }
 
-/// The durable checkpoints of a subscription.
+/// Reads the durable checkpoints of a subscription.
 ///
 /// # Errors
-/// What the store reports; [`Code::DataLoss`] for one that cannot be read.
+/// Returns any store error, or [`Code::DataLoss`] for a malformed checkpoint.
 pub(super) async fn read_checkpoints(
     definition: &Definition,
     meta: &dyn MetaStore,

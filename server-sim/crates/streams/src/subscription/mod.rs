@@ -1,29 +1,29 @@
-//! Subscriptions: who reads which stream from where, what is delivered to whom, what is acknowledged.
+//! Subscriptions: delivery of records to consumers, acknowledgements and checkpoints.
 //!
-//! | file | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `registry` | which subscriptions exist, and which run here |
-//! | `create`, `remove` | how they come and go |
-//! | `draining` | those of a deleted stream, which end once they have delivered it |
-//! | `serving` | one that this node serves: attach a consumer |
-//! | `entries` | all of them as this node knows them, following the store |
-//! | `definition` | what is stored about one |
-//! | `live` | one that has had consumers since this process started: its tasks and checkpoints |
-//! | `lag`, `seek` | how far one is, and how to move it |
-//! | `policy` | what one may ask for beyond the published protocol |
-//! | `state` | every decision about delivery, without I/O |
-//! | `shard` | how far one shard was read, delivered, acknowledged |
-//! | `ack_window`, `unacked` | what one shard has in flight |
-//! | `attempt` | the stage of delivered records, and the number of their attempts |
-//! | `early_acks` | what was acknowledged before it was delivered |
-//! | `assignment` | which consumer owns which shard |
-//! | `fair_share` | how much of the window each consumer can count on |
-//! | `ready_shards` | which shards have something to do |
-//! | `outbox` | messages on their way to one consumer |
-//! | `dispatch` | the task that delivers |
-//! | `delivery` | a stored batch, or a part of it, as a message |
-//! | `batch_cache` | batches taken apart, kept while their parts go out |
-//! | `dead_letter` | records delivered too often, as batches of another stream |
+//! | `registry` | the set of subscriptions, and starting them on this node |
+//! | `create`, `remove` | creation and deletion |
+//! | `draining` | removal of subscriptions that have drained a deleted stream |
+//! | `serving` | attaching a consumer |
+//! | `entries` | the local mirror of all definitions |
+//! | `definition` | the stored definition and its keys |
+//! | `live` | a running subscription, with its tasks and checkpoints |
+//! | `lag`, `seek` | measuring and changing the position |
+//! | `policy` | redelivery and dead-letter settings |
+//! | `state` | the delivery state machine, without I/O |
+//! | `shard` | read, delivery and acknowledgement positions of one shard |
+//! | `ack_window`, `unacked` | unacknowledged records of one shard |
+//! | `attempt` | the count and stage of delivery attempts |
+//! | `early_acks` | acknowledgements that arrive before delivery |
+//! | `assignment` | assignment of shards to consumers |
+//! | `fair_share` | each consumer's share of the ack window |
+//! | `ready_shards` | scheduling of shards with pending work |
+//! | `outbox` | the message queue of one consumer |
+//! | `dispatch` | the delivery task |
+//! | `delivery` | conversion of batches to messages |
+//! | `batch_cache` | the cache of decompressed batches |
+//! | `dead_letter` | batches for the dead-letter stream |
 //! | `fetch` | one consumer's call |
 
 mod ack_window;
@@ -62,6 +62,6 @@ pub use registry::Subscriptions;
 pub use seek::Position;
 pub use serving::{Claiming, NotServed, Serving};
 
-/// One attachment of a consumer to a subscription; grows with arrival, never used again.
+/// Identifies one attachment of a consumer. Ids increase in arrival order and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ConsumerId(u64);

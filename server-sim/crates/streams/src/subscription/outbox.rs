@@ -1,8 +1,8 @@
-//! Messages on their way to one consumer.
+//! The bounded queue of messages for one consumer.
 //!
-//! The dispatcher fills it as far as there is room, the response stream empties it; neither waits for the
-//! other. A message counts as sent once the response stream took it, so what never left can go to somebody
-//! else as soon as the consumer is gone.
+//! The dispatcher fills it and the response stream drains it, and neither blocks the other. A message counts
+//! as sent once the response stream takes it. Unsent messages can go to another consumer as soon as this one
+//! leaves.
 
 use super::delivery::records;
 use crate::error::ServerError;
@@ -15,40 +15,40 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// Most messages waiting for one consumer.
+/// Maximum number of queued messages.
 const MAX_MESSAGES: usize = 64;
-/// No further message is added once this many bytes wait; one message may exceed it.
+/// The queue is full at this many bytes. The last message can exceed the limit.
 const MAX_BYTES: usize = 2 << 20;
-/// A dispatcher reads for a consumer while so much of the node's memory for deliveries is free.
+/// Free delivery memory that the node must have before the dispatcher reads for a consumer.
 const MIN_FREE_MEMORY: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     inner: Mutex<Inner>,
-    /// What waits is charged here until it has left the node; without it only the limits above hold.
+    /// The budget that messages are charged to until they leave the node.
     memory: Option<Arc<Budget>>,
-    /// The consumer says how many batches it takes.
+    /// Whether the consumer uses credit-based flow control.
     credited: bool,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     queue: VecDeque<(StreamingFetchResponse, usize, Option<Charge>)>,
-    /// Durable checkpoints the consumer has not been told of; the newest of a shard replaces the one before.
+    /// The newest durable checkpoint of each shard that has not been confirmed to the consumer.
     confirmed: BTreeMap<ShardId, Lsn>,
-    /// The newest receipt that the consumer has asked for and not got.
+    /// The newest receipt that the consumer requested and has not been sent.
     receipt: Option<u64>,
-    /// Shards whose prefetched records were revoked, and of which the consumer has not been told.
+    /// Shards with revoked prefetched records, of which the consumer has not been notified.
     revoked: BTreeSet<ShardId>,
     bytes: usize,
     /// Messages taken so far, which is the number of the first one in the queue.
     taken: u64,
-    /// Messages that the consumer takes altogether, if it says so.
+    /// The consumer's total credit in messages, if it uses flow control.
     allowed: u64,
     closed: bool,
-    /// The dispatcher found no room and waits for some.
+    /// The dispatcher is waiting for queue capacity.
     wanted: bool,
-    /// The dispatcher found no memory and has to look again.
+    /// The memory budget was exhausted, so the dispatcher must poll again.
     short: bool,
     end: Option<Result<(), ServerError>>,
     waker: Option<Waker>,
@@ -61,26 +61,27 @@ impl Inner {
 }
 
 impl Outbox {
-    /// With `credit` a consumer takes so many batches until it allows more.
+    /// Creates an outbox. `credit` is the consumer's initial credit in batches, if it uses flow control.
     pub(super) fn new(memory: Option<Arc<Budget>>, credit: Option<u64>) -> Self {
         let inner = Inner { allowed: credit.unwrap_or(0), ..Inner::default() };
         Outbox { inner: Mutex::new(inner), memory, credited: credit.is_some() }
     }
 
-    /// Messages and bytes that still fit; nothing fits into a closed one. Once full it takes more only when
-    /// half empty, so that reads stay large.
+    /// Returns the free capacity in messages and bytes, or `None` if nothing can be added.
+    ///
+    /// A full outbox reopens only when it is half empty, so that reads stay large.
     pub(super) fn room(&self) -> Option<(usize, usize)> {
         let mut inner = self.inner.lock();
         let full = inner.queue.len() >= MAX_MESSAGES || inner.bytes >= MAX_BYTES;
         inner.wanted = full || inner.wanted && !inner.half_empty();
-        // The first message may be larger than that; the next one then waits longer.
+        // The first message may exceed this amount, which only delays the next one.
         inner.short = self.memory.as_ref().is_some_and(|memory| !memory.has_room(MIN_FREE_MEMORY));
         let allowed = self.allowed(&inner);
         let room = !inner.closed && !inner.wanted && !inner.short && allowed > 0;
         room.then(|| (allowed.min(MAX_MESSAGES - inner.queue.len()), MAX_BYTES - inner.bytes))
     }
 
-    /// Messages that the consumer still takes.
+    /// Returns the consumer's remaining credit.
     fn allowed(&self, inner: &Inner) -> usize {
         if !self.credited {
             return usize::MAX;
@@ -89,13 +90,12 @@ impl Outbox {
         usize::try_from(left).unwrap_or(usize::MAX)
     }
 
-    /// Whether the consumer says how many batches it takes.
+    /// Returns whether the consumer uses credit-based flow control.
     pub(super) fn is_credited(&self) -> bool {
         self.credited
     }
 
-    /// The consumer takes so many messages altogether, counted from its first one; fewer than before change nothing. True if
-    /// there may be room now that was missing.
+    /// Raises the consumer's total credit to `messages`. Returns true if that unblocks delivery.
     pub(super) fn allow(&self, messages: u64) -> bool {
         let mut inner = self.inner.lock();
         let was_out = self.allowed(&inner) == 0;
@@ -103,7 +103,7 @@ impl Outbox {
         was_out && self.allowed(&inner) > 0
     }
 
-    /// True if memory was the reason why there was no room.
+    /// Returns whether the last [`Outbox::room`] found the memory budget exhausted.
     pub(super) fn short_of_memory(&self) -> bool {
         self.inner.lock().short
     }
@@ -122,8 +122,8 @@ impl Outbox {
         Some(number)
     }
 
-    /// Tells the consumer, before anything else, that everything of a shard up to `checkpoint` is durably
-    /// acknowledged.
+    /// Queues a confirmation that a shard is durably acknowledged up to `checkpoint`. It precedes queued
+    /// batches.
     pub(super) fn confirm(&self, shard: ShardId, checkpoint: Lsn) {
         let mut inner = self.inner.lock();
         if !inner.closed {
@@ -146,7 +146,7 @@ impl Outbox {
         wake(inner);
     }
 
-    /// Records that wait.
+    /// Returns the number of queued records.
     pub(super) fn records(&self) -> usize {
         self.inner.lock().queue.iter().map(|(message, ..)| records(message)).sum()
     }
@@ -156,7 +156,7 @@ impl Outbox {
         number < self.inner.lock().taken
     }
 
-    /// Discards what waits and takes no more; returns the number of the first message that never left.
+    /// Discards the queue and rejects further messages. Returns the number of the first unsent message.
     pub(super) fn close(&self) -> u64 {
         let mut inner = self.inner.lock();
         inner.closed = true;
@@ -173,7 +173,7 @@ impl Outbox {
         wake(inner);
     }
 
-    /// The next message, with whether the dispatcher waits for the room it leaves, or the end.
+    /// Polls for the next message or the end. The flag is true if the dispatcher should be woken.
     pub(super) fn poll(
         &self,
         context: &mut Context<'_>,
@@ -200,7 +200,8 @@ impl Outbox {
     }
 }
 
-/// A message without a record: its ids are checkpoints, and directives behind them. See `docs/protocol.md`.
+/// Builds a message without a batch, whose ids are checkpoints followed by directives. See
+/// `docs/protocol.md`.
 fn notice(inner: &mut Inner) -> StreamingFetchResponse {
     let id = |(shard_id, batch_id)| RecordId { shard_id, batch_id, batch_index: 0 };
     let mut record_ids: Vec<_> = std::mem::take(&mut inner.confirmed).into_iter().map(id).collect();
@@ -212,7 +213,7 @@ fn notice(inner: &mut Inner) -> StreamingFetchResponse {
     StreamingFetchResponse { received_records: Some(ReceivedRecord { record_ids, record: None }) }
 }
 
-/// How a response stream ends.
+/// The final status of a response stream.
 #[derive(Debug)]
 pub(super) struct End(pub(super) Result<(), ServerError>);
 

@@ -1,49 +1,52 @@
-//! What a subscription may ask for beyond the published protocol.
+//! Redelivery and dead-letter settings, which extend the upstream protocol.
 
 use crate::error::{Class, Result, ServerError};
 use crate::stream::{StreamId, Streams};
 use serde::{Deserialize, Serialize};
 
-/// Redelivery rules of a subscription; the default is what published servers do.
+/// The redelivery rules of a subscription. The default matches the upstream server.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policy {
-    /// Whether what a departed consumer has not acknowledged goes to others at once, instead of when its ack
-    /// timeout is over. A consumer that only lost its connection then competes with whoever gets its records.
+    /// Whether a departed consumer's unacknowledged records are redelivered without waiting for the ack
+    /// timeout.
+    ///
+    /// A consumer that only lost its connection may then process them at the same time as their new consumer.
     pub redeliver_on_disconnect: bool,
-    /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit. Counted since the
-    /// subscription last started on a node, so a restart begins anew.
+    /// Maximum delivery attempts before a record goes to the dead-letter stream. 0 means no limit.
+    ///
+    /// Counts are kept in memory, so they reset when the subscription restarts or moves to another node.
     pub max_deliveries: u32,
-    /// Where records go after that. Present if and only if there is a limit.
+    /// The dead-letter stream. Set if and only if there is a delivery limit.
     pub dead_letter: Option<DeadLetter>,
 }
 
-/// A dead-letter stream: bound to its identity, not to its name.
+/// A reference to a dead-letter stream. It is resolved by id, or by name if the stream was re-created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
-    /// Identity.
+    /// The stream id.
     pub stream: StreamId,
-    /// Name when it was chosen.
+    /// The stream's name when it was configured.
     pub name: String,
 }
 
-/// Changes of a [`Policy`] as asked for; what is absent stays.
+/// A partial update of a [`Policy`]. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PolicyChange {
     /// See [`Policy::redeliver_on_disconnect`].
     pub redeliver_on_disconnect: Option<bool>,
-    /// See [`Policy::max_deliveries`]; 0 lifts the limit and forgets the stream.
+    /// See [`Policy::max_deliveries`]. 0 removes the limit and the dead-letter stream.
     pub max_deliveries: Option<u32>,
     /// Name of the dead-letter stream.
     pub dead_letter_stream: Option<String>,
 }
 
 impl Policy {
-    /// This policy with changes, for a subscription of the stream `source`.
+    /// Applies a change for a subscription of the stream `source`.
     ///
     /// # Errors
-    /// [`Class::InvalidRequest`] for a limit without a stream or the other way round and for a stream that is
-    /// its own dead-letter stream; [`Class::StreamNotFound`].
+    /// Returns [`Class::InvalidRequest`] if only one of the limit and the dead-letter stream is set, or if
+    /// the dead-letter stream is `source`. Returns [`Class::StreamNotFound`] if it does not exist.
     pub(super) fn changed(
         &self,
         change: PolicyChange,

@@ -1,23 +1,23 @@
-//! Which shards of a subscription have something to do, so that idle ones cost nothing.
+//! Schedules the shards of a subscription that have pending work, so that idle shards cost nothing.
 
 use hstream_store::ShardId;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 use tokio::time::Instant;
 
-/// Shards with data to deliver, and when the others have to be looked at.
+/// The shards with data to deliver, and the timers of all shards.
 #[derive(Debug, Default)]
 pub(super) struct ReadyShards {
-    /// Shards with something behind their position.
+    /// Shards with undelivered data.
     backlog: BTreeSet<ShardId>,
     timers: BTreeSet<(Instant, ShardId)>,
     timer_of: HashMap<ShardId, Instant>,
-    /// The shard that was served last; the next one comes first.
+    /// The shard served last. The next round starts after it.
     cursor: ShardId,
 }
 
 impl ReadyShards {
-    /// Notes how a shard stands: whether there is data, and its first deadline.
+    /// Updates whether a shard has data, and its earliest deadline.
     pub(super) fn note(&mut self, shard: ShardId, has_data: bool, timer: Option<Instant>) {
         if has_data {
             self.backlog.insert(shard);
@@ -43,7 +43,7 @@ impl ReadyShards {
         self.note(shard, false, None);
     }
 
-    /// Starts a round over all shards that have something to do now.
+    /// Starts a round over the shards that have data or an expired timer.
     pub(super) fn round(&self, now: Instant) -> Round {
         let due = self.timers.range(..=(now, ShardId::MAX)).map(|(_, shard)| *shard).collect();
         Round { due, start: self.cursor, last: self.cursor, wrapped: false, only_due: false }
@@ -54,19 +54,19 @@ impl ReadyShards {
         self.backlog.iter().copied()
     }
 
-    /// The next round begins behind this shard.
+    /// Makes the next round start after this shard.
     pub(super) fn served(&mut self, shard: ShardId) {
         self.cursor = shard;
     }
 
-    /// The first deadline still ahead.
+    /// Returns the earliest deadline in the future.
     pub(super) fn next_timer(&self, now: Instant) -> Option<Instant> {
         let ahead = (Bound::Excluded((now, ShardId::MAX)), Bound::Unbounded);
         self.timers.range(ahead).next().map(|(at, _)| *at)
     }
 }
 
-/// A walk over the shards of an [`ReadyShards`], each at most once, which the agenda may change meanwhile.
+/// A round-robin pass that visits each ready shard at most once. [`ReadyShards`] may change during it.
 #[derive(Debug)]
 pub(super) struct Round {
     due: BTreeSet<ShardId>,
@@ -77,22 +77,22 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// A shard is due, too. One that was visited already is not visited again.
+    /// Marks a shard as due, unless this round has already visited it.
     pub(super) fn insist_on(&mut self, shard: ShardId) {
         self.due.insert(shard);
     }
 
-    /// From here on only those that are due are visited.
+    /// Restricts the rest of the round to shards that are due.
     pub(super) fn only_due(&mut self) {
         self.only_due = true;
     }
 
-    /// Whether it has to be visited whatever the others have.
+    /// Returns whether a shard is due.
     pub(super) fn is_due(&self, shard: ShardId) -> bool {
         self.due.contains(&shard)
     }
 
-    /// The next shard, in the order of their ids and around.
+    /// Returns the next shard in id order, wrapping around once.
     pub(super) fn next(&mut self, ready_shards: &ReadyShards) -> Option<ShardId> {
         let first = |from: Bound<ShardId>| {
             let in_backlog = match self.only_due {

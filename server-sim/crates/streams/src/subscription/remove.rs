@@ -1,4 +1,4 @@
-//! How subscriptions go: deleted by a call, or ended with their stream.
+//! Removes subscriptions, on request or after they have drained a deleted stream.
 
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
@@ -12,20 +12,22 @@ use hstream_store::{Expect, ShardId, StoreError};
 use std::sync::Arc;
 use tonic::Code;
 
-/// Times that the removal of a definition is begun anew because it was changed.
+/// Maximum attempts to remove a definition that is changed concurrently.
 const MAX_REMOVAL_ATTEMPTS: usize = 32;
 
-/// Why a subscription goes.
+/// The reason for removing a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// A call deletes it; with `force` although consumers are attached.
+    /// A client deleted it. With `force`, attached consumers do not prevent that.
     Deleted { force: bool },
-    /// Its stream was deleted, and everything that was left is acknowledged. It stays if that is not so.
+    /// Its stream was deleted. It is removed only if all remaining records are acknowledged.
     Finished,
 }
 
 impl Subscriptions {
-    /// Takes back what a node that stopped could not. What still has data is left alone: its stream may be what is lost.
+    /// Removes subscriptions that a crashed node failed to withdraw.
+    ///
+    /// A subscription whose shards still exist is kept, because its stream's catalog entry may be lost.
     pub(super) async fn withdraw_orphans(&self) -> Result<()> {
         self.streams.catch_up().await?;
         for entry in self.entries() {
@@ -45,7 +47,7 @@ impl Subscriptions {
         let key = Definition::key(&definition.id);
         for _ in 0..MAX_REMOVAL_ATTEMPTS {
             let Some(found) = self.entries.fetch(&key).await? else { return Ok(()) };
-            // One that was moved is still the same, also if no node has heard of the move.
+            // Compare without the incarnation, which a seek changes.
             let there = Definition::decode(&key, &found.value)?;
             if !there.is_same(definition) {
                 return Ok(());
@@ -61,20 +63,22 @@ impl Subscriptions {
         Err(ServerError::plain(Code::Aborted, text))
     }
 
-    /// Deletes a subscription with its checkpoints, and the data of its stream if that was deleted before and
-    /// this was its last reader. With `force` attached consumers are sent away, otherwise they are a reason
-    /// to refuse.
+    /// Deletes a subscription and its checkpoints.
+    ///
+    /// If it was the last reader of a deleted stream, the stream's data is deleted too. Attached consumers
+    /// are disconnected with `force`, and otherwise make the call fail.
     ///
     /// # Errors
-    /// [`Class::SubscriptionNotFound`], [`Class::FoundActiveConsumers`], [`Class::SubscriptionIsDeleting`],
-    /// [`Class::WrongServer`], what the stores report; in the last case the subscription may be gone after a restart.
+    /// Returns [`Class::SubscriptionNotFound`], [`Class::FoundActiveConsumers`],
+    /// [`Class::SubscriptionIsDeleting`], [`Class::WrongServer`] or any store error. After a store error, the
+    /// deletion may have been applied.
     pub async fn delete(self: &Arc<Self>, id: &str, force: bool) -> Result<()> {
         let entry = self.find(id).await?;
         let claim = self.claim(id, Claiming::Anyhow).await?;
         self.delete_claimed(entry, claim, Reason::Deleted { force }).await.map(|_| ())
     }
 
-    /// The same for one that this node has claimed; false if it stays.
+    /// Deletes a subscription that this node has claimed. Returns false if it remains.
     pub(super) async fn delete_claimed(
         self: &Arc<Self>,
         entry: Arc<Entry>,
@@ -124,14 +128,14 @@ impl Subscriptions {
                     Reason::Finished => live.end(finished(&entry.definition())),
                 }
             }
-            // Other calls about one that ends by itself wait for that.
+            // For a drained subscription, concurrent calls wait instead of failing.
             if reason != Reason::Finished {
                 *phase = Phase::Deleting;
             }
             live
         };
         if let Some(live) = live {
-            // Until it is certain that the subscription goes, its checkpoints are worth keeping.
+            // Save the checkpoints, in case the removal fails.
             if let Err(error) = live.flush().await {
                 tracing::warn!(subscription = id, %error, "last checkpoint not written");
             }
@@ -139,7 +143,8 @@ impl Subscriptions {
         }
         let definition = entry.definition();
         let removed = async {
-            // Another node that has it by now may have given it to consumers; and nothing written before may bring it back.
+            // Check that no other node has taken over, and fence earlier writes that could restore the
+            // definition.
             self.ownership.settle(claim).await?;
             self.remove(&definition).await
         };
@@ -155,13 +160,13 @@ impl Subscriptions {
         Ok(true)
     }
 
-    /// Lets the data of an archived stream go if nothing reads it.
+    /// Deletes the data of an archived stream if it has no readers.
     pub async fn release(&self, stream: StreamId) -> Result<()> {
         if self.is_read(stream).await? { Ok(()) } else { self.streams.drop_archived(stream).await }
     }
 }
 
-/// What consumers are told when nothing is left of a deleted stream.
+/// Returns the error that tells consumers that a deleted stream is drained.
 fn finished(definition: &Definition) -> ServerError {
     let Definition { id, stream_name, .. } = definition;
     let text = format!(

@@ -1,4 +1,4 @@
-//! Moving a subscription to another position, forward or back.
+//! Seeks a subscription forwards or backwards.
 
 use super::ack_window::AckedAhead;
 use super::definition::Definition;
@@ -12,24 +12,24 @@ use hstreamdb_proto::api::RecordId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Where a subscription is to continue.
+/// The target of a seek.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Position {
-    /// At the oldest record that is still stored, on every shard.
+    /// The oldest stored record of every shard.
     Earliest,
-    /// Behind what is stored now, on every shard.
+    /// The current end of every shard.
     Latest,
-    /// At the first record appended at or after this time, in milliseconds since 1970, on every shard.
+    /// The first record of every shard appended at or after this time, in milliseconds since the Unix epoch.
     Time(u64),
-    /// At this record; other shards stay where they are.
+    /// This record. Other shards keep their position.
     Record(RecordId),
 }
 
-/// Where one shard continues.
+/// The position of one shard after a seek.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ShardPosition {
     first: Lsn,
-    /// Records from there on that are not to be delivered.
+    /// Records from `first` on that must be skipped.
     acked: AckedAhead,
 }
 
@@ -47,14 +47,19 @@ impl ShardPosition {
 }
 
 impl Subscriptions {
-    /// Moves a subscription; durable on return. Checkpoints and acknowledgements given so far do not count any more.
-    /// With `force` attached consumers are sent away with UNAVAILABLE, to come back and continue from there;
-    /// otherwise they are a reason to refuse. Answers the first record to deliver per shard, which may be one that is yet to come.
+    /// Seeks a subscription and returns the next record id of each shard, which may not exist yet.
+    ///
+    /// The seek is durable on return, and invalidates earlier checkpoints and acknowledgements. With `force`,
+    /// attached consumers are disconnected with UNAVAILABLE, so that they reconnect at the new position.
+    /// Without it, they make the call fail.
     ///
     /// # Errors
-    /// [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::FoundActiveConsumers`],
-    /// [`Class::ShardNotExists`] for a record of another stream, [`Class::WrongServer`], what the stores report. Nothing has
-    /// moved then, except perhaps if a store gave no answer; once consumers attach again it has or never will.
+    /// Returns [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`],
+    /// [`Class::FoundActiveConsumers`], [`Class::ShardNotExists`] for a record of another stream,
+    /// [`Class::WrongServer`] or any store error.
+    ///
+    /// The position is unchanged after an error, unless the store did not respond. In that case the outcome
+    /// is final by the time a consumer attaches again.
     pub async fn seek(self: &Arc<Self>, id: &str, position: Position, force: bool) -> Result<Vec<RecordId>> {
         let (entry, claim) = self.to_change(id).await?;
         let this = self.clone();
@@ -77,12 +82,12 @@ impl Subscriptions {
             Phase::Idle => None,
         };
         if let Some(live) = live.as_ref().filter(|live| !live.owned()) {
-            // From before it was another node's.
+            // This instance is left over from an earlier claim.
             live.fenced();
             live.seal().await;
         }
         let live = live.filter(|live| live.owned());
-        // Before anybody is sent away, see that the position makes sense.
+        // Validate the position before disconnecting any consumer.
         self.positions(&definition, position).await?;
         if let Some(live) = &live {
             let moved = || {
@@ -94,10 +99,10 @@ impl Subscriptions {
             } else if !live.end_if_idle(moved()) {
                 return Err(ServerError::new(Class::FoundActiveConsumers, id.clone()));
             }
-            // What was acknowledged decides where the shards continue that do not move.
+            // Shards that do not seek continue from their acknowledged position.
             live.flush().await?;
             live.seal().await;
-            // Nothing can be written for it any more, whatever fails below.
+            // The instance is sealed, so discard it even if a later step fails.
             *entry.phase() = Phase::Idle;
         }
         let positions = self.positions(&definition, position).await?;
@@ -108,8 +113,8 @@ impl Subscriptions {
             .filter(|(_, place)| !place.acked.is_empty())
             .map(|(&shard, place)| (shard, place.acked.clone()))
             .collect();
-        // The definition decides, so a stop finds the subscription moved or not at all. The old checkpoints belong to the old
-        // incarnation. If a stop loses what is acknowledged behind the new start, those records are delivered again.
+        // Writing the definition commits the seek atomically, because old checkpoints belong to the old
+        // incarnation. If a crash loses `acked`, those records are redelivered.
         let outcome = entry.redefine(moved, &acked, &*self.meta, &self.ownership, claim).await;
         *entry.phase() = Phase::Idle;
         outcome?;
@@ -155,7 +160,7 @@ impl Subscriptions {
             };
             match at {
                 Ok(at) => positions.insert(shard, at),
-                // Deleted with its stream; it delivers nothing wherever it starts.
+                // The shard was deleted with its stream, so its position does not matter.
                 Err(StoreError::ShardNotFound(_)) => positions.insert(shard, ShardPosition::at(first)),
                 Err(error) => return Err(error.into()),
             };
@@ -163,10 +168,10 @@ impl Subscriptions {
         Ok(positions)
     }
 
-    /// The place of a record, or of the first one behind it that is stored.
+    /// Returns the position of a record, or of the first stored record after it.
     async fn position_of(&self, id: RecordId) -> Result<ShardPosition, StoreError> {
         let end = self.log.tail(id.shard_id)?.saturating_add(1);
-        // Nothing is known of what is to come: who waits for that would miss what comes before.
+        // Clamp to the end of the shard. A future LSN would skip the batches appended before it.
         let first = id.batch_id.clamp(1, end);
         if id.batch_index == 0 || first != id.batch_id || first == end {
             return Ok(ShardPosition::at(first));

@@ -1,4 +1,4 @@
-//! Subscriptions that this node serves, and why it does not serve others.
+//! Attaches consumers to a subscription that this node owns.
 
 use super::fetch::{Caller, Fetch};
 use super::live::LiveSubscription;
@@ -11,21 +11,21 @@ use hstreamdb_proto::api::StreamingFetchRequest;
 use std::sync::Arc;
 use tonic::Status;
 
-/// Whether a subscription without an owner is taken although it would be placed on another node.
+/// Whether to claim an unowned subscription whose placement is on another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Claiming {
-    /// No: for calls of clients.
+    /// Claim it only if it is placed on this node. Used for client calls.
     IfPlacedHere,
-    /// Yes: for calls that another node passed on.
+    /// Claim it regardless of placement. Used for forwarded calls.
     Anyhow,
 }
 
-/// Why a subscription cannot be fetched from here.
+/// The reason this node cannot serve a subscription.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NotServed {
-    /// Another node serves it, or is to.
+    /// Another node owns it or should own it.
     Elsewhere(NodeId),
-    /// It cannot be.
+    /// The request failed.
     Refused(ServerError),
 }
 
@@ -80,7 +80,7 @@ impl Serving {
             memory,
         } = caller;
         check_incarnation(&live, first, incarnation)?;
-        // After a reconnect a client may begin with what it could not acknowledge before; nothing of that is to go to it again.
+        // A reconnecting client may start with pending acknowledgements. Apply them before delivering.
         live.ack(&first.ack_ids, incarnation.is_some());
         let name = first.consumer_name.clone();
         let (consumer, outbox) = live.attach(ConsumerSettings {
@@ -97,10 +97,10 @@ impl Serving {
         Ok(Fetch::new(live, consumer, outbox, incarnation.is_some(), short_ids, reports, requests))
     }
 
-    /// Takes what `first` acknowledges, without a consumer, and returns once that is durable.
+    /// Durably applies the acknowledgements in `first` without attaching a consumer.
     ///
     /// # Errors
-    /// [`Class::SubscriptionInvalidError`] if the acknowledgements are for another incarnation; what the store reports.
+    /// Returns [`Class::SubscriptionInvalidError`] if they are for another incarnation, or any store error.
     pub async fn acknowledge(self, first: &StreamingFetchRequest, incarnation: Option<u64>) -> Result<()> {
         let live = self.0;
         check_incarnation(&live, first, incarnation)?;
@@ -117,7 +117,7 @@ fn check_incarnation(
     if known.is_none_or(|known| known == live.incarnation()) {
         return Ok(());
     }
-    // A consumer comes back once it has learned the new one.
+    // The consumer reconnects after it has learned the new incarnation.
     let text = format!("subscription {} was moved or created again", first.subscription_id);
     Err(ServerError::new(Class::SubscriptionInvalidError, text))
 }

@@ -1,4 +1,4 @@
-//! One shard of a subscription: how far it was read, delivered and acknowledged.
+//! The read, delivery and acknowledgement positions of one shard of a subscription.
 
 use super::ack_window::{AckWindow, AckedAhead, Part};
 use hstream_store::{Lsn, StoredBatch};
@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use tokio::time::Instant;
 
-/// Most runs of acknowledged records that are written beside a checkpoint, some 40 bytes each.
+/// Maximum number of acknowledged runs stored with a checkpoint, at about 40 bytes each.
 const MAX_REMEMBERED: usize = 1000;
 
-/// New records of one batch.
+/// Undelivered records of one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NewRecords {
     pub(super) lsn: Lsn,
@@ -28,25 +28,25 @@ pub(super) struct Shard {
     /// Where the next read begins.
     pub(super) next: Lsn,
     pub(super) tail: Lsn,
-    /// What is left of a batch that goes out in parts; it comes before everything that was read ahead.
+    /// The remainder of a batch that is delivered in parts. It precedes the batches in `ahead`.
     rest: Option<NewRecords>,
     /// Read, but not delivered yet.
     ahead: VecDeque<StoredBatch>,
     ahead_bytes: usize,
-    /// Until then new records wait for what an earlier owner has not acknowledged.
+    /// After a reassignment, new records wait until this time for the previous owner's acknowledgements.
     pub(super) yields_until: Option<Instant>,
-    /// Left alone until then, after something failed.
+    /// After a failure, the shard is skipped until this time.
     pub(super) retry_at: Option<Instant>,
     /// The last checkpoint known to be durable; `None` before the first.
     pub(super) persisted: Option<Lsn>,
-    /// What was written last of acknowledgements behind the checkpoint.
+    /// The acknowledgements after the checkpoint that were last written.
     pub(super) remembered: AckedAhead,
-    /// Where delivery began; a checkpoint below says nothing new.
+    /// The position at which delivery started. A checkpoint is only written beyond it.
     started_after: Lsn,
 }
 
 impl Shard {
-    /// A shard of which everything up to and including `done` is acknowledged.
+    /// Creates a shard in which everything up to and including `done` is acknowledged.
     pub(super) fn new(done: Lsn, checkpoint: Option<Lsn>, now: Instant) -> Self {
         Shard {
             window: AckWindow::new(done, now),
@@ -63,12 +63,12 @@ impl Shard {
         }
     }
 
-    /// True if there is something behind what was delivered.
+    /// Returns whether there is undelivered data.
     pub(super) fn has_data(&self) -> bool {
         self.rest.is_some() || !self.ahead.is_empty() || self.next <= self.tail
     }
 
-    /// When it has to be looked at although nothing new comes.
+    /// Returns when the shard next needs attention if no new data arrives.
     pub(super) fn timer(&mut self) -> Option<Instant> {
         self.retry_at.or_else(|| self.window.next_deadline().into_iter().chain(self.yields_until).min())
     }
@@ -81,33 +81,32 @@ impl Shard {
         }
     }
 
-    /// A checkpoint that is ahead of the durable one.
+    /// Returns the checkpoint if it is ahead of the durable one.
     pub(super) fn unsaved(&self) -> Option<Lsn> {
         let committed = self.window.committed();
         (committed > self.persisted.unwrap_or(self.started_after)).then_some(committed)
     }
 
-    /// Acknowledgements that no checkpoint can cover yet, because their batch has open records as well. `None` if they were
-    /// written already.
+    /// Returns the acknowledgements in partly acknowledged batches, unless they are already stored.
     pub(super) fn unremembered(&self) -> Option<AckedAhead> {
         let rest = self.rest.as_ref().map(|rest| Part { lsn: rest.lsn, first: rest.indexes.start });
         let acked = self.window.acked_before_open(rest, MAX_REMEMBERED);
         (!acked.is_empty() && acked != self.remembered).then_some(acked)
     }
 
-    /// Keeps what a read brought until it can be delivered.
+    /// Buffers batches until they can be delivered.
     pub(super) fn read_ahead(&mut self, batches: Vec<StoredBatch>) {
         self.ahead_bytes += batches.iter().map(|batch| batch.bytes.len()).sum::<usize>();
         self.ahead.extend(batches);
     }
 
-    /// What comes next, if it is known.
+    /// Returns the next records to deliver, if they are known.
     pub(super) fn upcoming(&self) -> Option<NewRecords> {
         let of_whole = |batch: &StoredBatch| NewRecords { lsn: batch.lsn, indexes: 0..batch.records };
         self.rest.clone().or_else(|| self.ahead.front().map(of_whole))
     }
 
-    /// True if the next batch has begun to go out in parts, or has to be read again.
+    /// Returns whether the next batch is partly delivered or must be read again.
     pub(super) fn is_in_parts(&self) -> bool {
         self.rest.is_some()
     }
@@ -124,7 +123,7 @@ impl Shard {
         Some(batch)
     }
 
-    /// Begins to deliver the next batch in parts; returns it, unless it has to be read again.
+    /// Starts delivering the next batch in parts. Returns the batch, unless it must be read again.
     pub(super) fn begin_parts(&mut self) -> Option<StoredBatch> {
         if self.rest.is_some() {
             return None;
@@ -133,7 +132,7 @@ impl Shard {
         self.take_ahead()
     }
 
-    /// Notes that the records of a batch that goes out in parts were delivered, or count as acknowledged, up to `end`.
+    /// Advances a partly delivered batch to record index `end`.
     pub(super) fn went_up_to(&mut self, end: u32) {
         let Some(rest) = &mut self.rest else { return };
         rest.indexes.start = end;
@@ -143,9 +142,9 @@ impl Shard {
         }
     }
 
-    /// Gives back what was read ahead; it is read again later.
+    /// Drops the read-ahead buffer. Its batches are read again later.
     pub(super) fn drop_ahead(&mut self) {
-        // The size of the next one is kept: reading it is no use before there is room.
+        // Keep the next batch's record count, to avoid rereading it before the window has space.
         if self.rest.is_none() {
             self.rest = self.upcoming();
             self.take_ahead();

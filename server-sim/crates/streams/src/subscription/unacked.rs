@@ -1,14 +1,14 @@
-//! Which records of one delivered batch are not acknowledged yet.
+//! The set of unacknowledged records of one delivered batch.
 //!
-//! Ranges while they are few, one bit per record once that is smaller: acknowledging every second record of a
-//! large batch costs an eighth of a byte per record, leaving one open costs eight bytes.
+//! The set is a list of ranges, or a bitmap when that is smaller. Acknowledging every second record of a
+//! large batch costs one bit per record, and a single unacknowledged record costs eight bytes.
 
 use std::ops::Range;
 
-/// Bytes of a range, in records' worth of bits: the point where bits take less room than ranges.
+/// The size of a range in bits, which sets the break-even point between the two forms.
 const RECORDS_PER_RANGE: u32 = 64;
 
-/// The open records of a batch of which some are acknowledged. The batch's size is the owner's to remember.
+/// The unacknowledged records of a partly acknowledged batch. The caller keeps track of the batch's size.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum UnackedRecords {
     /// Sorted, neither empty, overlapping nor touching; ends are exclusive.
@@ -23,7 +23,9 @@ impl UnackedRecords {
         UnackedRecords::Ranges(vec![(0, records)])
     }
 
-    /// Closes one record of a batch of `records`, of which `open` are open now; false if it was closed.
+    /// Acknowledges a record. Returns false if it was already acknowledged.
+    ///
+    /// `records` is the batch's size and `open` the number of unacknowledged records before the call.
     pub(super) fn close(&mut self, index: u32, records: u32, open: u32) -> bool {
         let closed = match self {
             UnackedRecords::Ranges(ranges) => close_in_ranges(ranges, index),
@@ -45,7 +47,7 @@ impl UnackedRecords {
         }
     }
 
-    /// Takes whichever form is smaller, with a distance between the two thresholds.
+    /// Switches to the smaller form, with hysteresis.
     fn shrink(&mut self, records: u32, open: u32) {
         match self {
             UnackedRecords::Ranges(ranges)
@@ -143,7 +145,7 @@ mod tests {
         ) {
             let mut open = UnackedRecords::all(records);
             let mut model: BTreeSet<u32> = (0..records).collect();
-            // A run in order, as consumers acknowledge, then chance.
+            // Acknowledge a prefix in order, as consumers do, then random records.
             for index in (0..run).chain(closes) {
                 let left = model.len() as u32;
                 proptest::prop_assert_eq!(open.close(index, records, left), model.remove(&index));

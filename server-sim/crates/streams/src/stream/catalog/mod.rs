@@ -1,25 +1,26 @@
-//! The catalog of streams, which all nodes over a store share.
+//! The stream catalog, shared by all nodes on a store.
 //!
-//! Every node has a copy in memory that follows the [`MetaStore`]; the store alone decides. Nothing here is guarded by a
-//! lock of one process, because several nodes do all of it at once:
+//! Each node has an in-memory mirror of the [`MetaStore`], which is the source of truth. Nodes change the
+//! catalog concurrently, so correctness relies on compare-and-set and not on local locks:
 //!
-//! - **A name** is one key. Two creations of it: the second write of `stream/NAME` conflicts, and its shards, which
-//!   nobody has heard of, go again.
-//! - **Deleting** against **creating a subscription** spans two keys. The deleter first writes that it asks
-//!   ([`Stage::Asked`]), then looks for subscriptions, and then decides by compare-and-set from the version it asked
-//!   under ([`Stage::Kept`] or [`Stage::Doomed`]). The creator first writes the subscription and then looks at the
-//!   stream ([`Streams::confirm`]): if it finds the question it takes it back, by which the decision fails and the deleter
-//!   looks again; if it finds the decision, or nothing, it takes its subscription back. As both write first and look
-//!   then, at least one sees the other. Neither waits for the other, so none that dies holds anybody up.
-//! - **Two deletions**: a question is as good as another's, so both may decide from the same version; one decision
-//!   conflicts and finds the stream gone.
-//! - **A decision** is carried out by whoever finds it: data first and the name then, or the entry under `archive/`
-//!   first (guarded by the decision, so that a late helper cannot bring it back) and the name then.
-//! - **The last subscriptions** of an archived stream, deleted on two nodes: both remove first and look then, so at least
-//!   one finds none left and lets the data go. Both may; that is the same. The deleter of the stream looks once more after
-//!   it has archived it, for the same reason: the last one may have gone while it decided.
+//! - **Concurrent creations.** A name is one key, `stream/NAME`. The second write conflicts, and its unused
+//!   shards are deleted.
+//! - **A deletion and a new subscription.** The deleter writes its intent ([`Stage::Asked`]), checks for
+//!   subscriptions, and commits [`Stage::Kept`] or [`Stage::Doomed`] by compare-and-set. The creator writes
+//!   the subscription and then checks the stream ([`Streams::confirm`]). If it finds the intent, it cancels
+//!   it, which makes the deleter check again. If the deletion is committed, it withdraws the subscription.
+//!   Both write before they read, so at least one sees the other. Neither waits for the other, so a crash
+//!   blocks no node.
+//! - **Concurrent deletions.** Both can use the same intent. One commit conflicts, and finds the stream gone.
+//! - **Completing a deletion.** Any node that finds a committed deletion completes it. It first deletes the
+//!   data or writes the `archive/` entry, and then removes the name. The commit guards the archive write, so
+//!   a slow node cannot restore the entry.
+//! - **The last subscriptions of an archived stream.** Each node removes its subscription and then checks for
+//!   others, so at least one finds none and deletes the data, which is idempotent. For the same reason, the
+//!   stream's deleter checks again after archiving.
 //!
-//! A stop between any two writes leaves shards without a stream at worst, which [`Streams::reclaim`] collects.
+//! A crash between any two writes leaves at worst shards without a stream, which [`Streams::reclaim`]
+//! removes.
 
 use super::ids::Ids;
 use super::index::{
@@ -40,57 +41,56 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use tonic::Code;
 
-/// Times that a change begins anew because others change the same stream at the same time. Each time somebody else has
-/// got ahead.
+/// Maximum attempts of a change that conflicts with concurrent changes to the same stream.
 const MAX_ATTEMPTS: usize = 32;
-/// Further identities for a new stream of one shard, of which one lies elsewhere in the store.
+/// Extra shard ids reserved per stream, to replace ids that map to unavailable servers.
 const SPARE_IDS: u64 = 16;
-/// Names that one node changes at the same time.
+/// Number of lock stripes for stream names.
 const NAME_LOCKS: usize = 64;
 
-/// Every stream of this store.
+/// The catalog of all streams in a store.
 #[derive(Debug)]
 pub struct Streams {
     log: Arc<dyn LogStore>,
     meta: Arc<dyn MetaStore>,
     index: Arc<MetaMirror<Index>>,
     ids: Ids,
-    /// Held, by the hash of the name, while a stream is created or deleted: not for safety, but so that the changes of
-    /// one node do not make each other begin anew.
+    /// Locks by name hash, held during creation and deletion. They only avoid conflicts within one node.
     turns: Vec<tokio::sync::Mutex<()>>,
-    /// Milliseconds since 1970.
+    /// Returns milliseconds since the Unix epoch.
     clock: fn() -> u64,
     others: OnceLock<Arc<dyn StreamReaders>>,
 }
 
-/// What reads streams besides subscriptions, and keeps the data of deleted ones.
+/// Readers of streams other than subscriptions. They keep the data of a deleted stream alive.
 #[async_trait]
 pub trait StreamReaders: Send + Sync + fmt::Debug + 'static {
-    /// What reads a stream, such as `query late`, with everything that was written before this call, by whatever node.
+    /// Describes a reader of the stream, such as `query late`. Reflects all earlier writes of any node.
     ///
     /// # Errors
-    /// What the store reports: then it is not known.
+    /// Returns any store error.
     async fn reader_of(&self, stream: StreamId) -> Result<Option<String>>;
 }
 
-/// What a creator asks for.
+/// The settings of a new stream.
 #[derive(Debug, Clone)]
 pub struct NewStream {
     /// Name, already validated.
     pub name: String,
-    /// Copies of every record, at least 1; `None` if the creator has not chosen. The store may keep more or fewer.
+    /// The requested number of replicas, at least 1, or `None` for the default. The store may use another
+    /// number.
     pub replication_factor: Option<u32>,
-    /// Seconds; 0 keeps records for ever.
+    /// Retention in seconds. 0 keeps records for ever.
     pub backlog_secs: u32,
-    /// At least 1.
+    /// Number of shards, at least 1.
     pub shard_count: u32,
 }
 
 impl Streams {
-    /// Reads the catalog, follows it, and finishes what a stop left half done.
+    /// Loads the catalog, follows its changes, and completes interrupted deletions.
     ///
     /// # Errors
-    /// What the stores report, and entries that cannot be read.
+    /// Returns any store error, or an error for an unreadable entry.
     pub async fn open(log: Arc<dyn LogStore>, meta: Arc<dyn MetaStore>) -> Result<Arc<Self>> {
         Self::open_with(log, meta, now_ms).await
     }
@@ -100,7 +100,7 @@ impl Streams {
         meta: Arc<dyn MetaStore>,
         clock: fn() -> u64,
     ) -> Result<Arc<Self>> {
-        // An entry under `archive/` is written before the name goes.
+        // An `archive/` entry is written before the name is removed.
         let index = MetaMirror::open(meta.clone(), &[LIVE, ARCHIVE], Index::default()).await?;
         let last_id = {
             let index = index.read();
@@ -122,19 +122,20 @@ impl Streams {
         Ok(Arc::new(streams))
     }
 
-    /// Removes what creations that never finished have left in the log. Only for a node that nobody else shares the store
-    /// with: another one's creation would be taken for such.
+    /// Removes the empty shards left by interrupted creations.
+    ///
+    /// Call this only if no other node shares the store. Its creations in progress would look interrupted.
     ///
     /// # Errors
-    /// What the stores report.
+    /// Returns any store error.
     pub async fn reclaim(&self) -> Result<()> {
         self.index.catch_up().await?;
         let present = self.log.shards();
         let mut unfinished = Vec::new();
         {
             let index = self.index.read();
-            // Shards without a stream are left by a creation that never finished, and then they are empty.
-            // Anything else is not touched: it may be data whose catalogue entry was lost.
+            // An interrupted creation leaves only empty shards. Keep any others, whose catalog entry may be
+            // lost.
             for spec in present.iter().filter(|spec| !index.has_shard(spec.shard)) {
                 if self.log.tail(spec.shard)? < FIRST_LSN {
                     unfinished.push(spec.shard);
@@ -159,15 +160,15 @@ impl Streams {
         self.index.read()
     }
 
-    /// The stream that has this name now.
+    /// Looks up a stream by name in the local mirror.
     pub fn by_name(&self, name: &str) -> Option<Arc<Stream>> {
         self.read().by_name(name).cloned()
     }
 
-    /// The stream that has this name now; the store is asked before it is said that there is none.
+    /// Looks up a stream by name, and asks the store if the mirror does not have it.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn find(&self, name: &str) -> Result<Option<Arc<Stream>>> {
         if let Some(found) = self.by_name(name) {
             return Ok(Some(found));
@@ -176,12 +177,12 @@ impl Streams {
         Ok(self.by_name(name))
     }
 
-    /// The stream of this identity, archived or not.
+    /// Looks up a stream by id, including archived streams.
     pub fn by_id(&self, id: StreamId) -> Option<Arc<Stream>> {
         self.read().by_id(id).cloned()
     }
 
-    /// Names what reads streams besides subscriptions. To be called before anything is deleted.
+    /// Registers the readers of streams other than subscriptions. Call this once, before any deletion.
     pub fn also_read_by(&self, others: Arc<dyn StreamReaders>) {
         let known = self.others.set(others);
         debug_assert!(known.is_ok(), "it is named once");
@@ -194,28 +195,29 @@ impl Streams {
         }
     }
 
-    /// Whether a shard is one of a stream that no client can name.
+    /// Returns whether a shard belongs to a hidden, internal stream.
     pub fn hides(&self, shard: ShardId) -> bool {
         self.read().hides(shard)
     }
 
-    /// The stream a shard belongs to, archived or not; none for those that no client can name.
+    /// Returns the stream of a shard, including archived streams but not hidden ones.
     pub fn by_shard(&self, shard: ShardId) -> Option<Arc<Stream>> {
         self.read().by_shard(shard).cloned()
     }
 
-    /// Streams whose name starts with `prefix`, in name order; archived ones have no name.
+    /// Returns the streams whose name starts with `prefix`, in name order, excluding archived ones.
     pub fn with_prefix(&self, prefix: &str) -> Vec<Arc<Stream>> {
         self.read().with_prefix(prefix).cloned().collect()
     }
 
-    /// Streams that only their subscriptions keep alive.
+    /// Returns the deleted streams whose data is kept for their remaining readers.
     pub fn archived(&self) -> Vec<Arc<Stream>> {
         self.read().archived().map(|archived| archived.stream.clone()).collect()
     }
 
-    /// Calls `when_gone` with every stream that is deleted or archived from now on, by whatever node, perhaps more than
-    /// once. It must not use the catalog.
+    /// Registers a callback for each stream that any node deletes or archives from now on.
+    ///
+    /// The callback may run more than once per stream, and must not use the catalog.
     pub fn on_removal(&self, when_gone: impl Fn(StreamId) + Send + Sync + 'static) {
         self.index.change(|index| index.on_removal(Box::new(when_gone)));
     }
@@ -226,10 +228,10 @@ impl Streams {
         self.on_removal(when_gone)
     }
 
-    /// Makes sure that the copy has everything that was written before this call.
+    /// Waits until the mirror reflects all writes completed before this call.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn catch_up(&self) -> Result<()> {
         self.index.catch_up().await
     }
@@ -240,11 +242,11 @@ impl Streams {
         self.catch_up().await
     }
 
-    /// Creates a stream; durable on return.
+    /// Creates a stream. It is durable on return.
     ///
     /// # Errors
-    /// [`Class::StreamExists`] when the name is taken; what the stores report. Unless it is the first, the stream may have
-    /// been created.
+    /// Returns [`Class::StreamExists`] if the name is taken. After any other error, the stream may have been
+    /// created.
     pub async fn create(&self, new: NewStream) -> Result<Arc<Stream>> {
         let _turn = self.turn(&new.name).await;
         for _ in 0..MAX_ATTEMPTS {
@@ -260,14 +262,13 @@ impl Streams {
             let entry = encode(&Entry { stream: stream.clone(), stage: Stage::Stays })?;
             match self.index.put(&live_key(&stream.name), entry, Expect::Absent).await {
                 Ok(_) => return Ok(Arc::new(stream)),
-                // Look whose it is now.
+                // Another node took the name. Clean up and check again.
                 Err(StoreError::Conflict { .. }) => {
                     if let Err(left) = self.drop_data(&stream).await {
                         tracing::warn!(%left, "shards of a stream that could not be created remain");
                     }
                 }
-                // The entry may have been written all the same, so the shards must stay: whoever has the store for
-                // itself next either finds the stream with them or collects them, empty as they are.
+                // The entry may have been written, so keep the shards. If it was not, `reclaim` removes them.
                 Err(other) => return Err(other.into()),
             }
         }
@@ -296,8 +297,10 @@ impl Streams {
         Ok((stream, specs))
     }
 
-    /// Identities for a stream and its shards. The store decides by the identity where a shard lies; one that would lie where nothing
-    /// can be stored now gets another one.
+    /// Allocates ids for a stream and its shards.
+    ///
+    /// A shard's id determines its placement in the store. An id that maps to unavailable servers is
+    /// replaced.
     async fn place(&self, new: &NewStream, replicas: u32) -> Result<(StreamId, Vec<ShardSpec>)> {
         let count = u64::from(new.shard_count);
         let first = self.ids.take(1 + count + count + SPARE_IDS).await?;
@@ -310,7 +313,7 @@ impl Streams {
         if !away.is_empty() {
             let also_away = self.log.away(&others).await;
             let others = others.into_iter().filter(|other| !also_away.contains(&other.shard));
-            // If there are too few, the store says what is wrong.
+            // If there are too few replacements, creating the shards reports the problem.
             specs
                 .iter_mut()
                 .filter(|spec| away.contains(&spec.shard))
@@ -320,13 +323,15 @@ impl Streams {
         Ok((StreamId(first), specs))
     }
 
-    /// Takes the name from a stream; durable on return. `is_read` tells whether a subscription reads it, with everything
-    /// that was written before it was asked. One that is read is only deleted with `force`: its shards stay
-    /// readable through [`Streams::by_id`] until [`Streams::drop_archived`]; otherwise its data goes now.
+    /// Deletes a stream. The deletion is durable on return.
+    ///
+    /// `is_read` returns whether the stream has a subscription, and must reflect all earlier writes. A stream
+    /// with readers is deleted only with `force`. It is then archived, and stays readable through
+    /// [`Streams::by_id`] until [`Streams::drop_archived`]. Otherwise its data is deleted immediately.
     ///
     /// # Errors
-    /// [`Class::StreamNotFound`], [`Class::FoundSubscription`], what the stores report; in the last case the stream may be
-    /// gone.
+    /// Returns [`Class::StreamNotFound`], [`Class::FoundSubscription`] or any store error. After a store
+    /// error, the stream may have been deleted.
     pub async fn delete<'a>(
         &self,
         name: &str,
@@ -357,16 +362,16 @@ impl Streams {
             let (subscribed, other) = (is_read(id).await?, self.other_reader(id).await?);
             let read = subscribed || other.is_some();
             if read && !force {
-                // Created since the first look. Whoever else asks has to ask again.
+                // A reader appeared since the first check. Cancel the intent, for other deleters too.
                 self.advance(&asked, Stage::Stays).await?;
                 let found = || ServerError::new(Class::FoundSubscription, serde_json::Value::Null);
                 return Err(other.map_or_else(found, |reader| still_read(&reader)));
             }
             let decision = if read { Stage::Kept } else { Stage::Doomed };
-            // Without success somebody has created a subscription, or deleted the stream.
+            // A conflict means that a subscription was created or the stream was deleted concurrently.
             if let Some(decided) = self.advance(&asked, decision).await? {
                 self.finish(&decided).await?;
-                // The last subscription may have gone between the look and the decision, and found nothing to drop.
+                // The last subscription may have been deleted before there was an archive entry to drop.
                 if read && !is_read(id).await? {
                     self.drop_archived(id).await?;
                 }
@@ -376,20 +381,23 @@ impl Streams {
         Err(contended(name))
     }
 
-    /// Whether a stream has its name, by what the store says now. It may lose it at once: see [`Streams::confirm`].
+    /// Asks the store whether the stream still has its name.
+    ///
+    /// The result can be stale immediately. See [`Streams::confirm`].
     ///
     /// # Errors
-    /// What the store reports.
+    /// Returns any store error.
     pub async fn is_named(&self, name: &str, id: StreamId) -> Result<bool> {
         let named = self.entry(name).await?;
         Ok(named.is_some_and(|named| named.stream.id == id && named.stage.is_named()))
     }
 
-    /// Whether a stream still has its name, asked by somebody who has written a subscription to it: if so, whoever
-    /// deletes it will see that.
+    /// Confirms that a stream still has its name, after the caller has written a subscription to it.
+    ///
+    /// If this returns true, any later deletion sees the subscription.
     ///
     /// # Errors
-    /// What the store reports: then it is not known.
+    /// Returns any store error. The outcome is then unknown.
     pub async fn confirm(&self, name: &str, id: StreamId) -> Result<bool> {
         for _ in 0..MAX_ATTEMPTS {
             let Some(named) = self.entry(name).await?.filter(|named| named.stream.id == id) else {
@@ -408,11 +416,13 @@ impl Streams {
         Err(contended(name))
     }
 
-    /// Removes an archived stream and its data; one that something else reads, a live or an unknown one is left alone. Called when no
-    /// subscription reads it any more, which is for ever: it has no name under which one could be created.
+    /// Removes an archived stream and its data.
+    ///
+    /// Call this when its last subscription is gone. No new one can appear, because the stream has no name.
+    /// Does nothing if the stream is live or unknown, or has another reader.
     ///
     /// # Errors
-    /// What the stores report; a stop half-way is finished by the next [`Streams::open`].
+    /// Returns any store error. The next [`Streams::open`] completes an interrupted removal.
     pub async fn drop_archived(&self, id: StreamId) -> Result<()> {
         if self.other_reader(id).await?.is_some() {
             return Ok(());
@@ -432,7 +442,7 @@ impl Streams {
             let leaving = encode(&Leaving { stream: (*archived.stream).clone(), doomed: true })?;
             match self.index.put(&archive_key(id), leaving, Expect::Version(archived.version)).await {
                 Ok(version) => archived.version = version,
-                // Somebody else does it.
+                // Another task or node is removing it.
                 Err(StoreError::Conflict { .. }) => return Ok(()),
                 Err(error) => return Err(error.into()),
             }
@@ -445,17 +455,17 @@ impl Streams {
         Some(self.turns.get(at)?.lock().await)
     }
 
-    /// What stands under a name in the store.
+    /// Fetches the entry of a name from the store.
     async fn entry(&self, name: &str) -> Result<Option<Named>> {
         self.index.fetch(&live_key(name)).await?;
         let index = self.read();
         let Some(named) = index.entry(name).cloned() else { return Ok(None) };
-        // An earlier release wrote the archive first, and may have stopped before the name went.
+        // An earlier release wrote the archive entry first, and may have crashed before removing the name.
         let kept = named.stage.is_named() && index.archived_entry(named.stream.id).is_some();
         Ok(Some(if kept { Named { stage: Stage::Kept, ..named } } else { named }))
     }
 
-    /// Writes the next stage of a stream; `None` if it was changed since.
+    /// Writes the next stage of a stream. Returns `None` if the entry has changed.
     async fn advance(&self, named: &Named, stage: Stage) -> Result<Option<Named>> {
         let stream = Stream { archived: false, ..(*named.stream).clone() };
         let entry = encode(&Entry { stream, stage })?;
@@ -466,7 +476,7 @@ impl Streams {
         }
     }
 
-    /// Carries out what was decided about a stream, if nobody has done it meanwhile.
+    /// Completes a committed deletion, unless another node already has.
     async fn finish(&self, named: &Named) -> Result<()> {
         let key = live_key(&named.stream.name);
         let stream = &named.stream;
@@ -478,7 +488,7 @@ impl Streams {
             let guard = Guard { key: key.clone(), version: named.version };
             let values = vec![(archive_key(stream.id), encode(&leaving)?)];
             match self.meta.put_many(values, Some(guard)).await {
-                // Again, it would be the same.
+                // A duplicate of this write would be harmless.
                 Ok(_) => self.index.fetch(&archive_key(stream.id)).await?,
                 Err(StoreError::Conflict { .. }) => return Ok(()),
                 Err(error) => return Err(error.into()),
@@ -487,7 +497,7 @@ impl Streams {
         unless_changed(self.index.delete(&key, Expect::Version(named.version)).await)
     }
 
-    /// Lets the data of an archived stream go that nobody reads any more.
+    /// Deletes the data and entry of an archived stream that has no readers.
     async fn finish_drop(&self, archived: &Archived) -> Result<()> {
         self.drop_data(&archived.stream).await?;
         let key = archive_key(archived.stream.id);
@@ -500,7 +510,7 @@ impl Streams {
     }
 }
 
-/// Fine if somebody else was first.
+/// Treats a conflict as success, because another node did the work.
 fn unless_changed(outcome: Result<(), StoreError>) -> Result<()> {
     match outcome {
         Ok(()) | Err(StoreError::Conflict { .. }) => Ok(()),

@@ -1,3 +1,5 @@
+//! Tests of the stream catalog, including recovery from interrupted changes.
+
 use super::*;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -20,7 +22,7 @@ impl Fixture {
         Fixture { log: store.log(), meta: store.meta(), store }
     }
 
-    /// As a node that has the store for itself opens them.
+    /// Opens the catalog as a node that does not share its store.
     async fn streams(&self) -> Arc<Streams> {
         let streams = Streams::open(self.log.clone(), self.meta.clone()).await.unwrap();
         streams.reclaim().await.unwrap();
@@ -67,7 +69,7 @@ async fn data_without_a_stream_is_kept() {
     fixture.store.close().await;
 }
 
-/// A stop right after the entry under `archive/` was written.
+/// Simulates a crash just after the `archive/` entry was written.
 async fn stop_in_deletion(fixture: &Fixture, doomed: bool) -> Arc<Stream> {
     let streams = fixture.streams().await;
     let stream = streams.create(new("s", 2)).await.unwrap();
@@ -99,7 +101,7 @@ async fn an_archiving_that_stopped_half_way_is_finished_and_keeps_the_data() {
     assert_eq!(streams.by_name("s"), None);
     assert!(streams.by_id(stream.id).unwrap().archived);
     assert_eq!(fixture.batches(stream.shards[0].id).await, 1);
-    // A live stream of that name is none of its business.
+    // A live stream with the same name is not affected.
     let other = streams.create(new("s", 1)).await.unwrap();
     streams.drop_archived(other.id).await.unwrap();
     streams.drop_archived(stream.id).await.unwrap();

@@ -1,10 +1,11 @@
-//! What one shard of a subscription has delivered and not yet seen acknowledged.
+//! The ack window: the delivered but unacknowledged records of one shard of a subscription.
 //!
-//! Batches in flight, or the parts in which a large one goes out, lie in one row in the order of their records, 64 bytes
-//! each; a part keeps its open records only while some of them are acknowledged. What is done between two parts in flight
-//! leaves the row once it makes up half of it: each part remembers the last batch that was delivered before its own, so
-//! the complete prefix still ends right before the oldest one, however many millions of records behind it are done.
-//! Deadlines are a queue, because almost every one is later than all before it; those that are not stand aside.
+//! Each part in flight, which is a batch or a slice of one, has a 64-byte slot in a queue in record order. A
+//! part tracks individual records only while it is partly acknowledged. Completed slots are removed once they
+//! make up half of the queue. Each slot stores the LSN delivered before it, so the oldest slot determines the
+//! checkpoint, however many later records are acknowledged.
+//!
+//! Deadlines almost always ascend, so they are kept in a queue. The exceptions go in a sorted set.
 
 mod reports;
 
@@ -17,29 +18,30 @@ use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Slots and queued deadlines that may be stale without being cleared away, on top of as many as are not.
+/// Number of stale slots or deadlines tolerated before a clean-up, in addition to one per live part.
 const STALE_SLACK: usize = 64;
 
-/// Records that share a deadline and their attempts, named by the first of them: a whole batch, or a part of one.
+/// Identifies a batch, or a slice of one, by its first record. Its records share a deadline and attempt
+/// count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Part {
     pub(super) lsn: Lsn,
     pub(super) first: u32,
 }
 
-/// To whom a part went, and as which of that consumer's messages.
+/// The consumer that a part was sent to, and the number of that message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Delivery {
     pub(super) consumer: ConsumerId,
     pub(super) message: u64,
-    /// The consumer reports which records its application has.
+    /// Whether the consumer sends delivery reports.
     pub(super) reports: bool,
 }
 
-/// Nanoseconds since the window was made; half the size of an `Instant` and good for 584 years.
+/// Nanoseconds since the window was created. Half the size of an `Instant`, and enough for 584 years.
 type Tick = u64;
 
-/// Records of a shard that are acknowledged although ones before them are open: batches with ranges of indexes.
+/// Acknowledged records after a shard's checkpoint, as batches with index ranges.
 pub(super) type AckedAhead = Vec<(Lsn, Range<u32>)>;
 
 #[derive(Debug, Clone)]
@@ -47,14 +49,14 @@ struct Slot {
     lsn: Lsn,
     /// The last batch that was delivered or skipped before this one.
     before: Lsn,
-    /// The consumer that got it last, and as which of its messages.
+    /// The consumer that last received the part.
     holder: ConsumerId,
     message: u64,
     deadline: Tick,
     /// Index of its first record in the batch.
     first: u32,
     records: u32,
-    /// Records not acknowledged; 0 for a part that is done.
+    /// Number of unacknowledged records. 0 means that the part is complete.
     open: u32,
     attempts: Attempts,
 }
@@ -64,33 +66,33 @@ impl Slot {
         Part { lsn: self.lsn, first: self.first }
     }
 
-    /// Index behind its last record.
+    /// Returns the index after its last record.
     fn end(&self) -> u32 {
         self.first + self.records
     }
 }
 
-/// What one consumer has.
+/// The parts and records that one consumer holds.
 #[derive(Debug, Default)]
 struct ConsumerLoad {
     parts: usize,
     records: u64,
 }
 
-/// Window of one shard; see the module.
+/// The unacknowledged deliveries of one shard, with their deadlines and holders.
 #[derive(Debug)]
 pub(super) struct AckWindow {
-    /// The first one is in flight; later ones may be done.
+    /// The first slot is in flight. Later ones may be complete.
     slots: VecDeque<Slot>,
-    /// Slots that are done.
+    /// Number of complete slots.
     done: usize,
-    /// Open records of the parts of which some are acknowledged, counted from the first of the part.
+    /// Unacknowledged records of partly acknowledged parts, indexed from the start of the part.
     partly: HashMap<Part, UnackedRecords>,
-    /// Deadlines in order; one that is not its slot's (any more) is stale.
+    /// Ascending deadlines. An entry is stale if its slot is complete or has another deadline.
     queue: VecDeque<(Tick, Part)>,
-    /// Deadlines earlier than one given before them. Never stale.
+    /// Out-of-order deadlines. These are never stale.
     aside: BTreeSet<(Tick, Part)>,
-    /// By the consumer that got a part last.
+    /// The load of each consumer that holds parts.
     held: HashMap<ConsumerId, ConsumerLoad>,
     /// Last LSN delivered completely, or skipped.
     position: Lsn,
@@ -99,7 +101,7 @@ pub(super) struct AckWindow {
 }
 
 impl AckWindow {
-    /// A window in which everything up to and including `done` is acknowledged.
+    /// Creates a window in which everything up to and including `done` is acknowledged.
     pub(super) fn new(done: Lsn, now: Instant) -> Self {
         AckWindow {
             slots: VecDeque::new(),
@@ -134,13 +136,14 @@ impl AckWindow {
         self.slots.len() - self.done
     }
 
-    /// The last batch in flight of which a record is not acknowledged.
+    /// Returns the last batch that has an unacknowledged record.
     pub(super) fn last_open(&self) -> Option<Lsn> {
         self.slots.iter().rev().find(|slot| slot.open > 0).map(|slot| slot.lsn)
     }
 
-    /// Notes records of a batch on their way for the first time; after the last of them [`AckWindow::pass`] follows. Ignored
-    /// unless they lie beyond everything delivered.
+    /// Records a first delivery. Call [`AckWindow::pass`] after the last part of the batch.
+    ///
+    /// Does nothing unless the records follow everything delivered so far.
     pub(super) fn deliver(&mut self, lsn: Lsn, records: Range<u32>, to: Delivery, deadline: Instant) {
         let behind = self
             .slots
@@ -160,13 +163,13 @@ impl AckWindow {
         self.unacked += u64::from(records);
     }
 
-    /// Nothing up to and including `lsn` is still to be delivered for the first time: what is not in flight counts as
+    /// Advances the delivery position to `lsn`. Records up to there that are not in flight count as
     /// acknowledged.
     pub(super) fn pass(&mut self, lsn: Lsn) {
         self.position = self.position.max(lsn);
     }
 
-    /// Acknowledges one record. If it was in flight and unacknowledged, says who had it.
+    /// Acknowledges one record. Returns its holder if it was in flight.
     pub(super) fn ack(&mut self, lsn: Lsn, index: u32) -> Option<ConsumerId> {
         let at =
             self.slots.partition_point(|slot| slot.part() <= Part { lsn, first: index }).checked_sub(1)?;
@@ -191,8 +194,9 @@ impl AckWindow {
         Some(holder)
     }
 
-    /// Acknowledges the part that begins with the first of these records if none of it lies behind the last of them: the index of its
-    /// last record, who had it, and how many of its records were not acknowledged.
+    /// Acknowledges the part that starts at the first of `records`, if `records` covers all of it.
+    ///
+    /// Returns the index of its last record, its holder, and the number of newly acknowledged records.
     pub(super) fn ack_part(
         &mut self,
         lsn: Lsn,
@@ -208,7 +212,7 @@ impl AckWindow {
         Some((last, holder, open))
     }
 
-    /// Counts a part as acknowledged; says who had it and how many of its records were not.
+    /// Acknowledges a whole part. Returns its holder and the number of newly acknowledged records.
     pub(super) fn drop_part(&mut self, part: Part) -> Option<(ConsumerId, u32)> {
         let at = self.find(part)?;
         let slot = self.slots.get_mut(at)?;
@@ -219,11 +223,13 @@ impl AckWindow {
         Some((holder, open))
     }
 
-    /// Acknowledged records that lie before an open one of their batch, about `most` runs of them. `rest` names the first
-    /// record of the last batch that was not delivered, if some of it were.
+    /// Returns up to about `most` runs of acknowledged records that precede an unacknowledged one in their
+    /// batch.
+    ///
+    /// `rest` is the first undelivered record of a partly delivered batch.
     pub(super) fn acked_before_open(&self, rest: Option<Part>, most: usize) -> AckedAhead {
         let mut acked = Vec::new();
-        // Everything before it was looked at.
+        // The first record not examined yet.
         let mut next = Part { lsn: 0, first: 0 };
         let mut look_at = |lsn: Lsn, open: Range<u32>| {
             let from = if next.lsn == lsn { next.first } else { 0 };
@@ -254,7 +260,7 @@ impl AckWindow {
         acked
     }
 
-    /// Unacknowledged indexes of a part in flight, as they are in its batch.
+    /// Returns the unacknowledged records of a part, as indexes in its batch.
     pub(super) fn open(&self, part: Part) -> Option<Vec<Range<u32>>> {
         let slot = self.slots.get(self.find(part)?)?;
         let in_batch = |open: Range<u32>| slot.first + open.start..slot.first + open.end;
@@ -274,13 +280,13 @@ impl AckWindow {
         self.slots.get(self.find(part)?).map(|slot| slot.attempts)
     }
 
-    /// The part whose deadline passed first.
+    /// Returns the part with the earliest expired deadline.
     pub(super) fn first_due(&mut self, now: Instant) -> Option<Part> {
         let now = self.tick(now);
         self.first_deadline().filter(|(deadline, _)| *deadline <= now).map(|(_, part)| part)
     }
 
-    /// The first deadline of all, passed or not.
+    /// Returns the earliest deadline, expired or not.
     pub(super) fn next_deadline(&mut self) -> Option<Instant> {
         let (deadline, _) = self.first_deadline()?;
         self.epoch.checked_add(Duration::from_nanos(deadline))
@@ -295,7 +301,7 @@ impl AckWindow {
         self.queue_deadline(deadline, part);
     }
 
-    /// Notes that a part in flight went out again; says who had it and how many of its records are open.
+    /// Records a redelivery. Returns the previous holder and the number of unacknowledged records.
     pub(super) fn redeliver(
         &mut self,
         part: Part,
@@ -313,10 +319,10 @@ impl AckWindow {
         Some((from, open))
     }
 
-    /// Makes every part due that went to `consumer` as message `from` or later, in their order.
+    /// Makes the parts that were sent to `consumer` in message `from` or later due, in record order.
     pub(super) fn expire(&mut self, consumer: ConsumerId, from: u64, now: Instant) {
         let now = self.tick(now);
-        // An abandoned part has left this node, if only in an earlier call of its consumer.
+        // An abandoned part was already sent, possibly in an earlier call of its consumer.
         let is_unsent = |slot: &Slot| slot.message >= from && slot.attempts.stage != Stage::Abandoned;
         self.reschedule(consumer, |slot| (from == 0 || is_unsent(slot)).then_some(now));
     }
@@ -335,12 +341,12 @@ impl AckWindow {
         }
     }
 
-    /// Consumers that parts in flight went to last.
+    /// Returns the consumers that hold parts.
     pub(super) fn holders(&self) -> impl Iterator<Item = ConsumerId> {
         self.held.keys().copied()
     }
 
-    /// Records in flight that went to `consumer` last.
+    /// Returns the number of unacknowledged records that `consumer` holds.
     pub(super) fn held_by(&self, consumer: ConsumerId) -> u64 {
         self.held.get(&consumer).map_or(0, |held| held.records)
     }
@@ -383,7 +389,7 @@ impl AckWindow {
         candidates.into_iter().flatten().min().copied()
     }
 
-    /// Clears away a part of which nothing is open any more.
+    /// Cleans up after a part is fully acknowledged.
     fn finish(&mut self, at: usize) {
         if let Some(slot) = self.slots.get(at) {
             self.partly.remove(&slot.part());
@@ -395,13 +401,13 @@ impl AckWindow {
             self.done -= 1;
         }
         if self.slots.is_empty() {
-            // Whatever is queued is stale, and what a burst needed is given back.
+            // All queued deadlines are stale. Also release the capacity left over from a burst.
             self.queue.clear();
             self.queue.shrink_to(STALE_SLACK);
             self.slots.shrink_to(STALE_SLACK);
             self.partly.shrink_to(STALE_SLACK);
         }
-        // The next part in flight keeps its own `before`: everything between the two is done.
+        // The remaining slots keep their `before`, because everything between them is acknowledged.
         if self.done > self.parts() + STALE_SLACK {
             self.slots.retain(|slot| slot.open > 0);
             self.slots.shrink_to(2 * self.slots.len() + STALE_SLACK);

@@ -1,4 +1,4 @@
-//! Changes of a window that follow from delivery reports: parts are started, returned and split.
+//! Applies delivery reports to an ack window by starting, returning and splitting parts.
 
 use super::{AckWindow, Part, Slot};
 use crate::subscription::ConsumerId;
@@ -9,8 +9,9 @@ use std::ops::Range;
 use tokio::time::Instant;
 
 impl AckWindow {
-    /// The parts in flight that hold the open records of `run`, as far as `applies` accepts their holder and attempts. If `may_split`,
-    /// a part that has other open records as well is split first.
+    /// Returns the parts that hold unacknowledged records of `run` and that `applies` accepts.
+    ///
+    /// With `may_split`, a part that also has other unacknowledged records is split first.
     pub(in crate::subscription) fn parts_of(
         &mut self,
         run: Run,
@@ -60,7 +61,7 @@ impl AckWindow {
         slot.attempts = slot.attempts.started(alone);
         let (from, open) = (std::mem::replace(&mut slot.holder, consumer), slot.open);
         if from != consumer {
-            // It came in an earlier call, so it does not wait in the outbox of this one.
+            // The part arrived in an earlier call, so it is not in this call's outbox.
             slot.message = u64::MAX;
             self.release(from, true, open);
             self.take_hold(consumer, open);
@@ -68,7 +69,7 @@ impl AckWindow {
         Some((from, open))
     }
 
-    /// Makes a part due that the application did not see.
+    /// Makes a part due for redelivery without counting an attempt.
     pub(in crate::subscription) fn withdraw(&mut self, part: Part, now: Instant) {
         self.postpone(part, now);
         if let Some(slot) = self.slot_mut(part) {
@@ -91,13 +92,13 @@ impl AckWindow {
         any
     }
 
-    /// Open records that the application of `consumer` has.
+    /// Returns the number of unacknowledged records that the application of `consumer` has started.
     pub(in crate::subscription) fn started_by(&self, consumer: ConsumerId) -> u64 {
         let started = self.slots.iter().filter(|slot| slot.holder == consumer && slot.attempts.is_started());
         started.map(|slot| u64::from(slot.open)).sum()
     }
 
-    /// Notes the end of a consumer that reports. Its messages from `first_unsent` on never left.
+    /// Handles the departure of a reporting consumer. Its messages from `first_unsent` on were never sent.
     pub(in crate::subscription) fn abandon(
         &mut self,
         consumer: ConsumerId,
@@ -126,8 +127,9 @@ impl AckWindow {
         self.split(part, &cuts);
     }
 
-    /// Splits a part in front of the records `cuts`, which are in order. Each piece has open records, and the first one keeps the name
-    /// of the part. False if that leaves one piece.
+    /// Splits a part before each of the sorted indexes in `cuts`. Returns false if only one piece results.
+    ///
+    /// Each piece has unacknowledged records, and the first keeps the part's key.
     fn split(&mut self, part: Part, cuts: &[u32]) -> bool {
         let (Some(at), Some(open)) = (self.find(part), self.open(part)) else { return false };
         let pieces = pieces(open, cuts);

@@ -1,4 +1,4 @@
-//! The window against simple cases and against a model that forgets nothing.
+//! Tests of the ack window, by example and against a reference model.
 
 use super::*;
 use std::collections::HashSet;

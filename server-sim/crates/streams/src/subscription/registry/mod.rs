@@ -1,7 +1,7 @@
-//! Which subscriptions exist.
+//! The registry of subscriptions.
 //!
-//! Definitions stand in the [`MetaStore`], and every node follows them. What changes several things runs in a task of its
-//! own, so that a caller who goes away cannot leave them apart.
+//! Definitions are stored in the [`MetaStore`], and every node mirrors them. Multi-step changes run in their
+//! own task, so that a cancelled caller cannot leave them half done.
 
 use super::batch_cache::BatchCache;
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition};
@@ -26,11 +26,12 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tonic::{Code, Status};
 
-/// Longest wait for checkpoints that only the store can tell. Consumers ask for them to learn whether this node is alive, and
-/// take longer silence for its end.
+/// Timeout for reading checkpoints from the store.
+///
+/// Consumers request checkpoints as a liveness probe, and treat a longer silence as a dead node.
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Every subscription of this store.
+/// The registry of all subscriptions in a store.
 #[derive(Debug)]
 pub struct Subscriptions {
     pub(super) log: Arc<dyn LogStore>,
@@ -40,22 +41,22 @@ pub struct Subscriptions {
     pub(super) entries: Arc<MetaMirror<Entries>>,
     batch_cache: Arc<BatchCache>,
     closed: AtomicBool,
-    /// One that reads a deleted stream may have nothing left to deliver.
+    /// Signals that a subscription of a deleted stream may be drained.
     pub(super) finished: Arc<Notify>,
 }
 
 impl Subscriptions {
-    /// Reads all definitions and finishes what a stop left half done.
+    /// Loads all definitions and cleans up after interrupted operations.
     ///
     /// # Errors
-    /// What the stores report, and definitions that cannot be read.
+    /// Returns any store error, or an error for an unreadable definition.
     pub async fn open(
         log: Arc<dyn LogStore>,
         meta: Arc<dyn MetaStore>,
         streams: Arc<Streams>,
         ownership: Arc<Ownership>,
     ) -> Result<Arc<Self>> {
-        // Before the definitions: a definition is written before its checkpoints.
+        // List these before the definitions, because a definition is written before its checkpoints.
         let checkpoints = meta.list(CHECKPOINTS).await?;
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
         let entries = MetaMirror::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
@@ -73,7 +74,7 @@ impl Subscriptions {
             if of_none(&key) {
                 meta.delete(&key, Expect::Any).await?;
             } else if let Some((_, shard)) = Definition::parse_checkpoint(&key) {
-                // What cannot be read is told when the subscription is served.
+                // An unreadable checkpoint is reported when the subscription starts.
                 let lsn = std::str::from_utf8(&value.value).ok().and_then(|text| text.parse().ok());
                 passed.extend(lsn.map(|lsn: Lsn| (shard, lsn)));
             }
@@ -107,7 +108,7 @@ impl Subscriptions {
         Ok(subscriptions)
     }
 
-    /// The right to serve a subscription, if this node is to have it.
+    /// Claims ownership of a subscription for this node.
     pub(super) async fn claim(&self, id: &str, how: Claiming) -> Result<Claim, ClaimError> {
         match how {
             Claiming::IfPlacedHere => self.ownership.claim(Kind::Subscription, id).await,
@@ -119,7 +120,7 @@ impl Subscriptions {
         self.entries.read()
     }
 
-    /// All of them, in name order.
+    /// Returns all entries in name order.
     pub(super) fn entries(&self) -> Vec<Arc<Entry>> {
         self.read().iter().cloned().collect()
     }
@@ -129,7 +130,7 @@ impl Subscriptions {
         entry.ok_or_else(|| ServerError::new(Class::SubscriptionNotFound, id))
     }
 
-    /// The same, but the store is asked before it is said that there is none.
+    /// Looks up an entry, and asks the store if the mirror does not have it.
     pub(super) async fn find(&self, id: &str) -> Result<Arc<Entry>> {
         if let Ok(entry) = self.entry(id) {
             return Ok(entry);
@@ -138,10 +139,10 @@ impl Subscriptions {
         self.entry(id)
     }
 
-    /// Whether a subscription reads this stream, with everything that was written before this call, by whatever node.
+    /// Returns whether a stream has a subscription. Reflects all earlier writes of any node.
     ///
     /// # Errors
-    /// What the store reports: then it is not known.
+    /// Returns any store error.
     pub async fn is_read(&self, stream: StreamId) -> Result<bool> {
         self.entries.catch_up().await?;
         Ok(self.read().is_read(stream))
@@ -160,7 +161,7 @@ impl Subscriptions {
         Ok(self.entry(id)?.definition())
     }
 
-    /// How many there are.
+    /// Returns the number of subscriptions.
     pub fn count(&self) -> usize {
         self.read().iter().len()
     }
@@ -170,11 +171,13 @@ impl Subscriptions {
         self.read().with_prefix(prefix).map(|entry| entry.definition()).collect()
     }
 
-    /// Durable checkpoints by shard, 0 where nothing is committed; nothing at all before the first consumer
-    /// of this process. Whoever asks one node after the other never sees a step back.
+    /// Returns the durable checkpoint of each shard, or 0 if it has none.
+    ///
+    /// The result is empty until the subscription has had a consumer in this process. Checkpoints never move
+    /// back, even across calls to different nodes.
     ///
     /// # Errors
-    /// [`Class::SubscriptionNotFound`]; what the store reports.
+    /// Returns [`Class::SubscriptionNotFound`] or any store error.
     pub async fn checkpoints(&self, id: &str) -> Result<Vec<(ShardId, Lsn)>> {
         let entry = self.entry(id)?;
         if !entry.was_served() {
@@ -202,12 +205,12 @@ impl Subscriptions {
         Ok(self.entry(id)?.live().map(|live| live.consumers()).unwrap_or_default())
     }
 
-    /// What is counted about every subscription, in name order.
+    /// Returns the statistics of every subscription, in name order.
     pub fn stats(&self) -> Vec<(String, Arc<SubscriptionStats>)> {
         self.read().iter().map(|entry| (entry.definition().id.clone(), entry.stats.clone())).collect()
     }
 
-    /// The name under which lists show the stream of a subscription.
+    /// Returns the stream name shown in subscription lists, which is a placeholder for a deleted stream.
     pub fn stream_name(&self, definition: &Definition) -> String {
         match self.streams.by_id(definition.stream) {
             Some(stream) if !stream.archived => stream.name.clone(),
@@ -215,7 +218,8 @@ impl Subscriptions {
         }
     }
 
-    /// The name under which a subscription itself shows its stream: of an archived one the internal name.
+    /// Returns the stream name shown for a single subscription, which is an internal name for a deleted
+    /// stream.
     pub fn stream_name_inside(&self, definition: &Definition) -> String {
         match self.streams.by_id(definition.stream) {
             Some(stream) if !stream.archived => stream.name.clone(),
@@ -223,11 +227,11 @@ impl Subscriptions {
         }
     }
 
-    /// Changes what a subscription asks for beyond the published protocol; durable on return, and followed at once.
+    /// Changes a subscription's policy. The change is durable and in effect on return.
     ///
     /// # Errors
-    /// [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::WrongServer`], those of a
-    /// [`PolicyChange`], what the stores report.
+    /// Returns [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::WrongServer`], an
+    /// error for an invalid [`PolicyChange`], or any store error.
     pub async fn set_policy(self: &Arc<Self>, id: &str, change: PolicyChange) -> Result<Policy> {
         let (entry, claim) = self.to_change(id).await?;
         let this = self.clone();
@@ -255,7 +259,7 @@ impl Subscriptions {
         .await
     }
 
-    /// A subscription to be changed from here, as whoever served it before has left it.
+    /// Claims a subscription for a change, and returns its entry with all writes of previous owners applied.
     pub(super) async fn to_change(&self, id: &str) -> Result<(Arc<Entry>, Claim)> {
         self.find(id).await?;
         let claim = self.claim(id, Claiming::IfPlacedHere).await?;
@@ -263,11 +267,12 @@ impl Subscriptions {
         Ok((self.entry(id)?, claim))
     }
 
-    /// The subscription, served from here.
+    /// Claims a subscription and starts it on this node, if it is not running yet.
     ///
     /// # Errors
-    /// [`NotServed::Elsewhere`] if another node serves it; [`Class::SubscriptionNotFound`],
-    /// [`Class::SubscriptionInvalidError`], [`Class::ServerNotAvailable`], what the stores report.
+    /// Returns [`NotServed::Elsewhere`] if another node owns it. Otherwise returns
+    /// [`Class::SubscriptionNotFound`], [`Class::SubscriptionInvalidError`], [`Class::ServerNotAvailable`] or
+    /// any store error.
     pub async fn serve(self: &Arc<Self>, id: &str, how: Claiming) -> Result<Serving, NotServed> {
         let entry = self.find(id).await?;
         let claim = self.claim(id, how).await?;
@@ -292,7 +297,7 @@ impl Subscriptions {
         self.serve(&first.subscription_id, Claiming::IfPlacedHere).await?.attach(&first, requests, caller)
     }
 
-    /// The running subscription, started if need be.
+    /// Returns the running subscription, starting it if necessary.
     async fn start(&self, entry: &Arc<Entry>, claim: Claim) -> Result<Arc<LiveSubscription>> {
         let _turn = entry.turn.lock().await;
         if self.is_closed() {
@@ -305,22 +310,22 @@ impl Subscriptions {
             }
             Phase::Running(live) if !live.ended() && live.owned() => return Ok(live),
             Phase::Running(live) if live.owned() => {
-                // Delivery failed: begin again from what was acknowledged.
+                // Delivery failed. Restart from the acknowledged position.
                 live.flush().await?;
                 live.seal().await;
             }
             Phase::Running(live) => {
-                // It was another node's meanwhile, or may have been.
+                // Another node may have owned it in the meantime.
                 live.fenced();
                 live.seal().await;
             }
             Phase::Idle => {}
         }
-        // Whatever fails below, nothing can be written for that one any more.
+        // The old instance is sealed, so discard it even if a later step fails.
         *entry.phase() = Phase::Idle;
-        // What was written from here without an answer, checkpoints or a move, has come or never will.
+        // Fence this node's unanswered checkpoint and seek writes, so that none is applied later.
         self.ownership.settle(&claim).await?;
-        // Whoever served it before may have moved or deleted it.
+        // A previous owner may have changed or deleted it.
         self.entries.catch_up().await?;
         let definition = entry.definition();
         if !self.read().get(&definition.id).is_some_and(|now| Arc::ptr_eq(now, entry)) {
@@ -339,12 +344,12 @@ impl Subscriptions {
         Ok(live)
     }
 
-    /// Whether it takes no consumers any more.
+    /// Returns whether the registry has been closed to consumers.
     pub(super) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Ends all consumers with UNAVAILABLE and makes every checkpoint durable; takes no consumers afterwards.
+    /// Ends all consumers' calls with UNAVAILABLE, persists all checkpoints and rejects new consumers.
     pub async fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let entries = self.entries();
@@ -354,7 +359,7 @@ impl Subscriptions {
             }
         }
         for entry in entries {
-            // One that was starting meanwhile has its status by now.
+            // Wait for a concurrent start to finish.
             let _turn = entry.turn.lock().await;
             let Some(live) = entry.live() else { continue };
             live.end(stopping());

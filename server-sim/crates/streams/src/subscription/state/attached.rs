@@ -6,23 +6,24 @@ use hstream_store::ShardId;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// A consumer as it introduces itself.
+/// The settings with which a consumer attaches.
 #[derive(Debug, Clone, Default)]
 pub(in crate::subscription) struct ConsumerSettings {
     pub(in crate::subscription) name: String,
     pub(in crate::subscription) uri: String,
     pub(in crate::subscription) user_agent: String,
-    /// It wants to know which checkpoints are durable.
+    /// Whether it wants confirmations of durable checkpoints.
     pub(in crate::subscription) confirm: bool,
-    /// What tells it from others of its name.
+    /// An id that distinguishes it from consumers with the same name.
     pub(in crate::subscription) instance: Option<String>,
-    /// Batches it takes before it allows more; without a number it takes any.
+    /// Its initial credit in batches, or `None` without flow control.
     pub(in crate::subscription) credit: Option<u64>,
-    /// Records it takes altogether. Such a consumer comes for a moment: what it was sent is in other hands when it leaves.
+    /// Its total record limit. Such a consumer is short-lived, and its records may be acknowledged after it
+    /// leaves.
     pub(in crate::subscription) record_limit: Option<u64>,
-    /// It reports which records its application has.
+    /// Whether it sends delivery reports.
     pub(in crate::subscription) reports: bool,
-    /// Memory for what is on its way to it; without one, only the limits of its outbox hold.
+    /// The budget that its outgoing messages are charged to.
     pub(in crate::subscription) memory: Option<Arc<Budget>>,
 }
 
@@ -30,8 +31,9 @@ pub(in crate::subscription) struct ConsumerSettings {
 pub(super) struct Attached {
     pub(super) settings: ConsumerSettings,
     pub(super) outbox: Arc<Outbox>,
-    /// The shard whose next batch waits until a part of it is worth sending, and since when. The consumer's other shards
-    /// wait behind it, or their smaller batches would take all that becomes free.
+    /// The shard whose next batch is waiting for window space, and since when.
+    ///
+    /// The consumer's other shards queue behind it, or their smaller batches would starve it.
     pub(super) waiting: Option<(ShardId, Instant)>,
     /// Its call is over, and its last acknowledgements are being read.
     pub(super) departing: bool,

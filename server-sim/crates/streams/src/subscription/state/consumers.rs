@@ -1,4 +1,4 @@
-//! Consumers that come and go.
+//! Attaches and detaches consumers, and hands shards over between them.
 
 use super::State;
 use super::attached::{Attached, ConsumerSettings};
@@ -12,13 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long new records of a shard that was taken over wait for those that its former owner has: long enough for one that
-/// works to finish and acknowledge, too short to matter if it never does.
+/// How long a reassigned shard holds back new records while its previous owner has unacknowledged ones.
+///
+/// This lets a healthy consumer finish, without a stalled one causing much delay.
 pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl State {
-    /// Adds a consumer; `None` when one of that name is attached. An earlier call of the same consumer, which this node has
-    /// not seen end, is over by that: no client reads it any more.
+    /// Adds a consumer. Returns `None` if another consumer with that name is attached.
+    ///
+    /// An earlier call of the same instance, or one that is already departing, is replaced.
     pub(in crate::subscription) fn attach(
         &mut self,
         settings: ConsumerSettings,
@@ -63,24 +65,28 @@ impl State {
         Some((id, outbox))
     }
 
-    /// Notes that a consumer's call is over. Its name is free, and it is not listed any more.
+    /// Marks a consumer's call as ended. Its name becomes free and it is no longer listed.
     pub(in crate::subscription) fn depart(&mut self, id: ConsumerId) {
         if let Some(consumer) = self.consumers.get_mut(&id) {
             consumer.departing = true;
         }
     }
 
-    /// Removes a consumer that is lost. What never left its outbox is due at once, the rest when its time is up, or at
-    /// once as well if the subscription asks for that.
+    /// Removes a disconnected consumer.
+    ///
+    /// Its unsent records are due immediately. The others are due after the ack timeout, or immediately with
+    /// `redeliver_on_disconnect`.
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
         let is_brief = |consumer: &Attached| consumer.settings.record_limit.is_some();
         let keeps = self.consumers.get(&id).is_some_and(is_brief);
         self.remove(id, now, self.rules.redeliver_on_disconnect && !keeps, false);
     }
 
-    /// Removes a consumer that said that it acknowledges nothing more. What it still has, most of which its application never
-    /// saw, is due at once, if the consumer has a name of its own: otherwise others may speak for it. Where deliveries are limited
-    /// and the consumer does not report, it waits for its time: a few restarts would bury records that no consumer has handled.
+    /// Removes a consumer that left gracefully.
+    ///
+    /// Its records are due immediately if it has an instance id. Without one, another call may still
+    /// acknowledge them. With a delivery limit and no delivery reports, they wait for the ack timeout.
+    /// Otherwise a few restarts would dead-letter records that no application has seen.
     pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
         let Some(Attached { settings, .. }) = self.consumers.get(&id) else { return };
         let at_once = settings.reports || (settings.instance.is_some() && self.rules.max_deliveries == 0);
@@ -104,7 +110,7 @@ impl State {
                 if let Some(departure) = departure {
                     state.window.abandon(id, departure, first_unsent);
                 }
-                // With what is due already, or it would come behind that, and a shard's batches out of order.
+                // Use the earliest existing deadline, so that the shard's batches are redelivered in order.
                 let due = state.window.next_deadline().map_or(now, |first| first.min(now));
                 state.window.expire(id, from, due);
                 touched.push(*shard);
@@ -122,13 +128,13 @@ impl State {
         }
     }
 
-    /// Follows every change of the assignment.
+    /// Call this after every change of the assignment.
     pub(super) fn reassigned(&mut self, moved: Vec<ShardId>, now: Instant) {
         self.shares.share_among(|consumer| self.assignment.owns(consumer));
         self.hand_over(moved, now);
     }
 
-    /// Lets new records of shards that have another owner now wait a moment for what attached consumers have of them.
+    /// Holds back new records of reassigned shards while other attached consumers have unacknowledged ones.
     fn hand_over(&mut self, shards: Vec<ShardId>, now: Instant) {
         for id in shards {
             let foreign = self.is_held_by_others(id);

@@ -1,4 +1,4 @@
-//! The live state of one subscription and every decision about it, without waiting or I/O.
+//! The delivery state machine of one subscription. It makes all decisions, and never waits or does I/O.
 
 mod attached;
 mod consumers;
@@ -29,78 +29,79 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause of a shard after a failed read.
+/// Delay before a shard is read again after a failure.
 const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Number of a message that never was one: its batch is due without having gone out.
+/// The message number of a part that could not be queued, and is due immediately.
 const NEVER_SENT: u64 = u64::MAX;
 
-/// Most parts in flight, so that the memory of a subscription is bounded whatever `maxUnackedRecords` says.
+/// Maximum number of parts in flight, which bounds memory regardless of `maxUnackedRecords`.
 const MAX_IN_FLIGHT: usize = 1 << 20;
 
-/// Pause after the node's memory for deliveries was found taken.
+/// Delay before retrying when the node's delivery memory is exhausted.
 const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What the dispatcher does next, outside the lock.
+/// The dispatcher's next job, which it runs outside the lock.
 #[derive(Debug, PartialEq)]
 pub(super) enum Job {
     /// Read new batches and hand them to [`State::arrived`].
     Read { shard: ShardId, from: Lsn, limits: ReadLimits },
-    /// Cut the open ones of some new records out of their batch, which has to be read if it is not `stored` here, and hand
-    /// them to [`State::cut_out`]; a batch that cannot be taken apart goes there whole.
+    /// Extract the `open` records from a batch and pass them to [`State::cut_out`].
+    ///
+    /// The batch is read unless it is in `stored`. A batch that cannot be unpacked is passed whole.
     Part { shard: ShardId, records: NewRecords, open: Vec<Range<u32>>, stored: Option<StoredBatch> },
-    /// Read one batch again and hand what is open of a part of it to [`State::again`].
+    /// Reread a batch and pass a part's unacknowledged records to [`State::again`].
     Redeliver { shard: ShardId, part: Part, open: Vec<Range<u32>> },
-    /// Read one batch again and put what is open of a part of it aside for good, then tell [`State::gone`].
+    /// Reread a batch, dead-letter a part's unacknowledged records, and call [`State::gone`].
     Bury { shard: ShardId, part: Part, open: Vec<Range<u32>>, deliveries: u32 },
-    /// Nothing until a wake-up, or until this time.
+    /// Wait for a wake-up, or until this time.
     Wait(Option<Instant>),
 }
 
-/// What a subscription asks for.
+/// The delivery settings of a subscription.
 #[derive(Debug, Clone)]
 pub(super) struct Rules {
-    /// Its name, for the log.
+    /// The subscription's name, for logging.
     pub(super) subscription: String,
     /// How long a delivered record may wait for its acknowledgement.
     pub(super) ack_timeout: Duration,
-    /// Most records in flight; 0 delivers nothing.
+    /// Maximum number of unacknowledged records. 0 delivers nothing.
     pub(super) max_unacked: u64,
-    /// Whether what a departed consumer has goes to others at once.
+    /// Whether a departed consumer's records are redelivered immediately.
     pub(super) redeliver_on_disconnect: bool,
     /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit.
     pub(super) max_deliveries: u32,
 }
 
-/// Where a shard continues.
+/// The position at which a shard resumes.
 #[derive(Debug, Clone)]
 pub(super) struct Start {
     pub(super) shard: ShardId,
-    /// Everything up to here is done.
+    /// Everything up to this LSN is acknowledged or skipped.
     pub(super) done: Lsn,
     /// The durable checkpoint, if there is one.
     pub(super) checkpoint: Option<Lsn>,
-    /// Records behind the checkpoint that are acknowledged.
+    /// Acknowledged records after the checkpoint.
     pub(super) acked: AckedAhead,
 }
 
-/// How far a shard is.
+/// The progress of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) shard: ShardId,
     /// Everything up to here is acknowledged.
     pub(super) committed: Lsn,
-    /// Everything up to here was delivered; of the next batch there may be a part.
+    /// Everything up to this LSN was delivered. The next batch may be partly delivered.
     pub(super) delivered: Lsn,
-    /// Records behind that which need not be delivered: those of the next batch that were, and all that are acknowledged.
+    /// Number of records after `delivered` that are already delivered or acknowledged.
     pub(super) begun: u64,
     /// Records delivered and not acknowledged.
     pub(super) unacked: u64,
-    /// The batch of the last one of them.
+    /// The batch of the last unacknowledged record.
     pub(super) open: Option<Lsn>,
 }
 
-/// Consumers that were found without room on a walk over the shards: their other shards need no look.
+/// The consumers found full in the current round. Their other shards can be skipped.
 #[derive(Debug)]
 struct Full {
     found: BTreeSet<ConsumerId>,
@@ -108,7 +109,7 @@ struct Full {
 }
 
 impl Full {
-    /// Among so many consumers that may own shards.
+    /// Creates an empty set. `owners` is the maximum number of consumers that own shards.
     fn among(owners: usize) -> Self {
         Full { found: BTreeSet::new(), owners }
     }
@@ -138,11 +139,11 @@ pub(super) struct State {
     in_flight: usize,
     ahead_bytes: usize,
     next_consumer: u64,
-    /// What was acknowledged and has not come up for delivery.
+    /// Acknowledgements of records not yet delivered.
     early: EarlyAcks,
-    /// Something was passed over, so that a checkpoint may move without an acknowledgement.
+    /// Records were skipped, so a checkpoint may advance without an acknowledgement.
     passed_over: bool,
-    /// A batch went out since this was cleared, so shards looked at earlier may be able to send now.
+    /// A batch was sent since this was cleared, so shards visited earlier may be able to send now.
     sent: bool,
     ended: Option<ServerError>,
     stats: Arc<SubscriptionStats>,
@@ -176,18 +177,18 @@ impl State {
         }
     }
 
-    /// Counts there what happens.
+    /// Sets the statistics that this state updates.
     pub(super) fn counted_by(self, stats: Arc<SubscriptionStats>) -> Self {
         State { stats, ..self }
     }
 
-    /// Other rules from now on; ack timeouts that run already keep their deadlines.
+    /// Applies a new policy. Running ack timeouts keep their deadlines.
     pub(super) fn set_policy(&mut self, redeliver_on_disconnect: bool, max_deliveries: u32) {
         self.rules.redeliver_on_disconnect = redeliver_on_disconnect;
         self.rules.max_deliveries = max_deliveries;
     }
 
-    /// Ends everything; every consumer's stream ends with `reason`. Only the first end counts.
+    /// Stops delivery and ends every consumer's stream with `reason`. The first reason is kept.
     pub(super) fn end(&mut self, reason: ServerError) {
         for consumer in std::mem::take(&mut self.consumers).into_values() {
             consumer.outbox.end(Err(reason.clone()));
@@ -204,9 +205,10 @@ impl State {
         self.ended.as_ref()
     }
 
-    /// Acknowledges records; ids that are unknown, of other shards or acknowledged already are ignored. What was not
-    /// delivered by this process counts once it would be, if the consumer is `informed` which incarnation of the
-    /// subscription it acknowledges. True if anything changed.
+    /// Acknowledges records, and returns true if any were in flight. Unknown and duplicate ids are ignored.
+    ///
+    /// If the consumer is `informed` of the incarnation, acknowledgements of undelivered records are kept,
+    /// and applied when delivery reaches them.
     pub(super) fn ack(&mut self, ids: &[RecordId], informed: bool) -> bool {
         let mut changed = false;
         for runs in id_runs::runs(ids).chunk_by(|one, next| one.shard_id == next.shard_id) {
@@ -217,7 +219,7 @@ impl State {
             for Run { batch_id, first, last, .. } in runs.iter().copied() {
                 let mut next = Some(first);
                 while let Some(index) = next.filter(|next| *next <= last) {
-                    // Mostly all that went out together is acknowledged together.
+                    // Fast path: a part is usually acknowledged as a whole.
                     if let Some((end, holder, records)) = shard.window.ack_part(batch_id, index..=last) {
                         here = true;
                         self.shares.give_back(holder, u64::from(records));
@@ -242,7 +244,7 @@ impl State {
         changed
     }
 
-    /// Notes how far a shard can be read.
+    /// Updates the tail of a shard.
     pub(super) fn tail(&mut self, shard: ShardId, tail: Lsn) {
         if let Some(state) = self.shards.get_mut(&shard) {
             state.tail = state.tail.max(tail);
@@ -265,7 +267,7 @@ impl State {
         }
     }
 
-    /// Keeps the agenda in step with a shard; called after every change of one.
+    /// Updates `ready_shards`. Call this after every change of a shard.
     fn note(&mut self, id: ShardId) {
         if let Some(shard) = self.shards.get_mut(&id) {
             let timer = shard.timer();
@@ -273,7 +275,7 @@ impl State {
         }
     }
 
-    /// Decides what comes next; batches that were read already go out on the way.
+    /// Sends any buffered batches that fit, and returns the next job.
     pub(super) fn next_job(&mut self, now: Instant) -> Job {
         let job = self.decide(now);
         self.stats.in_flight(self.in_flight);
@@ -295,7 +297,7 @@ impl State {
 
     fn look_around(&mut self, now: Instant) -> Job {
         let mut round = self.ready_shards.round(now);
-        // No more than these own shards.
+        // An upper bound on the number of consumers that own shards.
         let mut full = Full::among(self.consumers.len().min(self.shards.len()));
         while let Some(id) = round.next(&self.ready_shards) {
             let owner = self.assignment.owner(id);
@@ -309,7 +311,7 @@ impl State {
                 self.ready_shards.served(id);
             } else if let Some(owner) = owner.filter(|owner| self.is_full(*owner, now)) {
                 full.add(owner);
-                // The one that waits for room lets no other one of its consumer pass.
+                // The waiting shard blocks its consumer's other shards, so it must be visited.
                 if let Some((first, _)) = self.consumers.get(&owner).and_then(|consumer| consumer.waiting) {
                     round.insist_on(first);
                 }
@@ -336,7 +338,7 @@ impl State {
         shard.retry_at = None;
         shard.yields_until.take_if(|until| *until <= now);
         while let Some(part) = self.shards.get_mut(&id)?.window.first_due(now) {
-            // Without a consumer it stays due, and the next one gets it at once.
+            // Without a consumer the part stays due, and the next one gets it immediately.
             let owner_id = self.assignment.owner(id)?;
             let owner = self.consumers.get(&owner_id)?;
             let shard = self.shards.get_mut(&id)?;
@@ -346,7 +348,7 @@ impl State {
                 self.prefetch_expired(id, part, holder, now);
                 continue;
             }
-            // What still waits to leave for the same consumer would only arrive twice.
+            // The part is still in this consumer's outbox, so a redelivery would only duplicate it.
             if holder == owner_id && message != NEVER_SENT && !owner.outbox.took(message) {
                 shard.window.postpone(part, now + self.rules.ack_timeout);
                 continue;
@@ -355,7 +357,7 @@ impl State {
                 let open = shard.window.open(part)?;
                 return Some(Job::Bury { shard: id, part, open, deliveries: attempts.count });
             }
-            // New batches stay behind what is due, so a full outbox holds back both.
+            // Redeliveries precede new batches, so a full outbox holds back both.
             owner.outbox.room()?;
             if self.shares.wants(owner_id) == 0 {
                 return None;
@@ -370,12 +372,12 @@ impl State {
         self.send_new(id, now)
     }
 
-    /// Whether a batch of the shard has begun to go out in parts.
+    /// Returns whether the shard has a partly delivered batch.
     pub(super) fn is_in_parts(&self, id: ShardId) -> bool {
         self.shards.get(&id).is_some_and(Shard::is_in_parts)
     }
 
-    /// Whether something was passed over since this was asked last.
+    /// Returns whether records were skipped since the last call.
     pub(super) fn passed_over(&mut self) -> bool {
         std::mem::take(&mut self.passed_over)
     }
@@ -384,14 +386,14 @@ impl State {
     pub(super) fn again(&mut self, id: ShardId, part: Part, mut outgoing: Outgoing, now: Instant) {
         let owner = self.assignment.owner(id);
         let Some(shard) = self.shards.get_mut(&id) else { return };
-        // Acknowledged meanwhile, or nobody there: the next round decides.
+        // The part was acknowledged meanwhile, or the shard has no owner.
         let (Some(owner), Some(attempts)) = (owner, shard.window.attempts(part)) else { return };
         let Some(consumer) = self.consumers.get(&owner) else { return };
         let (records, end, reports) = (outgoing.records(), outgoing.end(), consumer.settings.reports);
         if shard.window.open(part).is_none_or(|open| open.first().is_none_or(|open| open.start >= end)) {
             return;
         }
-        // Split only now: a batch that cannot be taken apart has come whole, and must stay one part.
+        // Split only now: a batch that cannot be unpacked arrives whole and must stay one part.
         let parts = shard.window.parts();
         shard.window.portion(part, end, u32::try_from(records).unwrap_or(u32::MAX));
         self.in_flight += shard.window.parts() - parts;
@@ -411,7 +413,7 @@ impl State {
         self.note(id);
     }
 
-    /// A part that was delivered cannot be read any more, or is buried: it counts as acknowledged.
+    /// Acknowledges a part that was dead-lettered or can no longer be read.
     pub(super) fn gone(&mut self, id: ShardId, part: Part) {
         if let Some(shard) = self.shards.get_mut(&id)
             && let Some((holder, records)) = shard.window.drop_part(part)
@@ -422,7 +424,7 @@ impl State {
         }
     }
 
-    /// A part could not be read again: try later, and let new ones pass meanwhile.
+    /// Postpones a part that could not be reread. New records can overtake it meanwhile.
     pub(super) fn not_again(&mut self, id: ShardId, part: Part, now: Instant) {
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.window.postpone(part, now + READ_RETRY_DELAY);
@@ -430,7 +432,7 @@ impl State {
         }
     }
 
-    /// A read failed: leave the shard alone for a moment.
+    /// Delays a shard after a failed read.
     pub(super) fn failed(&mut self, id: ShardId, now: Instant) {
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.retry_at = Some(now + READ_RETRY_DELAY);
@@ -443,19 +445,19 @@ impl State {
         self.shards.iter().filter_map(|(id, shard)| Some((*id, shard.unsaved()?))).collect()
     }
 
-    /// Acknowledgements behind the checkpoints that are not written yet.
+    /// Returns the acknowledgements after the checkpoints that are not stored yet.
     pub(super) fn unremembered(&self) -> Vec<(ShardId, AckedAhead)> {
         self.shards.iter().filter_map(|(id, shard)| Some((*id, shard.unremembered()?))).collect()
     }
 
-    /// Notes that acknowledgements behind a checkpoint are durable.
+    /// Records that the acknowledgements after a checkpoint are durable.
     pub(super) fn remembered(&mut self, id: ShardId, acked: AckedAhead) {
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.remembered = acked;
         }
     }
 
-    /// Notes that a checkpoint is durable, and tells the consumers that want to know.
+    /// Records that a checkpoint is durable, and confirms it to the consumers that asked.
     pub(super) fn saved(&mut self, id: ShardId, lsn: Lsn) {
         let Some(shard) = self.shards.get_mut(&id) else { return };
         shard.persisted = shard.persisted.max(Some(lsn));
@@ -469,7 +471,7 @@ impl State {
         self.shards.iter().map(|(id, shard)| (*id, shard.persisted.unwrap_or(0))).collect()
     }
 
-    /// How far every shard is.
+    /// Returns the progress of every shard.
     pub(super) fn progress(&self) -> Vec<Progress> {
         let progress = |(id, shard): (&ShardId, &Shard)| Progress {
             shard: *id,

@@ -1,7 +1,7 @@
-//! Records that go out for the first time: how many, to whom, and which shard has its turn.
+//! Schedules first deliveries: which shard sends how many records to its consumer.
 //!
-//! `maxUnackedRecords` is never exceeded. A batch that does not fit into what its consumer may have goes out in parts. Those
-//! are cut outside the lock ([`Job::Part`]); whole batches leave as they were stored.
+//! `maxUnackedRecords` is never exceeded. A batch that does not fit in its consumer's share is sent in parts,
+//! which are extracted outside the lock ([`Job::Part`]). Whole batches are sent as stored.
 
 use super::{Job, MAX_IN_FLIGHT, NEVER_SENT, READ_RETRY_DELAY, State};
 use crate::subscription::ConsumerId;
@@ -13,21 +13,21 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most batches of one read.
+/// Maximum number of batches per read.
 const MAX_READ_BATCHES: usize = 100;
-/// Batches that are read even if the window has room for fewer.
+/// Number of batches to read even if the window has space for fewer.
 const MIN_READ_BATCHES: usize = 16;
-/// Most bytes of one read, the first batch aside.
+/// Byte limit of one read, which only the first batch can exceed.
 const MAX_READ_BYTES: usize = 512 << 10;
-/// Most bytes that were read and wait because the window is full.
+/// Maximum size of the batches buffered while the window is full.
 const MAX_READ_AHEAD_BYTES: usize = 4 << 20;
-/// How long a batch waits until a part of it is worth sending; then it takes whatever is free.
+/// How long a batch waits for space for a full step. After that, it uses whatever space is free.
 pub(super) const MAX_WINDOW_WAIT: Duration = Duration::from_millis(100);
-/// Most shards that are looked at to find out among how many a consumer's room is shared.
+/// Maximum number of shards examined when dividing a consumer's outbox capacity.
 const MAX_COMPETING_SHARDS: usize = 32;
 
 impl State {
-    /// Sends what was read of a shard, and says what has to be done for more of it.
+    /// Sends a shard's buffered batches, and returns the job that gets more.
     pub(super) fn send_new(&mut self, id: ShardId, now: Instant) -> Option<Job> {
         if !self.send_whole(id, now) {
             return None;
@@ -52,7 +52,7 @@ impl State {
         Some(Job::Read { shard: id, from: shard.next, limits })
     }
 
-    /// Messages of a shard before the next one of its owner has its turn, out of those that the owner has room for.
+    /// Returns a shard's share of the `messages` that its owner can accept, for one turn.
     fn turn(&self, id: ShardId, messages: usize) -> usize {
         let owner = self.assignment.owner(id);
         let rivals = self.ready_shards.with_data().take(MAX_COMPETING_SHARDS);
@@ -63,7 +63,7 @@ impl State {
         (messages / rivals.max(1)).max(1)
     }
 
-    /// Room in messages and bytes for new records of a shard, if any may be sent now.
+    /// Returns the capacity in messages and bytes for a shard's new records, if any can be sent now.
     fn may_send(&self, id: ShardId, now: Instant) -> Option<(usize, usize)> {
         let owner = self.assignment.owner(id)?;
         if self.in_flight >= MAX_IN_FLIGHT || self.shares.room(owner) == 0 {
@@ -80,14 +80,14 @@ impl State {
         self.room_for(id, now)
     }
 
-    /// Whether a shard that waits for room still keeps others of its owner from going first.
+    /// Returns whether a shard that waits for window space still blocks its owner's other shards.
     fn waits(&self, id: ShardId, owner: ConsumerId, now: Instant) -> bool {
         self.assignment.owner(id) == Some(owner)
             && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
             && self.room_for(id, now).is_some()
     }
 
-    /// Whether a consumer can take no new records now, unless of the shard that it waits for.
+    /// Returns whether a consumer can accept no new records, except from its waiting shard.
     pub(super) fn is_full(&self, id: ConsumerId, now: Instant) -> bool {
         let Some(consumer) = self.consumers.get(&id) else { return true };
         self.shares.room(id) == 0
@@ -95,7 +95,7 @@ impl State {
             || consumer.waiting.is_some_and(|(first, _)| self.waits(first, id, now))
     }
 
-    /// Room for new records of a shard at its owner, whatever the window says.
+    /// Returns the outbox capacity for a shard's new records, ignoring the window.
     fn room_for(&self, id: ShardId, now: Instant) -> Option<(usize, usize)> {
         let shard = self.shards.get(&id)?;
         let yields = shard.yields_until.is_some_and(|until| now < until) && self.is_held_by_others(id);
@@ -105,7 +105,7 @@ impl State {
         self.consumers.get(&self.assignment.owner(id)?)?.outbox.room()
     }
 
-    /// How many records of a batch that does not fit whole may go to the shard's owner now; `None` while it is better to wait.
+    /// Returns how many records of an oversized batch to send now, or `None` to wait for more space.
     fn grant(&mut self, id: ShardId, records: u32, now: Instant) -> Option<u32> {
         let owner = self.assignment.owner(id)?;
         let (room, step) = (self.shares.room(owner), self.shares.step().min(self.shares.wants(owner)));
@@ -118,13 +118,13 @@ impl State {
         Some(u32::try_from(room.min(step)).unwrap_or(u32::MAX).min(records))
     }
 
-    /// When a batch that waits takes whatever is free.
+    /// Returns the earliest time at which a waiting batch stops waiting.
     pub(super) fn window_wait_deadline(&self, now: Instant) -> Option<Instant> {
         let ends = self.consumers.values().filter_map(|consumer| Some(consumer.waiting?.1 + MAX_WINDOW_WAIT));
         ends.filter(|end| *end > now).min()
     }
 
-    /// Sends batches of a shard that were read and fit whole. False if its turn is over with that.
+    /// Sends a shard's buffered batches that fit whole. Returns false if that ends the shard's turn.
     fn send_whole(&mut self, id: ShardId, now: Instant) -> bool {
         let (mut messages, mut records) = (None, self.shares.step());
         while let Some((room, _)) = self.may_send(id, now) {
@@ -140,7 +140,7 @@ impl State {
         true
     }
 
-    /// The next batch of a shard with the consumer it can go to as it was stored.
+    /// Takes a shard's next batch if it can be sent whole, and returns it with its consumer.
     fn take_whole(&mut self, id: ShardId) -> Option<(ConsumerId, StoredBatch)> {
         let owner = self.assignment.owner(id)?;
         let shard = self.shards.get_mut(&id).filter(|shard| !shard.is_in_parts())?;
@@ -159,7 +159,7 @@ impl State {
         let Some(consumer) = self.consumers.get(&owner) else { return };
         match delivery::whole(id, batch) {
             Ok(Outgoing { message, bytes }) => {
-                // A consumer that went away this moment gets it marked as sent, never, which is due at once.
+                // If the consumer has just left, mark the batch as never sent and due immediately.
                 let (message, deadline) = match consumer.outbox.push(message, bytes) {
                     Some(number) => (number, now + self.rules.ack_timeout),
                     None => {
@@ -183,7 +183,7 @@ impl State {
         }
     }
 
-    /// Notes records that are on their way, without those that were acknowledged before.
+    /// Adds sent records to the window, and applies their early acknowledgements.
     fn deliver(&mut self, id: ShardId, records: &NewRecords, to: Delivery, deadline: Instant) {
         let Some(shard) = self.shards.get_mut(&id) else { return };
         if let Some(consumer) = self.consumers.get_mut(&to.consumer) {
@@ -200,8 +200,7 @@ impl State {
         self.in_flight += shard.window.parts() - parts;
     }
 
-    /// Decides what to cut out of the next batch of a shard: its first `count` new records, without those that were
-    /// acknowledged before.
+    /// Plans the next part of a batch: its first `count` new records, minus early acknowledgements.
     fn begin_part(&mut self, id: ShardId, next: NewRecords, count: u32) -> Option<Job> {
         let indexes = next.indexes.start..next.indexes.start + count;
         let open = without(&indexes, self.early.among(id, next.lsn, &indexes));
@@ -240,8 +239,7 @@ impl State {
         self.note(id);
     }
 
-    /// A batch that goes out in parts cannot be read any more, or never be delivered: what is left of it counts as
-    /// acknowledged.
+    /// Skips the rest of a partly delivered batch that is gone or undeliverable. It counts as acknowledged.
     pub(in crate::subscription) fn pass_over(&mut self, id: ShardId, lsn: Lsn) {
         if let Some(shard) = self.shards.get_mut(&id)
             && let Some(rest) = shard.upcoming().filter(|rest| rest.lsn == lsn)
@@ -276,7 +274,7 @@ impl State {
         shard.read_ahead(chunk.batches);
         self.ahead_bytes += shard.ahead_bytes() - before;
         if stuck {
-            // The tail says there is something, the read says there is not: never spin on that.
+            // The tail is ahead of what the read can see. Back off instead of spinning.
             shard.retry_at = Some(now + READ_RETRY_DELAY);
         }
         self.send_whole(id, now);
@@ -284,7 +282,7 @@ impl State {
         self.note(id);
     }
 
-    /// Gives back what was read too far ahead; it is read again later.
+    /// Drops a shard's read-ahead buffer if the subscription has buffered too much.
     fn limit_ahead(&mut self, id: ShardId) {
         if self.ahead_bytes <= MAX_READ_AHEAD_BYTES {
             return;

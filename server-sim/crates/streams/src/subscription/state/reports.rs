@@ -1,4 +1,4 @@
-//! Applies delivery reports, and takes prefetched records from consumers that do not get to them.
+//! Applies delivery reports, and revokes prefetched records from stalled consumers.
 
 use super::{MAX_IN_FLIGHT, State};
 use crate::subscription::ConsumerId;
@@ -11,7 +11,7 @@ use hstreamdb_proto::id_runs::{self, Run};
 use tokio::time::Instant;
 
 impl State {
-    /// Applies the directives of one message of a consumer. The message `acknowledged` records, too, or not.
+    /// Applies the directives of one request. `acknowledged` is whether it also acknowledged records.
     pub(in crate::subscription) fn report(
         &mut self,
         id: ConsumerId,
@@ -80,8 +80,10 @@ impl State {
         parts
     }
 
-    /// Handles a part that has waited in the buffer of `holder` for the ack timeout. It stays there unless another consumer can do
-    /// better: the new owner of its shard, or any consumer if the holder has made no progress in that time.
+    /// Handles a part that has stayed in the buffer of `holder` for the ack timeout.
+    ///
+    /// It is revoked if its shard has a new owner, or if the holder has stalled and another consumer is
+    /// available.
     pub(super) fn prefetch_expired(&mut self, id: ShardId, part: Part, holder: ConsumerId, now: Instant) {
         let stalls_at =
             self.consumers.get(&holder).map_or(now, |held| held.active_at + self.rules.ack_timeout);
@@ -95,7 +97,7 @@ impl State {
         }
     }
 
-    /// Whether another consumer could take over shards. One with a record limit leaves in a moment.
+    /// Returns whether another consumer could take over. Those with a record limit are too short-lived.
     fn has_substitute(&self, stalled: ConsumerId) -> bool {
         self.consumers.iter().any(|(id, other)| {
             *id != stalled && !other.suspended && !other.departing && other.settings.record_limit.is_none()
@@ -108,7 +110,7 @@ impl State {
                 consumer.outbox.revoke(id);
             }
             self.note(id);
-            // Other shards than the one under inspection may be due now.
+            // Shards other than the current one may be due now.
             self.sent = true;
         }
     }

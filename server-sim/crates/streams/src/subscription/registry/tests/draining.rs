@@ -1,4 +1,4 @@
-//! Subscriptions that end with their deleted streams.
+//! Tests of subscriptions that drain a deleted stream.
 
 use super::*;
 use crate::subscription::state::Progress;

@@ -1,4 +1,4 @@
-//! Two nodes over one store, each with a catalog of its own: every order of their steps that matters, played out.
+//! Tests of concurrent catalog changes by two nodes on one store, with controlled interleavings.
 
 mod draining;
 mod randomised;
@@ -24,7 +24,7 @@ async fn open_store() -> EmbeddedStore {
     EmbeddedStore::open(disk, options).await.unwrap()
 }
 
-/// One node's domain.
+/// One node's catalog and subscriptions.
 #[derive(Clone)]
 struct Side {
     staged: Arc<FailpointStore>,
@@ -66,7 +66,7 @@ impl Side {
         self.subscriptions.create(new).await
     }
 
-    /// The same as tasks.
+    /// Like `delete`, but in a spawned task.
     fn deleting(&self, name: &'static str, force: bool) -> JoinHandle<Result<StreamId>> {
         let this = self.clone();
         tokio::spawn(async move { this.delete(name, force).await })
@@ -100,8 +100,8 @@ impl Nodes {
         Nodes { store, a, b }
     }
 
-    /// What must hold whenever nobody is in the middle of anything, also for a node that starts then. It comes last,
-    /// because a start tidies up.
+    /// Checks the invariants of a quiescent store, also on a newly started node. Call this last, because a
+    /// start cleans up.
     async fn check(&self) {
         self.check_on(&self.a).await;
         self.check_on(&self.b).await;
@@ -179,7 +179,7 @@ async fn a_subscription_created_between_the_deleters_look_and_its_decision_saves
             let mut decides = a.staged.stop(When::Before, Call::Put, "stream/s");
             asked.go();
             decides.reached().await;
-            // It has looked and found nobody.
+            // The deleter has checked and found no subscription.
             b.subscribe("sub", "s").await.unwrap();
             decides.go();
             if force {
@@ -241,7 +241,7 @@ async fn a_subscription_that_is_written_counts_before_it_is_answered() {
     let creation = b.subscribing("sub", "s");
     written.reached().await;
     assert_eq!(class(a.delete("s", false).await), Class::FoundSubscription);
-    // By force it is archived for that subscription, which finds it gone: then nobody reads it.
+    // A forced deletion archives the stream. The subscription is then withdrawn, leaving no reader.
     a.delete("s", true).await.unwrap();
     assert!(b.streams.by_id(stream.id).unwrap().archived);
     written.go();
@@ -390,7 +390,7 @@ async fn the_last_readers_of_an_archived_stream_may_go_on_two_nodes_at_once() {
             async move { a.subscriptions.delete("one", false).await }
         });
         removed.reached().await;
-        // It has not looked yet; this one does and finds nobody.
+        // The other node has not checked yet. This one checks and finds no subscription.
         b.subscriptions.delete("two", false).await.unwrap();
         removed.go();
         deletion.await.unwrap().unwrap();
@@ -495,7 +495,7 @@ async fn a_policy_set_elsewhere_is_followed_and_a_change_or_end_elsewhere_ends_w
     a.subscriptions.set_policy("sub", change).await.unwrap();
     assert!(b.subscriptions.get("sub").unwrap().policy.redeliver_on_disconnect);
     assert!(!live.ended());
-    // Moved: its acknowledgements mean nothing any more.
+    // After a seek, its acknowledgements no longer apply.
     let latest = crate::subscription::Position::Latest;
     a.subscriptions.seek("sub", latest, false).await.unwrap();
     assert_ne!(b.subscriptions.get("sub").unwrap().incarnation, definition.incarnation);

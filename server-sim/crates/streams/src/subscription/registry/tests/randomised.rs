@@ -1,4 +1,4 @@
-//! Many changes at once on two nodes, in an order that chance makes.
+//! A randomised test of many concurrent changes on two nodes.
 
 use super::*;
 use hstream_testkit::sample;
@@ -11,17 +11,17 @@ const SUBSCRIPTIONS: [&str; 3] = ["one", "two", "three"];
 const WORKERS: usize = 6;
 const CHANGES: usize = 60;
 
-/// What was promised about subscriptions.
+/// The expected state of the subscriptions.
 #[derive(Debug, Default)]
 struct Promises {
-    /// Incarnation and stream of those that were created and that nobody was told to delete since.
+    /// Incarnation and stream of each subscription that was created and has had no deletion since.
     kept: BTreeMap<&'static str, (u64, StreamId)>,
-    /// Deletions begun and over, by name: what one that runs at the same time finds is not known.
+    /// Counts of started and finished deletions by name, to detect overlaps with unknown outcome.
     begun: BTreeMap<&'static str, u32>,
     over: BTreeMap<&'static str, u32>,
 }
 
-/// Changes something; an answer that is neither done nor refused for a reason is a failure.
+/// Makes a random change. Fails the test on any unexpected error.
 async fn change(side: &Side, store: &EmbeddedStore, rng: &mut StdRng, promised: &Mutex<Promises>) {
     let stream = STREAMS[rng.random_range(0..STREAMS.len())];
     let subscription = SUBSCRIPTIONS[rng.random_range(0..SUBSCRIPTIONS.len())];

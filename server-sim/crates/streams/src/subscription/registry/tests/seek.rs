@@ -1,4 +1,4 @@
-//! Moving a subscription to another position while the store answers late, or not at all.
+//! Tests of seeking while the store responds late or not at all.
 
 use super::*;
 use crate::subscription::seek::Position;
@@ -47,7 +47,7 @@ impl Side {
         (live, lsn)
     }
 
-    /// What the store says where a subscription starts.
+    /// Returns a subscription's stored start position.
     async fn stored_start(&self, id: &str) -> BTreeMap<ShardId, Lsn> {
         let key = Definition::key(id);
         let found = self.staged.get(&key).await.unwrap().expect("it is there");
@@ -77,7 +77,7 @@ async fn a_move_that_fails_half_way_leaves_a_subscription_that_can_be_read() {
     let moving = a.seeking("sub", Position::Latest);
     looks.go();
     looks_again.reached().await;
-    // The consumers have been sent away, and nothing is written for them any more. One had still to say this.
+    // An acknowledgement arrives after the consumers were disconnected and checkpoints sealed.
     live.ack(&ids, false);
     looks_again.lose();
     moving.await.unwrap().unwrap_err();

@@ -1,4 +1,4 @@
-//! Delivery decisions, driven through a log kept in memory and a clock that only moves when told to.
+//! Tests of the delivery state machine, with an in-memory log and a manual clock.
 
 mod reports;
 
@@ -80,7 +80,7 @@ impl Sim {
         id
     }
 
-    /// What the dispatcher does until it would wait; returns until when.
+    /// Runs the dispatcher's jobs until it would wait, and returns the deadline.
     fn run(&mut self) -> Option<Instant> {
         for _ in 0..100_000 {
             match self.state.next_job(self.now) {
@@ -318,7 +318,7 @@ fn who_leaves_in_order_and_has_a_name_of_its_own_keeps_nothing() {
     let b = sim.attach("b");
     let lsns = |seen: Vec<WatchEvent>| seen.into_iter().map(|seen| seen.1).collect::<Vec<_>>();
     assert_eq!(lsns(sim.drain(b)), [2, 3, 4]);
-    // One without may still acknowledge, through others.
+    // Without an instance id, another call may still acknowledge its records.
     sim.state.leave(b, sim.now);
     let c = sim.attach("c");
     assert_eq!(sim.drain(c), []);
@@ -506,8 +506,8 @@ fn a_consumer_that_calls_again_takes_the_place_of_its_first_call() {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(64))]
 
-    /// Whatever consumers do, nothing is lost: each record is delivered until it is acknowledged, checkpoints
-    /// cover only acknowledged records and never go back, the window is kept.
+    /// For any consumer behaviour, records are redelivered until acknowledged, checkpoints cover only
+    /// acknowledged records and never move back, and the window limit holds.
     #[test]
     fn every_record_is_acknowledged_in_the_end(
         max_unacked in 1u64..20,

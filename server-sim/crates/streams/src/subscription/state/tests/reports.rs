@@ -1,4 +1,4 @@
-//! Consumers that send delivery reports.
+//! Tests of consumers that send delivery reports.
 
 use super::*;
 use hstreamdb_proto::directives::{self, Directive};
