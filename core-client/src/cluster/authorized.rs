@@ -97,18 +97,15 @@ fn check_token_status(tokens: &TokenSource, token: &Token, response: Response) -
         return response;
     }
     // An error body marks the status as a server response, which means that nothing was applied.
-    let body = ErrorBody::new(
-        ErrorCode::InternalError,
-        "the token was refused; another one is asked for",
-        None::<()>,
-    );
+    let body =
+        ErrorBody::new(ErrorCode::InternalError, "the token was refused; requesting a new one", None::<()>);
     Status::unavailable(body.to_json()).into_http()
 }
 
 /// Converts a token provider's error to a status, the only error type that passes through the channel. The
 /// original error is its source.
 fn no_token(error: Error) -> Status {
-    let words = format!("no token to call with: {error}");
+    let words = format!("cannot get a token: {error}");
     let body = ErrorBody::new(ErrorCode::InternalError, words, None::<()>).to_json();
     let mut status = match error.kind() {
         _ if error.is_retryable() => Status::unavailable(body),

@@ -108,7 +108,7 @@ impl Cluster {
             }
             tracing::debug!("the client is used by several runtimes and starts threads of its own");
             if let Err(error) = background.leave(|| self.restart_background_tasks()) {
-                tracing::warn!(%error, "the client goes on in the runtime that it was made in");
+                tracing::warn!(%error, "cannot start a background runtime; the client stays on its first runtime");
             }
         }
         let runtime = background.runtime();

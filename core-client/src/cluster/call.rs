@@ -138,7 +138,7 @@ impl Cluster {
         {
             return Err(Error::new(ErrorKind::InvalidArgument, operation.name)
                 .with_resource(resource)
-                .with_message(format!("it has {} bytes, more than any name", resource.len())));
+                .with_message(format!("the name is too long: {} bytes", resource.len())));
         }
         let span = tracing::debug_span!(
             "hstreamdb.call",
@@ -199,7 +199,7 @@ impl Cluster {
         if self.end().is_some() && total.is_zero() {
             // An earlier step used up the time.
             return Err(Error::new(ErrorKind::Timeout, operation.name)
-                .with_message("the time that the caller set was over before anything was sent")
+                .with_message("the caller's timeout expired before anything was sent")
                 .with_retryable(true));
         }
         let mut pauses = self.backoff();

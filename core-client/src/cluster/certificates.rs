@@ -67,7 +67,7 @@ impl Certificates {
             Err(error) => {
                 let is_news = state.refused.as_ref().is_none_or(|known| known.message() != error.message());
                 if is_news {
-                    tracing::warn!(%error, "the renewed certificates cannot be used; the client goes on with the former ones");
+                    tracing::warn!(%error, "the renewed certificates cannot be used; keeping the previous ones");
                 }
                 state.refused = Some(error);
             }

@@ -207,10 +207,11 @@ impl Cluster {
         let (batches, mut told): (Vec<_>, Vec<_>) =
             gathered.into_iter().map(|PendingBatch { batch, told }| (batch, Some(told))).unzip();
         let error = match self.append_batches(node, limit, batches, &mut told).await {
-            Ok(()) => {
-                Error::from_status("append", &Status::unavailable("the answer ended without an outcome"))
-                    .with_node(node)
-            }
+            Ok(()) => Error::from_status(
+                "append",
+                &Status::unavailable("the response ended without an outcome for the batch"),
+            )
+            .with_node(node),
             Err(error) => error,
         };
         // The node may have been downgraded, or a proxy may allow only known calls.

@@ -153,7 +153,7 @@ impl Cluster {
                 let last = last.lock().take();
                 let last = last.map(|error| format!("; the last failure was {error}")).unwrap_or_default();
                 return Err(Error::new(ErrorKind::Timeout, "refresh nodes")
-                    .with_message(format!("no node answered in the time that the caller set{last}"))
+                    .with_message(format!("no node answered within the caller's timeout{last}"))
                     .with_retryable(true));
             }
         };
@@ -346,7 +346,7 @@ fn connect_advice(reasons: &str, tls: bool) -> String {
     } else if says(&["not valid for name"]) {
         "connect to a name that the certificate has[, or set {tls_domain_name}]"
     } else if says(&["CertificateRequired"]) {
-        "the server wants to see a certificate: set {tls_cert_path} and {tls_key_path}"
+        "the server requires a client certificate: set {tls_cert_path} and {tls_key_path}"
     } else if !says(&["reset by peer", "http2", "broken pipe", "Broken pipe", "InvalidContentType"]) {
         "check the address and that a server listens there"
     } else if tls {

@@ -92,7 +92,7 @@ impl Cluster {
         if is_news {
             tracing::warn!(
                 node = %address,
-                "another cluster answers at this address; calls go to other addresses, and a host mapping can lead to the right node"
+                "another cluster answers at this address; using other addresses; set a host mapping to reach the right node"
             );
         }
         if !self.is_given(address) || self.0.identity.deciding.swap(true, Ordering::AcqRel) {
@@ -145,7 +145,7 @@ impl Cluster {
         }
         tracing::warn!(
             node = %address,
-            "another cluster has taken the place of this client's, which does not answer any more; the client goes on with it"
+            "the previous cluster no longer answers; switching to the cluster at this address"
         );
         self.0.identity.replace(new);
         self.0.owners.clear();

@@ -215,7 +215,7 @@ impl Cluster {
         }
         Err(Error::new(ErrorKind::Unavailable, "connect")
             .with_node(node)
-            .with_message(format!("no connection within {limit:?}, and another node is there"))
+            .with_message(format!("no connection within {limit:?}, and another node is available"))
             .with_transport(true))
     }
 

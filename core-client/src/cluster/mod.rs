@@ -322,7 +322,7 @@ impl Cluster {
             () = self.closed() => Err(self.closed_error("connect")),
             () = self.until_abandoned(address) => Err(Error::new(ErrorKind::Unavailable, "connect")
                 .with_node(address)
-                .with_message("the node failed before it was this client's turn, and another one is there")),
+                .with_message("the node failed while the call was queued, and another node is available")),
         }
     }
 
@@ -567,7 +567,7 @@ impl Cluster {
         let cluster = self.clone();
         spawn(Box::pin(async move {
             if let Err(error) = cluster.close_in_order(timeout).await {
-                tracing::warn!(%error, "a handler has closed the client");
+                tracing::warn!(%error, "closing the client from a handler failed");
             }
         }));
         Ok(())
@@ -588,7 +588,7 @@ impl Cluster {
         let limit = timeout.saturating_add(CLOSE_GRACE);
         let result = tokio::time::timeout(limit, in_order).await.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Timeout, "close client").with_message(format!(
-                "producers or consumers did not finish within {timeout:?}; what they held is resolved as closed"
+                "producers or consumers did not finish within {timeout:?}; their pending operations fail as closed"
             )))
         });
         {

@@ -29,7 +29,7 @@ impl OutageCause {
 
     /// Adds the last failure, if any, to the error of a caller that timed out.
     pub(crate) fn explain(&self, error: Error) -> Error {
-        let told = "nothing came in the time that the caller set";
+        let told = "nothing arrived within the caller's timeout";
         error.with_retryable(true).with_message(match &*self.0.lock() {
             Some((_, failure)) => format!("{told}; the last failure was {failure}"),
             None => told.to_owned(),
@@ -100,9 +100,9 @@ impl Cluster {
     pub(super) fn discovery_fails(&self, error: &Error) {
         let news = self.0.outages.0.lock().discovery.failed(Instant::now());
         match news {
-            Some(OutageEvent::Began) => tracing::warn!(%error, "no node answers; the client goes on trying"),
+            Some(OutageEvent::Began) => tracing::warn!(%error, "no node answers; the client keeps retrying"),
             Some(OutageEvent::Lasts(since, tries)) => {
-                tracing::warn!(%error, ?since, tries, "still no node answers; the client goes on trying");
+                tracing::warn!(%error, ?since, tries, "still no node answers; the client keeps retrying");
             }
             None => tracing::debug!(%error, "no node answers"),
         }
@@ -140,7 +140,7 @@ impl SessionOutageGuard {
             }
             Some(OutageEvent::Lasts(since, tries)) => tracing::warn!(
                 consumers, ?since, tries, subscription, %error,
-                "consumers are without a session and go on trying; the error is of the last try"
+                "consumers are still reconnecting; the error is from the last attempt"
             ),
             None => tracing::debug!(subscription, %error, ?pause, "a consumer attaches again"),
         }
@@ -154,7 +154,7 @@ impl Drop for SessionOutageGuard {
         let over = if state.lost == 0 { state.sessions.over(Instant::now()) } else { None };
         drop(state);
         if let Some(after) = over {
-            tracing::info!(?after, "no consumer is without a session any more");
+            tracing::info!(?after, "all consumers have reconnected or stopped");
         }
     }
 }

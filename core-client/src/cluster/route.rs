@@ -255,7 +255,7 @@ impl Cluster {
     pub(crate) fn address_of(&self, node: Option<&ServerNode>) -> Result<NodeAddress> {
         node.and_then(|node| self.settings().host_mapping.node(node)).ok_or_else(|| {
             Error::new(ErrorKind::Internal, "look up owner")
-                .with_message("the answer names no usable address")
+                .with_message("the response contains no valid address")
         })
     }
 

@@ -106,7 +106,7 @@ impl RawSettings {
             "max_receive_bytes" => self.max_receive_bytes = setting.integer()?,
             "channels_per_node" => self.channels_per_node = setting.integer()?,
             "http2_keepalive_ms" => self.http2_keepalive = setting.millis()?,
-            _ => return Err(setting.refuse("it is in the table but not wired")),
+            _ => return Err(setting.refuse("this version does not use the option")),
         }
         Ok(())
     }

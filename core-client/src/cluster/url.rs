@@ -48,7 +48,7 @@ impl ServiceUrl {
             let host = part.strip_suffix('/').unwrap_or(part);
             if let Some(extra) = host.find(['/', '?', '#']) {
                 let what = host.get(extra..).unwrap_or_default();
-                return Err(refuse(text, &format!("{what:?} after the host has no meaning")));
+                return Err(refuse(text, &format!("unexpected {what:?} after the host")));
             }
             let address = NodeAddress::parse(host).map_err(|reason| refuse(text, &reason))?;
             if !addresses.contains(&address) {
@@ -63,7 +63,7 @@ fn scheme_is_tls(scheme: &str) -> Result<bool, String> {
     match scheme.to_ascii_lowercase().as_str() {
         "hstream" | "http" => Ok(false),
         "hstreams" | "https" => Ok(true),
-        _ => Err(format!("{scheme:?} is no known scheme; use hstream, hstreams, http or https")),
+        _ => Err(format!("{scheme:?} is not a known scheme; use hstream, hstreams, http or https")),
     }
 }
 
@@ -103,12 +103,12 @@ mod tests {
         for (text, reason) in [
             ("localhost:6570", "no scheme"),
             ("", "no scheme"),
-            ("ftp://a", "no known scheme"),
+            ("ftp://a", "not a known scheme"),
             ("hstream://", "names no host"),
             ("hstream://a,,b", "names no host"),
             ("hstream://a:port", "not a port"),
-            ("hstream://a/path", "has no meaning"),
-            ("hstream://a?tls=1", "has no meaning"),
+            ("hstream://a/path", "after the host"),
+            ("hstream://a?tls=1", "after the host"),
             ("hstream://a,hstreams://b", "some do not"),
             ("hstream://::1", "in brackets"),
         ] {

@@ -26,7 +26,7 @@ pub(super) fn check(name: &str) -> Result<()> {
         _ => return refuse(format!("it is longer than {MAX_CHARS} characters")),
     }
     match name.chars().find(|letter| letter.is_control()) {
-        Some(letter) => refuse(format!("it holds {letter:?}")),
+        Some(letter) => refuse(format!("it contains {letter:?}")),
         None => Ok(()),
     }
 }

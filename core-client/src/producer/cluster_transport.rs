@@ -204,7 +204,8 @@ fn put_stamp(request: &mut Request<AppendRequest>, stamp: SequenceStamp) -> Resu
     ];
     for (name, text) in pairs {
         let value = MetadataValue::try_from(text).map_err(|error| {
-            Error::new(ErrorKind::Internal, "append").with_message(format!("{name} is no header: {error}"))
+            Error::new(ErrorKind::Internal, "append")
+                .with_message(format!("{name} is not a valid header: {error}"))
         })?;
         request.metadata_mut().insert(name, value);
     }

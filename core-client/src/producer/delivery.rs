@@ -267,7 +267,7 @@ impl Delivery {
     fn out_of_time(&self, tries: u32) -> Error {
         let waited = self.since.elapsed();
         let limit = match self.callers_end {
-            Some(end) if end == self.deadline => "the time that the caller set".to_owned(),
+            Some(end) if end == self.deadline => "the caller's timeout".to_owned(),
             _ => typed("delivery_timeout_ms"),
         };
         let cause = match self.batch_progress.last_failure() {

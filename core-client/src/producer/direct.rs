@@ -158,8 +158,7 @@ impl DirectProducers {
         options: AppendOptions,
     ) -> Result<AppendOutcome> {
         let end = cluster.end();
-        let unsent =
-            || out_of_time(stream, "the time that the caller set was over before the records could be sent");
+        let unsent = || out_of_time(stream, "the caller's timeout expired before the records could be sent");
         let producer = CallLimit::keep(self.producer(cluster, stream, options), unsent).await?;
         let outcome =
             settled(&producer, CallLimit::keep(producer.append_until(end, &batch), unsent).await?, end)

@@ -189,7 +189,7 @@ impl Producer {
             Some(failure) => {
                 format!("{records} records are still to be sent; the last failure was {failure}")
             }
-            None => format!("{records} records are still under way"),
+            None => format!("{records} records are still pending"),
         })
     }
 

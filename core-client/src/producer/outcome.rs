@@ -216,7 +216,7 @@ impl fmt::Debug for Call {
 /// Runs a completion, catching a panic so that the shard's pipeline survives.
 pub(super) fn complete(done: Completion, outcome: AppendOutcome) {
     if catch_unwind(AssertUnwindSafe(move || done(outcome))).is_err() {
-        tracing::error!("the completion of an append panicked");
+        tracing::error!("the completion callback of an append panicked");
     }
 }
 

@@ -310,7 +310,7 @@ impl Pipeline {
         } else {
             let error = Error::new(ErrorKind::Internal, "append")
                 .with_message(format!(
-                    "the server answered {} ids for a batch of {expected} records",
+                    "the server returned {} ids for a batch of {expected} records",
                     answer.ids.len()
                 ))
                 .with_may_have_been_applied(true);
@@ -320,7 +320,7 @@ impl Pipeline {
             tracing::debug!(
                 shard = self.shard_id,
                 honoured = answer.honours_stamps,
-                "the server that answers for the shard has other capabilities than before"
+                "the shard's server has changed its support for sequence stamps"
             );
         }
     }
@@ -343,7 +343,7 @@ impl Pipeline {
             let possible = flight.batch_progress.is_unclear() && (oldest_unclear || !stamped);
             if possible {
                 let error = unknown(Error::new(ErrorKind::OutcomeUnknown, "append").with_message(
-                    "an earlier batch of the shard was lost track of while this one was under way",
+                    "an earlier batch of the shard failed while this one was in flight; it may be stored",
                 ));
                 self.fail(flight.ready_batch.batch, error);
             } else {

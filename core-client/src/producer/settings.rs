@@ -183,7 +183,11 @@ impl ProducerSettings {
         match self.compression_level {
             Some(level) if !levels.contains(&level) => refuse(
                 "compression_level",
-                format!("{level} is outside {} to {} of this compression", levels.start(), levels.end()),
+                format!(
+                    "{level} is outside the range {} to {} of this compression",
+                    levels.start(),
+                    levels.end()
+                ),
             ),
             _ => Ok(()),
         }

@@ -155,7 +155,7 @@ impl ProducerShared {
     /// Cancels the parts of a call that still wait for capacity.
     pub fn take_back(self: &Arc<Self>, ticket: &Ticket) {
         let error = Error::new(ErrorKind::Cancelled, "append")
-            .with_message("it was taken back before there was room for it");
+            .with_message("the append was cancelled while it waited for flow-control capacity");
         let telling = self.intake().telling();
         self.refuse_later(self.flow.take_back(ticket.numbers.clone(), &self.named(error)), telling);
     }
@@ -163,7 +163,7 @@ impl ProducerShared {
     /// Rejects the posts that still wait for capacity when a close times out.
     fn give_up_posts(self: &Arc<Self>) {
         let error = Error::new(ErrorKind::Closed, "append")
-            .with_message("the producer was closed before there was room for the record");
+            .with_message("the producer was closed while the record waited for flow-control capacity");
         let telling = self.intake().telling();
         let refused = self.flow.take_back(0..u64::MAX, &self.named(error));
         for Refusal { part, .. } in &refused {
@@ -230,7 +230,7 @@ impl ProducerShared {
         let (left, error) = match gone {
             Gone::Shards(shards) => {
                 let error = error.with_kind(ErrorKind::Routing).with_retryable(true).with_message(
-                    "the shard does not exist any more, the stream has others now; append it again",
+                    "the shard no longer exists because the stream's shards changed; append it again",
                 );
                 (self.intake().route_by(shards), error)
             }
@@ -255,7 +255,7 @@ impl ProducerShared {
         let shards = self.lookup.after(now.checked_sub(MAX_SHARD_MAP_AGE).unwrap_or(now)).await?;
         let left = self.intake().route_by(shards);
         let error = Error::new(ErrorKind::Routing, "append")
-            .with_message("the shard does not exist any more, the stream has others now; append it again");
+            .with_message("the shard no longer exists because the stream's shards changed; append it again");
         self.fail_left(left, &error);
         Ok(())
     }
@@ -268,7 +268,7 @@ impl ProducerShared {
         let shared = self.clone();
         drop(spawn_on(&self.runtime, async move {
             if let Err(error) = shared.refresh_shards().await {
-                tracing::debug!(stream = %shared.stream, %error, "the shards could not be asked for");
+                tracing::debug!(stream = %shared.stream, %error, "cannot refresh the shard map");
             }
             shared.refreshing.store(false, Ordering::Release);
         }));

@@ -91,7 +91,7 @@ impl Bounds {
             if id.shard_id != shard {
                 return Err(Error::new(ErrorKind::InvalidArgument, "open reader")
                     .with_resource(format!("shard {shard}"))
-                    .with_message(format!("record id {id} is of another shard")));
+                    .with_message(format!("record id {id} belongs to another shard")));
             }
         }
         if let (Start::At(first), Some(last)) = (self.from, self.last())
@@ -101,7 +101,7 @@ impl Bounds {
             return Err(Error::new(ErrorKind::InvalidArgument, "open reader")
                 .with_resource(format!("shard {shard}"))
                 .with_code(ErrorCode::ShardReaderConflictOffset as i32)
-                .with_message(format!("the read would start at {first}, behind its end {last}")));
+                .with_message(format!("the read would start at {first}, after its end {last}")));
         }
         Ok(())
     }

@@ -261,9 +261,8 @@ impl ReaderBuilder {
         if fits {
             return Ok(());
         }
-        Err(self.refuse(format!(
-            "the position {position} is of other shards than those that are read: {shards:?}"
-        )))
+        Err(self
+            .refuse(format!("the position {position} is for other shards than the ones to read: {shards:?}")))
     }
 
     async fn only_shard(&self) -> Result<u64> {

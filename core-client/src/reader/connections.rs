@@ -241,7 +241,7 @@ impl ReadConnection {
         let quiet = self.heard().elapsed();
         Error::new(ErrorKind::Unavailable, "read")
             .with_node(&self.node)
-            .with_message(format!("nothing was heard for {quiet:.1?}, not even an echo"))
+            .with_message(format!("the node sent no data for {quiet:.1?} and did not answer a probe"))
             .with_transport(true)
     }
 }

@@ -71,7 +71,7 @@ impl Gaps {
     }
 
     pub fn report(&self, gap: ReadGap) {
-        tracing::warn!(reader = %self.resource, %gap, "records are missing and passed over");
+        tracing::warn!(reader = %self.resource, %gap, "records are missing and were skipped");
         self.metrics.reader_gaps.add(1);
         let mut told = self.told.lock();
         told.count += 1;

@@ -53,7 +53,8 @@ impl MultiplexedRead {
                 Err(error)
             }
             Some(Arrived::Lost(error)) => Err(error),
-            None => Err(Error::new(ErrorKind::Unavailable, "read").with_message("the shared call has gone")),
+            None => Err(Error::new(ErrorKind::Unavailable, "read")
+                .with_message("the multiplexed call ended unexpectedly")),
         }
     }
 }

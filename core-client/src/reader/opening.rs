@@ -63,7 +63,7 @@ pub(crate) async fn tail(client: &Client, stream: &str, shard: u64) -> Result<Re
     answer.await?.tail_record_id.map(RecordId::from).ok_or_else(|| {
         Error::new(ErrorKind::Internal, operation.name)
             .with_resource(stream)
-            .with_message("the answer holds no id")
+            .with_message("the response contains no record id")
     })
 }
 

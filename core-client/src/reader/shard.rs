@@ -117,7 +117,7 @@ impl ShardSource {
         received.record_ids = id_runs::expanded(received.record_ids);
         if received.record_ids.iter().any(|id| id.shard_id != self.shard) {
             return Err(Error::new(ErrorKind::NotFound, "read").with_message(format!(
-                "shard {} is not the stream's any more: the stream was deleted and created again; open a new reader",
+                "shard {} no longer exists: the stream was deleted and created again; open a new reader",
                 self.shard
             )));
         }

@@ -222,7 +222,7 @@ impl Attempts {
         let error = &failure.error;
         match action {
             FailureAction::Retry(pause) => {
-                tracing::debug!(subscription = %self.shared.subscription, %error, ?pause, "handling is tried again");
+                tracing::debug!(subscription = %self.shared.subscription, %error, ?pause, "retrying the handler");
                 // Always yield, even with a zero delay.
                 tokio::task::yield_now().await;
                 tokio::select! {
@@ -232,11 +232,11 @@ impl Attempts {
                 }
             }
             FailureAction::Skip => {
-                tracing::warn!(subscription = %self.shared.subscription, %error, "left unacknowledged");
+                tracing::warn!(subscription = %self.shared.subscription, %error, "handling failed; left unacknowledged");
                 Some(Outcome::Leave)
             }
             FailureAction::Acknowledge => {
-                tracing::warn!(subscription = %self.shared.subscription, %error, "passed over");
+                tracing::warn!(subscription = %self.shared.subscription, %error, "handling failed; acknowledged anyway");
                 Some(Outcome::Acknowledge)
             }
             FailureAction::Stop => Some(Outcome::Stop(failure.error)),
@@ -248,7 +248,7 @@ impl Attempts {
     async fn acknowledge(&self, ids: &[RecordId]) {
         while let Err(error) = self.shared.ack(ids) {
             if error.kind() != ErrorKind::Overloaded {
-                tracing::debug!(subscription = %self.shared.subscription, %error, "handled too late");
+                tracing::debug!(subscription = %self.shared.subscription, %error, "cannot acknowledge handled records");
                 return;
             }
             tokio::time::sleep(ACKS_FULL_DELAY).await;

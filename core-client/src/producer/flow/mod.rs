@@ -211,7 +211,7 @@ impl FlowControl {
         drop(queue);
         Err(if is_behind {
             Error::new(ErrorKind::Overloaded, "append")
-                .with_message("earlier appends wait for room; await them first")
+                .with_message("earlier appends are waiting for flow-control capacity; await them first")
         } else {
             self.full()
         })

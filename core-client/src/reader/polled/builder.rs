@@ -168,7 +168,7 @@ impl PolledReaderBuilder {
         {
             return Err(Error::new(ErrorKind::InvalidArgument, "open reader")
                 .with_resource(self.resource())
-                .with_message(format!("the position {position} is of other shards")));
+                .with_message(format!("the position {position} is for other shards")));
         }
         Ok(opening::bounds(&self.client, &self.stream, self.shard, &self.options.from, None).await?.from)
     }

@@ -72,7 +72,7 @@ impl PolledReader {
         if max_batches == 0 {
             return Err(self
                 .error(ErrorKind::InvalidArgument)
-                .with_message("at least one batch is to be read"));
+                .with_message("max_batches must be at least 1"));
         }
         self.reading(max_batches).await
     }

@@ -162,7 +162,7 @@ impl Session {
                 }
                 // A reader with this id may exist but belong to another client, so do not use or delete it.
                 Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
-                    tracing::warn!(id = name, %error, "the id may be taken by our own lost try; another one is used");
+                    tracing::warn!(id = name, %error, "the reader may have been created without a response; using another id");
                 }
                 Err(error) => return Err(error),
             }
@@ -292,7 +292,7 @@ impl Session {
                     if Instant::now() >= deadline.max(started + MAX_DUPLICATE_SKIP_TIME) {
                         return Err(Error::new(ErrorKind::Internal, "read")
                             .with_resource(self.resource())
-                            .with_message("the server gives what was read before, again and again"));
+                            .with_message("the server keeps returning records that were already read"));
                     }
                     continue;
                 }
@@ -334,7 +334,7 @@ impl Session {
             let Some(pause) = pause else {
                 return Err(error.with_resource(self.resource()).with_tries(tries, started.elapsed()));
             };
-            tracing::debug!(resource = %self.resource(), %error, ?pause, "polled reader is created anew");
+            tracing::debug!(resource = %self.resource(), %error, ?pause, "recreating the polled reader");
             self.cluster.metrics().reader_reconnects.add(1);
             tokio::time::sleep(pause).await;
         }
