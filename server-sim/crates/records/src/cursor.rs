@@ -88,7 +88,12 @@ impl Cursor {
         // Clip the gap to the end of the cursor's range.
         self.gap = chunk.gap.map(|gap| Gap { to: self.end.map_or(gap.to, |end| gap.to.min(end)), ..gap });
         if let Some(gap) = self.lost() {
-            tracing::error!(shard = self.shard, from = gap.from, to = gap.to, "records are lost and skipped");
+            tracing::error!(
+                shard = self.shard,
+                from = gap.from,
+                to = gap.to,
+                "records are lost; skipping them"
+            );
         }
         let moved = chunk.next > self.next;
         self.next = self.next.max(chunk.next);

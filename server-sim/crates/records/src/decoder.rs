@@ -30,7 +30,10 @@ pub fn timestamp(ms: u64) -> Timestamp {
 /// Returns the reason if the batch is malformed.
 pub fn envelope(batch: &StoredBatch) -> Result<BatchedRecord, String> {
     if batch.records > MAX_RECORDS {
-        return Err(format!("its {} records are more than the {MAX_RECORDS} a message holds", batch.records));
+        return Err(format!(
+            "the batch has {} records, but a message holds at most {MAX_RECORDS}",
+            batch.records
+        ));
     }
     let mut record = BatchedRecord::decode(batch.bytes.clone()).map_err(|error| error.to_string())?;
     record.publish_time = Some(timestamp(batch.time_ms));
@@ -129,7 +132,10 @@ impl Unpacked {
         let mut picked = Batch::default();
         for range in open {
             let records = self.records.get(range.start as usize..range.end as usize);
-            records.ok_or("an index lies beyond it")?.iter().for_each(|record| picked.push(&record.as_ref()));
+            records
+                .ok_or("a record index is out of range")?
+                .iter()
+                .for_each(|record| picked.push(&record.as_ref()));
         }
         let (content, batch_size) = picked.content();
         let payload =
@@ -168,7 +174,7 @@ mod tests {
             assert_eq!(picked.publish_time, Some(timestamp(12_345)));
             let picked = Unpacked::of(picked, 2).unwrap();
             assert_eq!(picked.records(), [unpacked.records()[0].clone(), unpacked.records()[2].clone()]);
-            assert!(unpacked.pick(std::slice::from_ref(&(2..4))).unwrap_err().contains("beyond"));
+            assert!(unpacked.pick(std::slice::from_ref(&(2..4))).unwrap_err().contains("out of range"));
         }
     }
 

@@ -27,7 +27,7 @@ impl DiskFullLog {
     pub fn stored(&self) {
         // Load first, so that the common case does not write to a shared cache line.
         if self.is_full.load(Ordering::Relaxed) && self.is_full.swap(false, Ordering::Relaxed) {
-            tracing::info!("appends are stored again: there is room");
+            tracing::info!("appends are accepted again: disk space is available");
         }
     }
 }

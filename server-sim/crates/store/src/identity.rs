@@ -68,14 +68,16 @@ impl StoreId {
     fn parse(value: &[u8]) -> Result<StoreId> {
         let text = std::str::from_utf8(value).ok().filter(|text| text.len() == 32);
         let id = text.and_then(|text| u128::from_str_radix(text, 16).ok());
-        id.map(StoreId).ok_or_else(|| StoreError::Corrupt(format!("{KEY:?} is no identity of a store")))
+        id.map(StoreId).ok_or_else(|| StoreError::Corrupt(format!("{KEY:?} does not hold a valid store id")))
     }
 }
 
 /// Parses the id and name of a copy.
 fn parse_copy(value: &[u8]) -> Result<(StoreId, &str)> {
     let parts = std::str::from_utf8(value).ok().and_then(|text| text.split_once(' '));
-    let (id, name) = parts.ok_or_else(|| StoreError::Corrupt(format!("{COPY_KEY:?} names no copy")))?;
+    let (id, name) = parts.ok_or_else(|| {
+        StoreError::Corrupt(format!("{COPY_KEY:?} does not hold a valid id and name of a store copy"))
+    })?;
     Ok((StoreId::parse(id.as_bytes())?, name))
 }
 

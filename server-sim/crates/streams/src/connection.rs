@@ -97,7 +97,7 @@ impl ListenSocket {
                     let most = threshold.room.capacity();
                     tracing::warn!(
                         "all {most} connections are taken, and a new one was closed at once: raise --max-connections \
-                         or look who holds them{times}"
+                         or check which clients hold them{times}"
                     );
                 }
                 continue;
@@ -135,7 +135,7 @@ async fn open(
                 return;
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("it was not open within {:?}", threshold.opening),
+            Err(_) => format!("the handshake did not complete within {:?}", threshold.opening),
         },
     };
     if let Some(times) = threshold.refused.due() {
@@ -227,7 +227,7 @@ impl Connection {
         match self.closed.as_mut().poll(context) {
             Poll::Pending => Ok(()),
             Poll::Ready(()) => {
-                Err(io::Error::new(io::ErrorKind::ConnectionAborted, "answers were left unread"))
+                Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the peer did not read its responses"))
             }
         }
     }

@@ -3,7 +3,7 @@
 //! An engine's tests invoke [`contract!`] with a function that opens an empty log with a controllable clock.
 //! The macro generates one test per guarantee.
 
-#![allow(missing_docs, reason = "a promise is what its function is called")]
+#![allow(missing_docs, reason = "each test's name states the guarantee")]
 
 mod appends;
 mod clocks;

@@ -127,7 +127,7 @@ impl LocalDisk {
         if let Some(lock) = self.lock.lock().take()
             && let Err(error) = lock.unlock()
         {
-            tracing::debug!(%error, "a store directory is free a moment later");
+            tracing::debug!(%error, "cannot unlock the store directory; closing the lock file will release it");
         }
     }
 

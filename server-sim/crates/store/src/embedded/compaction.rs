@@ -269,9 +269,8 @@ impl Compaction {
                 }
                 return Err(AbortReason::Damaged);
             };
-            let offset = u32::try_from(self.len + at as u64).map_err(|_| {
-                AbortReason::NotNow("what is left of the segments does not fit into one".into())
-            })?;
+            let offset = u32::try_from(self.len + at as u64)
+                .map_err(|_| AbortReason::NotNow("the live batches do not fit in one segment".into()))?;
             let position =
                 super::frame::FramePosition { segment: self.id.number, salt: self.id.salt, offset };
             // All preceding bytes are durable by the time the output is renamed.
@@ -321,7 +320,7 @@ impl Compaction {
             from = self.id.first,
             batches = self.batches.len(),
             bytes = self.len,
-            "what is left of some segments was copied into one"
+            "compacted segments"
         );
         let entries: Vec<ShardEntries> = moves
             .into_iter()

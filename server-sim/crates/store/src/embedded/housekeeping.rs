@@ -82,11 +82,11 @@ impl Housekeeper {
             // Plan again, now that the damage is known.
             Err(AbortReason::Damaged) => Some(true),
             Err(AbortReason::NotNow(why)) => {
-                tracing::warn!("segments could not be compacted: {why}; it will be tried again");
+                tracing::warn!("cannot compact segments: {why}; retrying later");
                 Some(false)
             }
             Err(AbortReason::Broken(why)) => {
-                tracing::error!("segments are not compacted any more until the next start: {why}");
+                tracing::error!("compaction is disabled until the next start: {why}");
                 self.compacts = false;
                 Some(false)
             }
@@ -145,7 +145,7 @@ pub fn write_index(shared: &Shared, segment: &SegmentUse) {
     match segment_index::write(&*shared.disk, &segment.id, segment.len, &shards) {
         Ok(()) => shared.segments.mark_indexed(segment.slot),
         Err(error) => {
-            tracing::warn!(%error, "the index of a segment could not be written; it will be tried again")
+            tracing::warn!(%error, "cannot write a segment index; retrying later")
         }
     }
 }
@@ -158,7 +158,7 @@ fn scrub_piece(shared: &Shared, current: Option<Scrub>) -> (Option<Scrub>, u64) 
         Ok(0) => (None, 1),
         Ok(bytes) => (Some(scrub), bytes),
         Err(error) => {
-            tracing::warn!(%error, "the log could not be checked; it will be tried again");
+            tracing::warn!(%error, "cannot verify the log's checksums; retrying later");
             (None, 0)
         }
     }

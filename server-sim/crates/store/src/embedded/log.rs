@@ -292,7 +292,7 @@ impl LogStore for SegmentLog {
                      readers what is lost"
                 )));
             }
-            tracing::error!("{what}; it goes on behind that");
+            tracing::error!("{what}; new batches get higher LSNs");
             shard.outgrow(*lsn);
         }
         Ok(())
@@ -322,7 +322,7 @@ fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredB
             // The file was truncated externally. Find the first affected frame.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 if together.len() == 1 {
-                    shared.lose(shard, first, "the file ends before it");
+                    shared.lose(shard, first, "its segment file is truncated");
                     return Ok(batches);
                 }
                 let Some(single) = rest.get(..1) else { return Ok(batches) };

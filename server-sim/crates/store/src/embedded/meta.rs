@@ -146,7 +146,7 @@ impl RedbMeta {
             joined
         });
         if !matches!(ended.await, Ok(true)) {
-            tracing::error!("the metadata were not closed properly");
+            tracing::error!("the metadata store did not close cleanly");
         }
         self.feeds.close();
     }
@@ -248,7 +248,7 @@ fn commit_all(file: &MetaFile, mut queue: mpsc::Receiver<Change>, feeds: &MetaFe
         if let (Err(error), None) = (&result, &poison)
             && !matches!(error, StoreError::DiskFull(_))
         {
-            tracing::error!(%error, "the metadata take no more writes");
+            tracing::error!(%error, "the metadata store accepts no more writes until the server is restarted");
             poison = Some(StoreError::Poisoned(format!("writing the metadata failed: {error}")));
         }
         match (result, &poison) {

@@ -159,7 +159,7 @@ fn spawn_retention(log: &Arc<SegmentLog>, interval: Duration) {
                 Ok(()) => {}
                 Err(StoreError::Closed | StoreError::Poisoned(_)) => return,
                 Err(error) => {
-                    tracing::warn!(%error, "old batches could not be removed; it will be tried again")
+                    tracing::warn!(%error, "cannot remove expired batches; retrying later")
                 }
             }
         }

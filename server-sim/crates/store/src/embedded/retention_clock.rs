@@ -33,7 +33,7 @@ impl RetentionClock {
             let since = *self.ahead_since.get_or_insert_with(|| {
                 tracing::warn!(
                     ahead = ?Duration::from_millis(told_ms - expected_ms),
-                    "the clock was set ahead; no batch is removed for that within the next hour"
+                    "the clock jumped ahead; retention ignores the jump for the next hour"
                 );
                 Instant::now()
             });

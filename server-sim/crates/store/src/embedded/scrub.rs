@@ -51,7 +51,7 @@ impl Scrub {
                 Err(error) => return Err(error),
             };
             if let (false, Some(shard)) = (intact, shared.find(*id)) {
-                shared.lose(&shard, entry, "a check found that it does not match its checksum");
+                shared.lose(&shard, entry, "the background scrub found that it does not match its checksum");
             }
             bytes += end_of(entry) - u64::from(entry.offset);
             self.done += 1;

@@ -116,7 +116,7 @@ impl Shared {
         // Stop early when the store closes. The next start removes the remaining files.
         let goes_on = || !self.closing.load(Ordering::Relaxed);
         if let Err(error) = self.segments.remove_dead(&*self.disk, wanted, goes_on) {
-            tracing::warn!(%error, "a dead segment of the log could not be removed; it will be tried again");
+            tracing::warn!(%error, "cannot remove an unused segment; retrying later");
         }
     }
 
@@ -140,5 +140,5 @@ impl Shared {
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|error| StoreError::Io(format!("an operation on the store died: {error}")))
+        .map_err(|error| StoreError::Io(format!("a store operation panicked or was cancelled: {error}")))
 }

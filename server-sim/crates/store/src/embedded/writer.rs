@@ -94,7 +94,7 @@ impl Writer {
                 Ok(()) => {}
                 // The old segment can still take the group if there is room for it.
                 Err(Failure::Refused(error)) => {
-                    tracing::warn!(%error, "no new segment yet");
+                    tracing::warn!(%error, "cannot start a new segment; continuing in the current one");
                     // Postpone the next attempt, because building a snapshot is expensive.
                     self.full = self.len + u64::from(self.shared.options.segment_bytes / 16);
                 }
@@ -184,7 +184,9 @@ impl Writer {
 
     fn offset(&self, at: u64) -> Result<u32, Failure> {
         u32::try_from(at).map_err(|_| {
-            Failure::Refused(StoreError::DiskFull("no room for another segment of the log".into()))
+            Failure::Refused(StoreError::DiskFull(
+                "the current segment is full and a new one cannot be started".into(),
+            ))
         })
     }
 
@@ -277,7 +279,9 @@ impl Writer {
         if self.len > worth && self.shared.segments.is_dead(self.active.slot) {
             match self.roll() {
                 Ok(()) => return Ok(()),
-                Err(Failure::Refused(error)) => tracing::warn!(%error, "no new segment yet"),
+                Err(Failure::Refused(error)) => {
+                    tracing::warn!(%error, "cannot start a new segment; continuing in the current one")
+                }
                 Err(Failure::Fatal(error)) => return Err(error),
             }
         }
@@ -295,7 +299,7 @@ impl Writer {
         }
         if needed > MAX_SEGMENT_BYTES {
             return Err(Failure::Refused(StoreError::DiskFull(format!(
-                "the state of all shards takes {needed} bytes, which is more than a segment may hold; delete shards, \
+                "the snapshot of all shards takes {needed} bytes, which is more than a segment may hold; delete shards, \
                  or let fewer producers write to each"
             ))));
         }

@@ -113,7 +113,7 @@ impl LogStore for LinkedLog {
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
-        self.gate.through("taking an epoch for a producer", self.log.fence(shard, producer, epoch)).await
+        self.gate.through("fencing a producer", self.log.fence(shard, producer, epoch)).await
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
@@ -145,7 +145,7 @@ impl LogStore for LinkedLog {
     }
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
-        self.gate.through_now("asking what is behind a place", || self.log.lag(shard, after))
+        self.gate.through_now("reading the lag", || self.log.lag(shard, after))
     }
 
     fn figures(&self) -> LogStats {
@@ -153,7 +153,7 @@ impl LogStore for LinkedLog {
     }
 
     async fn catch_up(&self, shards: &[ShardId]) -> Result<()> {
-        self.gate.through("asking for what is new", self.log.catch_up(shards)).await
+        self.gate.through("catching up", self.log.catch_up(shards)).await
     }
 
     async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {

@@ -418,7 +418,7 @@ impl<M: MirrorState> State<M> {
 }
 
 fn refused(key: &str, error: &impl fmt::Display) {
-    tracing::error!(key, %error, "an entry of the metadata cannot be used; what was known before stays");
+    tracing::error!(key, %error, "ignoring an invalid metadata entry; keeping its previous value");
 }
 
 /// Registers a pending store request until it is dropped.
@@ -456,7 +456,7 @@ async fn keep<M: MirrorState>(
             };
             if missed && let Err(error) = follower.list(false).await {
                 let prefixes = follower.prefixes.join(", ");
-                tracing::warn!(prefixes, %error, "changes of the metadata were missed; they will be listed");
+                tracing::warn!(prefixes, %error, "cannot reload the metadata after missed changes; retrying");
                 drop(follower);
                 tokio::select! {
                     () = end.cancelled() => return,

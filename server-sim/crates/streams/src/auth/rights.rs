@@ -107,7 +107,7 @@ pub enum ParseRightError {
     Word,
     /// The text after the colon is not a list of stream names or prefixes.
     #[error(
-        "behind the colon stand names of streams with commas between them, or beginnings of names with a star, as in read:orders-*"
+        "the colon must be followed by comma-separated stream names, or name prefixes that end in *, as in read:orders-*"
     )]
     Name,
 }

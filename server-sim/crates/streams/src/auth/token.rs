@@ -68,16 +68,14 @@ const MAX_RIGHTS_BYTES: usize = 2048;
 /// The error for an invalid token line. It never quotes the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ParseEntryError {
-    #[error(
-        "behind sha256: stand the 64 hexadecimal digits of a hash, as `printf %s TOKEN | sha256sum` tells them"
-    )]
+    #[error("sha256: must be followed by 64 hexadecimal digits, as printed by `printf %s TOKEN | sha256sum`")]
     Hash,
     #[error("a name has 1 to 64 letters, digits, dots, hyphens and underscores")]
     Name,
-    #[error("a token with a name also says what it allows: {0}")]
+    #[error("a named token must list its rights: {0}")]
     Nothing(ParseRightError),
     #[error(
-        "the rights of a token have at most {MAX_RIGHTS_BYTES} bytes; use beginnings of names, as in read:orders-*"
+        "the rights of a token have at most {MAX_RIGHTS_BYTES} bytes; use name prefixes, as in read:orders-*"
     )]
     Long,
     #[error(

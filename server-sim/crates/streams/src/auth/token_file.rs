@@ -37,7 +37,7 @@ impl TokenFile {
         }
         if content.entries.is_empty() {
             // A server without tokens accepts every call, which an emptied file must not cause.
-            return Err("it holds no token; write one a line".to_owned());
+            return Err("it holds no token; write one token per line".to_owned());
         }
         Ok(content)
     }
@@ -90,7 +90,7 @@ mod tests {
             ("longtoken1\n    read:orders\n", "line 2: the token is missing"),
             ("# ops\nlongtoken1\n describe\n", "line 3: the token is missing"),
             ("longtoken1\n\traed:orders\n", "line 2: it is indented"),
-            ("longtoken1 read:orders,\n    clicks\n", "line 1: behind the colon"),
+            ("longtoken1 read:orders,\n    clicks\n", "line 1: the colon must be followed"),
             ("longtoken1 read:orders\n    clicks\n", "line 2: it is indented"),
             ("longtoken1 readonly\n", "line 1: rights are"),
             ("longtoken1 # note\n", "line 1: a comment"),

@@ -119,7 +119,7 @@ impl Budget {
         if closed > 0 && self.closed.due().is_some() {
             let stall = self.stall;
             tracing::warn!(
-                "{closed} connections are closed: they left answers unread for {stall:?} while memory was short"
+                "closed {closed} connections that left responses unread for {stall:?} while memory was short"
             );
         }
     }

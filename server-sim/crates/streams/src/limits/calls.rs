@@ -140,7 +140,7 @@ where
         };
         let Some(call) = calls.take() else {
             let most = calls.capacity();
-            let text = format!("all {most} places for {kind} on this node are taken; try again later");
+            let text = format!("this node has reached its limit of {most} {kind}; try again later");
             let refused = crate::status::status(ServerError::new(Class::ResourceExhausted, text));
             return Box::pin(async move { Ok(refused.into_http()) });
         };

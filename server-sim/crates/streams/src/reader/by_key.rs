@@ -191,6 +191,6 @@ fn matching(shard: ShardId, batch: StoredBatch, key: &str, found: &mut VecDeque<
         Err(reason) => Some(reason),
     };
     if let Some(reason) = unreadable {
-        tracing::warn!(shard, lsn, reason, "a read by key passes over what it cannot decode of a batch");
+        tracing::warn!(shard, lsn, reason, "a read by key skips undecodable records of a batch");
     }
 }

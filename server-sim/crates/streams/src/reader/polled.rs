@@ -150,7 +150,7 @@ impl Keeper for SaveState {
         let Some(reader) = self.open.lock().remove(id) else { return };
         let position = std::iter::once((id, &reader.position));
         if let Err(error) = Position::save(&*self.meta, &self.ownership, position).await {
-            tracing::warn!(reader = id, %error, "moves before its position was saved");
+            tracing::warn!(reader = id, %error, "cannot save the reader's position before it moves to another node");
         }
     }
 }
@@ -192,7 +192,7 @@ impl PolledReaders {
             reader.position.receive();
         }
         if let Err(error) = self.saved.save().await {
-            tracing::warn!(%error, "polled readers will repeat what they read last");
+            tracing::warn!(%error, "cannot save the positions of polled readers; they will reread their last records");
         }
     }
 

@@ -140,7 +140,7 @@ impl ShardRange {
         if start > nominal {
             return Err(ServerError::new(
                 Class::ConflictShardReaderOffset,
-                format!("the read of shard {shard} would start at LSN {start}, behind its end {nominal}"),
+                format!("the read of shard {shard} would start at LSN {start}, after its end {nominal}"),
             ));
         }
         Ok(ShardRange { start: start.max(FIRST_LSN), end: Some(end) })

@@ -73,6 +73,6 @@ impl Ids {
 
 fn end_of(first: u64, count: u64) -> Result<u64> {
     first.checked_add(count).filter(|end| i64::try_from(*end).is_ok()).ok_or_else(|| {
-        ServerError::plain(Code::Internal, "no identities are left for new streams; is the clock right?")
+        ServerError::plain(Code::Internal, "no ids are left for new streams; check the system clock")
     })
 }

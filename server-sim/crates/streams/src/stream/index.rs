@@ -255,13 +255,13 @@ pub(super) fn archive_key(id: StreamId) -> String {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Result<Bytes> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(|error| {
-        ServerError::plain(Code::Internal, format!("cannot write a catalogue entry: {error}"))
-    })
+    serde_json::to_vec(value)
+        .map(Bytes::from)
+        .map_err(|error| ServerError::plain(Code::Internal, format!("cannot write a catalog entry: {error}")))
 }
 
 pub(super) fn decode<'a, T: Deserialize<'a>>(key: &str, value: &'a [u8]) -> Result<T> {
     serde_json::from_slice(value).map_err(|error| {
-        ServerError::plain(Code::Internal, format!("the catalogue entry {key:?} cannot be read: {error}"))
+        ServerError::plain(Code::Internal, format!("the catalog entry {key:?} cannot be read: {error}"))
     })
 }

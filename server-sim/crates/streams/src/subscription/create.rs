@@ -56,10 +56,7 @@ impl Subscriptions {
                     return Ok(created);
                 }
             }
-            let text = format!(
-                "subscription {} is created and deleted by others at the same time; try again",
-                new.id
-            );
+            let text = format!("subscription {} is being created or deleted concurrently; try again", new.id);
             Err(ServerError::plain(Code::Aborted, text))
         })
         .await
@@ -167,7 +164,7 @@ async fn settle(subscriptions: Weak<Subscriptions>, definition: Definition) {
             Ok(()) => return,
             Err(error) => {
                 let subscription = &definition.id;
-                tracing::debug!(subscription, %error, "it is not known whether its stream is still there");
+                tracing::debug!(subscription, %error, "cannot confirm that the subscription's stream exists; retrying");
             }
         }
     }

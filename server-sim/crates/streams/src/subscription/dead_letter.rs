@@ -46,7 +46,7 @@ pub(super) fn batches(
                 shard = dead_letters.shard,
                 lsn = batch.lsn,
                 reason,
-                "batch cannot be taken apart, it goes to the dead-letter stream whole"
+                "cannot unpack a batch; copying it whole to the dead-letter stream"
             );
             let shard = target.shard_of_key("").ok_or("the dead-letter stream has no shards")?.id;
             let whole = NewBatch { bytes: batch.bytes.clone(), records: batch.records, producer: None };
@@ -65,7 +65,7 @@ fn apart(
     let mut full = Vec::new();
     let mut filling: BTreeMap<ShardId, Batch> = BTreeMap::new();
     for batch_index in dead_letters.open.iter().cloned().flatten() {
-        let bytes = records.get(batch_index as usize).ok_or("an index lies beyond it")?;
+        let bytes = records.get(batch_index as usize).ok_or("a record index is out of range")?;
         let mut record = HStreamRecord::decode(bytes.clone()).map_err(|error| error.to_string())?;
         let id = RecordId { shard_id: dead_letters.shard, batch_id: batch.lsn, batch_index };
         let (subscription, deliveries) =

@@ -102,7 +102,7 @@ impl LiveSubscription {
                             shard,
                             lsn = part.lsn,
                             reason,
-                            "records delivered too often cannot go to the dead-letter stream; trying again"
+                            "cannot move records to the dead-letter stream; retrying"
                         );
                         self.state().not_again(shard, part, Instant::now());
                     }
@@ -182,12 +182,7 @@ impl LiveSubscription {
                         batch
                     }
                     Err(reason) => {
-                        tracing::warn!(
-                            shard,
-                            lsn,
-                            reason,
-                            "a batch cannot be taken apart, it goes out whole"
-                        );
+                        tracing::warn!(shard, lsn, reason, "cannot unpack a batch; delivering it whole");
                         return Cut::whole(shard, &stored);
                     }
                 },

@@ -77,10 +77,14 @@ impl Subscriptions {
                 continue;
             }
             match self.end_if_finished(&entry, Claiming::IfPlacedHere).await {
-                Ok(true) => tracing::info!(subscription, "it has ended with its deleted stream"),
+                Ok(true) => {
+                    tracing::info!(subscription, "removed a subscription that has drained its deleted stream")
+                }
                 Ok(false) => {}
                 // The next check retries.
-                Err(error) => tracing::debug!(subscription, %error, "whether it has ended is not known"),
+                Err(error) => {
+                    tracing::debug!(subscription, %error, "cannot check whether the subscription is drained")
+                }
             }
         }
     }

@@ -399,7 +399,7 @@ impl LiveSubscription {
         self.fenced();
         // If no node has taken over yet, this write avoids redelivering the last acknowledged records.
         if let Err(error) = self.flush().await {
-            tracing::debug!(subscription = self.definition.id, %error, "acknowledged last and not written");
+            tracing::debug!(subscription = self.definition.id, %error, "cannot save the last acknowledgements after losing ownership");
         }
     }
 

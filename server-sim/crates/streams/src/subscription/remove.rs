@@ -35,7 +35,10 @@ impl Subscriptions {
             let gone = |shard: &ShardId| matches!(self.log.tail(*shard), Err(StoreError::ShardNotFound(_)));
             if self.streams.by_id(definition.stream).is_none() && definition.start.keys().all(gone) {
                 let subscription = &definition.id;
-                tracing::warn!(subscription, "its stream was deleted while it was created; it is removed");
+                tracing::warn!(
+                    subscription,
+                    "removing a subscription whose stream was deleted during its creation"
+                );
                 self.remove(&definition).await?;
             }
         }
@@ -59,7 +62,7 @@ impl Subscriptions {
                 Err(error) => return Err(error.into()),
             }
         }
-        let text = format!("subscription {} is changed by others at the same time; try again", definition.id);
+        let text = format!("subscription {} is being changed concurrently; try again", definition.id);
         Err(ServerError::plain(Code::Aborted, text))
     }
 
@@ -90,7 +93,7 @@ impl Subscriptions {
             let is_gone = this.delete_now(&entry, &claim, reason).await?;
             if is_gone && let Err(error) = this.ownership.forget(&claim).await {
                 let subscription = &entry.definition().id;
-                tracing::warn!(subscription, %error, "who owned a deleted subscription is still written");
+                tracing::warn!(subscription, %error, "cannot remove the ownership entry of a deleted subscription");
             }
             Ok(is_gone)
         })

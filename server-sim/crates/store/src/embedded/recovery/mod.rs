@@ -141,7 +141,7 @@ impl Files {
                 && after.first <= before.number
             {
                 return Err(StoreError::Corrupt(format!(
-                    "the log holds {} and {}, which cannot both be of it",
+                    "the log holds {} and {}, whose segment numbers overlap",
                     before.name(),
                     after.name()
                 )));
@@ -318,7 +318,7 @@ impl Reader<'_> {
             }
         }
         if let Some(what) = read.state.missing() {
-            tracing::warn!("{what}; the whole log is read to find out why");
+            tracing::warn!("{what}; scanning the whole log for the cause");
             return Ok(false);
         }
         Ok(true)

@@ -73,7 +73,10 @@ impl Scan<'_> {
                 && first_write
                 && matches!(self.step(second as usize), Step::Frame(..))
             {
-                tracing::warn!(segment = name, "the segment begins with a damaged state; its copy is intact");
+                tracing::warn!(
+                    segment = name,
+                    "the segment's initial snapshot is damaged; using its second copy"
+                );
                 at = second as usize;
                 continue;
             }

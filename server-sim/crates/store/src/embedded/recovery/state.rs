@@ -115,7 +115,7 @@ impl RecoveryState {
         if !decoded {
             tracing::error!(
                 segment = position.segment, offset = position.offset, kind = ?header.kind,
-                "a change of shards in the log cannot be read; it may have been undone by this"
+                "cannot read a control frame; a creation, deletion or trim of shards may be lost"
             );
         }
     }
@@ -126,7 +126,10 @@ impl RecoveryState {
         }
         let settled = self.holes.len();
         let found = self.shards.entry(header.shard).or_insert_with(|| {
-            tracing::error!(shard = header.shard, "the creation of a shard is lost; it is kept for ever");
+            tracing::error!(
+                shard = header.shard,
+                "the creation of a shard is lost; its retention is now unlimited"
+            );
             RecoveredShard::new(ShardSpec { shard: header.shard, retention_secs: 0, replicas: 1 }, settled)
         });
         let shard = &mut found.shard;
@@ -275,7 +278,12 @@ impl RecoveryState {
         for (id, mut found) in self.shards {
             let (lost, first) = found.lost();
             if lost > 0 {
-                tracing::error!(shard = id, lost, first, "stored batches cannot be read; readers are told");
+                tracing::error!(
+                    shard = id,
+                    lost,
+                    first,
+                    "stored batches cannot be read; readers will see a gap"
+                );
                 // Any damaged segment may hold the lost batches. Keep them all for manual recovery.
                 let last = found.last_lost();
                 self.damaged.iter().for_each(|slot| segments.keep_for(*slot, id, last));

@@ -527,7 +527,7 @@ fn not_found(name: &str) -> ServerError {
 }
 
 fn contended(name: &str) -> ServerError {
-    let text = format!("stream {name} is created and deleted by others at the same time; try again");
+    let text = format!("stream {name} is being created or deleted concurrently; try again");
     ServerError::plain(Code::Aborted, text)
 }
 

@@ -190,7 +190,8 @@ impl Subscriptions {
         let stored =
             tokio::time::timeout(CHECKPOINT_READ_TIMEOUT, read_checkpoints(&definition, &*self.meta));
         let stored = stored.await.unwrap_or_else(|_| {
-            let text = format!("the store does not tell the checkpoints of subscription {id} now; try again");
+            let text =
+                format!("timed out reading the checkpoints of subscription {id} from the store; try again");
             Err(ServerError::new(Class::ServerNotAvailable, text))
         })?;
         let shards = definition.start.keys();
@@ -384,7 +385,7 @@ impl Keeper for Subscriptions {
         let Some(live) = entry.live().filter(|live| !live.owned()) else { return };
         live.fenced();
         if let Err(error) = live.flush().await {
-            tracing::warn!(subscription = id, %error, "acknowledged last before it moves and not written");
+            tracing::warn!(subscription = id, %error, "cannot save the last acknowledgements before the handover");
         }
         live.seal().await;
         *entry.phase() = Phase::Idle;

@@ -34,7 +34,10 @@ impl State {
             }
             let outbox = other.outbox.clone();
             self.detach(id, now);
-            outbox.end(Err(ServerError::new(Class::ServerNotAvailable, "the consumer has called again")));
+            outbox.end(Err(ServerError::new(
+                Class::ServerNotAvailable,
+                "a newer call of this consumer has replaced this one",
+            )));
         }
         let id = ConsumerId(self.next_consumer);
         self.next_consumer += 1;
