@@ -35,7 +35,7 @@ pub(super) async fn sweep(context: &ConnectorContext, left: Vec<String>) {
             if known.contains(&name) { folder.end_leftovers().await } else { folder.remove().await }
         };
         if let Err(error) = swept.await {
-            tracing::warn!(task = name, %error, "what a connector has left remains");
+            tracing::warn!(task = name, %error, "cannot clean up the directory of a connector");
         }
     }
 }

@@ -99,7 +99,7 @@ impl Connectors {
                 if marked.is_err()
                     && let Err(error) = self.remove(connector, &definition, &claim).await
                 {
-                    tracing::warn!(connector = name, %error, "it was not to be created and is there");
+                    tracing::warn!(connector = name, %error, "cannot remove a connector whose creation failed");
                 }
                 marked
             };
@@ -112,7 +112,7 @@ impl Connectors {
         };
         if let Err(error) = created.await {
             if let Err(error) = self.context.ownership.forget(&claim).await {
-                tracing::warn!(connector = name, %error, "who owns a connector that was not created is still written");
+                tracing::warn!(connector = name, %error, "cannot remove the owner record of a connector whose creation failed");
             }
             return Err(error);
         }
@@ -241,7 +241,10 @@ impl Connectors {
         let definition = connector
             .change(&claim, |definition| {
                 if (definition.intent.revision, &definition.task) != (before.intent.revision, &before.task) {
-                    let text = format!("connector {name} was changed by others at the same time; try again");
+                    let text = format!(
+                        "connector {name} was changed by another request at the same time; try \
+                         again"
+                    );
                     return Err(ServerError::plain(Code::Aborted, text));
                 }
                 // The run may have stored a new token in the meantime.

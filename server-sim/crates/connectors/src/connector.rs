@@ -108,7 +108,7 @@ impl Connector {
             folder.remove().await
         };
         if let Err(error) = cleared.await {
-            tracing::warn!(connector = self.name, %error, "the folder of a connector's task remains until the next start");
+            tracing::warn!(connector = self.name, %error, "cannot remove the directory of a connector; it stays until the next start");
         }
     }
 

@@ -86,8 +86,7 @@ impl ErrorStream {
         if !self.claim.is_valid() {
             return Err("another node has taken the connector over".to_owned());
         }
-        let unwritten =
-            |why: String| format!("a note cannot be written into the error stream {name:?}: {why}");
+        let unwritten = |why: String| format!("cannot write to the error stream {name:?}: {why}");
         let stream = self.find(name).await.map_err(&unwritten)?;
         let shard =
             stream.shard_of_key(&self.connector).ok_or_else(|| unwritten("it has no shard".into()))?;

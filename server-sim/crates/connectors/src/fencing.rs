@@ -56,7 +56,7 @@ impl Fencing {
         let stored = fencing.saved.get(SHARDS).await?;
         let Some(stored) = stored else { return Ok(fencing) };
         let earlier: Shards = serde_json::from_slice(&stored).map_err(|error| {
-            StoreError::Corrupt(format!("where earlier runs have written cannot be read: {error}"))
+            StoreError::Corrupt(format!("cannot read the list of shards that earlier runs wrote to: {error}"))
         })?;
         fencing.fence(&earlier).await?;
         Ok(fencing)

@@ -120,7 +120,7 @@ impl Connectors {
         let context = Arc::new(ConnectorContext::new(start, catalog));
         // Publish the programs before other nodes learn that this node is ready.
         if let Err(error) = placement::publish_capabilities(&context).await {
-            tracing::warn!(%error, "the other nodes do not know yet which connectors this one can run");
+            tracing::warn!(%error, "cannot publish the connector programs of this node yet");
         }
         let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
         let connectors = Arc::new(Connectors { context, manager, tasks: Mutex::default(), left });
@@ -299,7 +299,7 @@ impl Connectors {
             connector.end(DELETE_GRACE).await;
             self.remove(&connector, &definition, &claim).await?;
             if let Err(error) = self.context.ownership.forget(&claim).await {
-                tracing::warn!(connector = name, %error, "who owned a deleted connector is still written");
+                tracing::warn!(connector = name, %error, "cannot remove the owner record of a deleted connector");
             }
         }
         self.manager.forget(&connector);

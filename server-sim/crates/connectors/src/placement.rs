@@ -48,7 +48,7 @@ pub(super) async fn keep_publishing(context: Arc<ConnectorContext>, closed: Canc
         let pause = match publish_capabilities(&context).await {
             Ok(()) => PUBLISH_INTERVAL,
             Err(error) => {
-                tracing::debug!(%error, "what this node can run is not written, trying again");
+                tracing::debug!(%error, "cannot publish the connector programs of this node, retrying");
                 PUBLISH_RETRY_DELAY
             }
         };

@@ -62,7 +62,8 @@ impl Programs {
 
     pub fn encode(&self) -> Result<Bytes, StoreError> {
         let text = serde_json::to_vec(self);
-        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("the programs of this node: {error}")))
+        text.map(Bytes::from)
+            .map_err(|error| StoreError::Io(format!("cannot encode the programs of this node: {error}")))
     }
 }
 

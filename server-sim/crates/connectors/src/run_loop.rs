@@ -69,7 +69,7 @@ impl RunLoop {
         let Some(runner) = self.before.take() else { return };
         // If its claim is lost, another node has run the connector and reported newer positions.
         let counts = runner.is_current();
-        let what = "the program of the last run still writes what it has";
+        let what = "the program of the last run is still flushing its records";
         self.progress.begin(Activity::New, |status| status.waits_for = Some((what.to_owned(), None)));
         tokio::select! {
             () = runner.ended() => {}
@@ -163,7 +163,7 @@ impl RunLoop {
         let folder_error = |error| Failure::passing(self.context().folder_error(&error));
         let files = self.connector.files(&definition.task).await.map_err(folder_error)?;
         files.folder.end_leftovers().await.map_err(|error| {
-            Failure::passing(format!("what an earlier run has left cannot be ended: {error}"))
+            Failure::passing(format!("cannot kill the processes of an earlier run: {error}"))
         })?;
         let log = files.log;
         log.set_secrets(self.connector.secrets(&definition.secret_texts()));
@@ -174,7 +174,7 @@ impl RunLoop {
         })?;
         let me = self.context().ownership.me();
         if let Some(before) = self.progress.status().node.filter(|node| *node != me) {
-            log.line(Level::INFO, &format!("the runs before were on node {before}, which has their log"));
+            log.line(Level::INFO, &format!("earlier runs were on node {before}, which has their log"));
         }
         self.progress.begin(Activity::Running, |status| status.node = Some(me));
         log.line(Level::INFO, &format!("run {number} begins: {}", program.file_name()));
@@ -218,7 +218,7 @@ impl RunLoop {
                     Err(Failure::passing(why))
                 }
                 outcome = run => outcome.unwrap_or_else(|_| {
-                    Err(Failure::passing("the run failed inside of the server; the server's log says more"))
+                    Err(Failure::passing("the run failed with an internal error; see the server's log"))
                 }),
                 () = self.is_cut_off() => Err(Failure::passing("it did not end in time and was killed")),
             }
@@ -238,7 +238,7 @@ impl RunLoop {
         if (is_revoked || self.stop_signal.cut.is_cancelled())
             && let Err(error) = files.folder.end_leftovers().await
         {
-            tracing::warn!(connector = self.name(), %error, "a process of a connector that was stopped remains");
+            tracing::warn!(connector = self.name(), %error, "cannot kill a process of a stopped connector");
         }
         outcome
     }
@@ -260,7 +260,7 @@ impl RunLoop {
     async fn store(&self, mut configurations: mpsc::Receiver<Bytes>, log: &TaskLog) {
         while let Some(text) = configurations.recv().await {
             let Ok(Value::Object(own)) = serde_json::from_slice(&text) else {
-                log.line(Level::WARN, "the program has sent a configuration that is no JSON object");
+                log.line(Level::WARN, "the program sent a configuration that is not a JSON object");
                 continue;
             };
             let stored = self.connector.change(&self.claim, |definition| {
@@ -319,7 +319,7 @@ impl RunLoop {
         match self.context().write_status(&self.claim, self.name(), &status).await {
             Ok(()) | Err(StoreError::Conflict { .. }) => true,
             Err(error) => {
-                tracing::debug!(connector = self.name(), %error, "its status is not written");
+                tracing::debug!(connector = self.name(), %error, "cannot store the status of a connector");
                 false
             }
         }

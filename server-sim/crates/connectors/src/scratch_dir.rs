@@ -23,7 +23,7 @@ impl ScratchDir {
     pub async fn clear(self) {
         drop(self.log);
         if let Err(error) = self.folder.remove().await {
-            tracing::warn!(%error, "the folder of a connector's command remains");
+            tracing::warn!(%error, "cannot remove the scratch directory of a connector command");
         }
     }
 }

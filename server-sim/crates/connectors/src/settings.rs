@@ -177,11 +177,15 @@ impl Config {
             "" => Value::Object(Members::new()),
             text => serde_json::from_str(text).map_err(|error| {
                 // The parser's message can quote the text, which may hold secrets.
-                format!("the configuration is no JSON: line {}, column {}", error.line(), error.column())
+                format!(
+                    "the configuration is not valid JSON: line {}, column {}",
+                    error.line(),
+                    error.column()
+                )
             })?,
         };
         let Value::Object(mut members) = value else {
-            return Err("the configuration is no JSON object".to_owned());
+            return Err("the configuration is not a JSON object".to_owned());
         };
         match members.remove("config") {
             Some(Value::Object(own)) => Ok(Config { own, ours: members, is_plain: false }),
@@ -250,7 +254,8 @@ impl Settings {
         if let Some(unknown) = ours.keys().find(|key| !known.contains(&key.as_str())) {
             let unknown: String = unknown.chars().take(80).collect();
             return Err(format!(
-                "{unknown:?} is no setting of a {kind}; there are {}; the connector's own settings belong into \"config\"",
+                "{unknown:?} is not a setting of a {kind}; the settings are {}; the connector's \
+                 own settings belong in \"config\"",
                 known.join(", ")
             ));
         }
@@ -284,13 +289,17 @@ impl Settings {
             interval: read
                 .get("interval", DURATION, units::duration)?
                 .map(|interval| interval.max(MIN_INTERVAL)),
-            shards: read.get("shards", "a number from 1 on", count)?.unwrap_or(default.shards),
-            replication: read.get("replication", "a number from 1 on", count)?,
+            shards: read.get("shards", "a positive integer", count)?.unwrap_or(default.shards),
+            replication: read.get("replication", "a positive integer", count)?,
             backlog: read
                 .get("backlog", DURATION, units::duration)?
                 .filter(|backlog| *backlog >= Duration::from_secs(1)),
             cursor: read
-                .get("cursor", "the name of a member, or an object as {\"users\": \"updated_at\"}", cursor)?
+                .get(
+                    "cursor",
+                    "the name of a field, or an object such as {\"users\": \"updated_at\"}",
+                    cursor,
+                )?
                 .unwrap_or_default(),
             error_stream: read
                 .get("error_stream", "the name of a stream", |value| value.as_str().map(str::to_owned))?,
@@ -307,7 +316,7 @@ impl Settings {
                 .get("schema", "a JSON Schema with \"properties\", or \"single_column\"", schema)?
                 .unwrap_or_default(),
             primary_key: read
-                .get("primary_key", "the name of a member, or a list of them", names)?
+                .get("primary_key", "the name of a field, or a list of them", names)?
                 .unwrap_or_default(),
             state_every: read.get("state_every", WORK_LIMIT_SYNTAX, portion)?.unwrap_or_default(),
             rotate_after: read.get("rotate_after", WORK_LIMIT_SYNTAX, portion)?.unwrap_or_default(),
@@ -487,25 +496,25 @@ mod tests {
     fn what_is_wrong_is_named_with_what_to_write() {
         use ConnectorKind::{Sink, Source};
         for (kind, config, says) in [
-            (Source, json!([1]), "no JSON object"),
+            (Source, json!([1]), "not a JSON object"),
             (
                 Source,
                 json!({"config": {}, "intervall": "5m"}),
-                "\"intervall\" is no setting of a source; there are config, streams",
+                "\"intervall\" is not a setting of a source; the settings are config, streams",
             ),
-            (Source, json!({"config": {}, "from": "latest"}), "\"from\" is no setting of a source"),
+            (Source, json!({"config": {}, "from": "latest"}), "\"from\" is not a setting of a source"),
             (
                 Sink,
                 json!({"config": {}, "stream": "s", "interval": "5m"}),
-                "\"interval\" is no setting of a sink",
+                "\"interval\" is not a setting of a sink",
             ),
             (Source, json!({"config": {}, "interval": "soon"}), "\"interval\" must be a duration as \"60s\""),
-            (Source, json!({"config": {}, "shards": 0}), "\"shards\" must be a number from 1 on"),
+            (Source, json!({"config": {}, "shards": 0}), "\"shards\" must be a positive integer"),
             (Source, json!({"config": {}, "streams": [1]}), "\"streams\" must be a list of names"),
             (
                 Source,
                 json!({"config": {}, "cursor": {"users": 1}}),
-                "\"cursor\" must be the name of a member, or",
+                "\"cursor\" must be the name of a field, or",
             ),
             (Source, json!({"config": {}, "prefix": "a b"}), "\"prefix\": Illegal character ' ' found"),
             (Sink, json!({"host": "h"}), "\"stream\" is missing"),

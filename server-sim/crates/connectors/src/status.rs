@@ -36,9 +36,7 @@ impl ConnectorStatus for Status {
                 Some((what, _)) => format!("starts soon: {what}"),
                 None => "starts".to_owned(),
             },
-            Activity::InLine => {
-                "waits for its turn: no more connectors run at a time on this node".to_owned()
-            }
+            Activity::InLine => "queued: this node is at its limit of concurrent connectors".to_owned(),
             Activity::Running => running(self, now_ms),
             Activity::Resting => amount(self),
             Activity::Paused => match &self.waits_for {
@@ -256,7 +254,7 @@ mod tests {
         }
         let first = Status { activity: Activity::InLine, ..Status::default() };
         assert_eq!(first.word(), "NEW");
-        assert!(first.line(NOON).starts_with("waits for its turn"));
+        assert!(first.line(NOON).starts_with("queued: this node is at its limit"));
         assert_eq!(Status { activity: Activity::InLine, ..delivered(1, true) }.word(), "RUNNING");
     }
 

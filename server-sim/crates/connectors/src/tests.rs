@@ -134,7 +134,7 @@ async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so
     create(&connectors, "second", "endless").await.unwrap();
     let second = until(&connectors, "second", is(Activity::InLine)).await;
     assert_eq!(second.status.word(), "NEW");
-    assert!(second.status.line(0).starts_with("waits for its turn"));
+    assert!(second.status.line(0).starts_with("queued: this node is at its limit"));
     let alive: Vec<(String, bool)> =
         connectors.counted().into_iter().map(|one| (one.name, one.is_alive)).collect();
     assert_eq!(alive, [("first".to_owned(), true), ("second".to_owned(), false)]);
@@ -470,7 +470,7 @@ async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_r
     assert_eq!(paused.word(), "STOPPED");
     assert!(paused.line(0).contains("its program is ending: 1 record was handed over"), "{}", paused.line(0));
     connectors.resume("lake").await.unwrap();
-    until(&connectors, "lake", says("starts soon: the program of the last run still writes")).await;
+    until(&connectors, "lake", says("starts soon: the program of the last run is still flushing")).await;
     fs::write(harness.folder.path().join("slow.go"), "").unwrap();
     let goes_on = until(&connectors, "lake", says("there are no new records")).await;
     assert_eq!(goes_on.status.delivered().0, 1);
@@ -511,7 +511,7 @@ async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
     for (streams, why) in [
         (
             json!(["people_usres"]),
-            "there is no stream \\\"people_usres\\\"; create it; near names: people_users",
+            "there is no stream \\\"people_usres\\\"; create it; similar names: people_users",
         ),
         (json!(many), "at most 8 streams"),
     ] {

@@ -87,7 +87,7 @@ impl Catalog {
     /// The catalog is malformed or empty, has a duplicate stream, or requests an unknown mode.
     pub fn parse(text: &str) -> Result<Catalog> {
         let catalog: ConfiguredCatalog = serde_json::from_str(text).map_err(|error| {
-            Failure::system(format!("the file of --catalog is no configured catalog: {error}"))
+            Failure::system(format!("the --catalog file is not a valid configured catalog: {error}"))
         })?;
         let mut streams: Vec<Stream> = Vec::new();
         for configured in catalog.streams {

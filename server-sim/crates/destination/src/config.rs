@@ -87,7 +87,8 @@ pub fn spec() -> Value {
             "type": "object",
             "properties": {
                 "type": with(
-                    property(0, "Kind", "string", "What records are written to: a PostgreSQL database, a SQLite database or files of JSON lines."),
+                    property(0, "Kind", "string", "The target: a PostgreSQL database, a SQLite database or files of JSON \
+                         lines."),
                     json!({"enum": ["postgresql", "sqlite", "jsonl"], "default": "postgresql"})),
                 "host": with(
                     property(1, "Host", "string", "PostgreSQL: name or address of the server, or the folder of its Unix socket. The operator may allow only some with --hosts."),
@@ -95,7 +96,8 @@ pub fn spec() -> Value {
                 "port": with(
                     property(2, "Port", "integer", "PostgreSQL: port of the server."),
                     json!({"default": 5432, "minimum": 1, "maximum": 65535})),
-                "user": property(3, "User", "string", "PostgreSQL: who connects. The user needs the right to create tables, or to write to the one that is there."),
+                "user": property(3, "User", "string", "PostgreSQL: user name. The user needs the right to create tables, or to \
+                     write to the existing table."),
                 "password": with(
                     property(4, "Password", "string", "PostgreSQL: password of the user."),
                     json!({"airbyte_secret": true})),
@@ -105,7 +107,8 @@ pub fn spec() -> Value {
                     property(7, "Table", "string", "Name of the table or file, if there is one stream; by default the name of the stream."),
                     json!({"examples": ["orders"]})),
                 "sslmode": with(
-                    property(8, "Encryption", "string", "PostgreSQL: whether the connection is encrypted and whose certificate is accepted, as in libpq."),
+                    property(8, "Encryption", "string", "PostgreSQL: TLS mode, which controls encryption and certificate \
+                         verification as in libpq."),
                     json!({"enum": modes, "default": "prefer"})),
                 "ca_certificate": with(
                     property(9, "CA certificates", "string", "PostgreSQL: PEM text of the certificates to trust; by default those of the system."),
@@ -186,7 +189,7 @@ impl Server {
             port: port
                 .filter(|port| *port > 0)
                 .ok_or_else(|| Failure::config("\"port\" must be a number from 1 to 65535"))?,
-            user: keys.required("user", "who connects to PostgreSQL")?,
+            user: keys.required("user", "the PostgreSQL user")?,
             password: keys.text("password")?.map(Secret),
             database: keys.required("database", "the PostgreSQL database")?,
             schema: keys.text("schema")?,
@@ -207,7 +210,7 @@ impl Keys<'_> {
         match self.0.get(key) {
             None | Some(Value::Null) => Ok(None),
             Some(Value::String(text)) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
-            Some(_) => Err(Failure::config(format!("{key:?} must be a text"))),
+            Some(_) => Err(Failure::config(format!("{key:?} must be a string"))),
         }
     }
 
@@ -248,7 +251,7 @@ mod tests {
             ("port", json!("hidden"), "\"port\" must be a number from 1 to 65535"),
             ("port", json!(0), "\"port\" must be"),
             ("sslmode", json!("hidden"), "\"sslmode\" must be one of disable, prefer"),
-            ("password", json!(["hidden"]), "\"password\" must be a text"),
+            ("password", json!(["hidden"]), "\"password\" must be a string"),
             ("host", json!(""), "\"host\" is missing"),
             ("type", json!("hidden"), "\"type\" must be postgresql, sqlite or jsonl"),
         ] {

@@ -41,7 +41,8 @@ impl Failure {
         use std::io::ErrorKind as Kind;
         match error.kind() {
             Kind::StorageFull | Kind::QuotaExceeded => Failure::transient(format!(
-                "cannot {what}: the disk is full; free some space, the next try goes on from there"
+                "cannot {what}: the disk is full; free some space, and the next attempt resumes \
+                 from the last commit"
             )),
             Kind::PermissionDenied | Kind::ReadOnlyFilesystem => Failure::config(format!(
                 "cannot {what}: {error}; let the user that runs this program write there"

@@ -304,7 +304,7 @@ fn record_id(record: &str) -> Result<Option<(u64, (u64, u64))>> {
             id = Some(value);
         }
     })
-    .map_err(|_| Failure::system("a record is no JSON object"))?;
+    .map_err(|_| Failure::system("a record is not a JSON object"))?;
     let parse = |id: &str| {
         let mut parts = id.trim_matches('"').split('-').map(|part| part.parse::<u64>().ok());
         let id = (parts.next()??, (parts.next()??, parts.next()??));

@@ -53,7 +53,7 @@ impl FromStr for AllowedHost {
             // The last part of an IPv6 address is not a port.
             Some((host, port)) if text.parse::<IpAddr>().is_err() && !text.ends_with(']') => {
                 let port = port.parse::<u16>().ok().filter(|port| *port > 0);
-                (host, Some(port.ok_or("a number from 1 to 65535 is expected behind the colon")?))
+                (host, Some(port.ok_or("a number from 1 to 65535 is expected after the colon")?))
             }
             _ => (text, None),
         };
@@ -116,7 +116,7 @@ impl Permissions {
             Some(allowed) if !allowed.iter().any(|allowed| allowed.is(host, port)) => {
                 let allowed: Vec<String> = allowed.iter().map(ToString::to_string).collect();
                 Err(Failure::config(format!(
-                    "the operator of this destination allows other servers only: {}",
+                    "the operator of this destination allows only these servers: {}",
                     allowed.join(", ")
                 )))
             }

@@ -87,7 +87,7 @@ impl Run<'_> {
         // Do not quote the line, which may hold sensitive data.
         let broken = |why: String| {
             Failure::system(format!(
-                "line {number} of the input is no message of the Airbyte protocol: {why}"
+                "line {number} of the input is not a message of the Airbyte protocol: {why}"
             ))
         };
         let text = std::str::from_utf8(line).map_err(|error| broken(error.to_string()))?;

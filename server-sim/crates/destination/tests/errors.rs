@@ -138,7 +138,7 @@ fn errors_of_postgres_tell_what_to_do() {
          CREATE TRIGGER full_disk BEFORE INSERT ON people EXECUTE FUNCTION full_disk()",
     );
     let outcome = setup.write(&people, &[record(r#"{"_hstream_record_id":"1-2-0"}"#), state(1)]);
-    let message = "cannot write to the table \"public\".\"people\": could not extend file; free some space on the disk of the database, the next try goes on from there";
+    let message = "cannot write to the table \"public\".\"people\": could not extend file; free some space on the disk of the database, and the next attempt resumes from the last commit";
     assert_eq!(outcome.failure(), (message, "transient_error"));
 }
 
@@ -165,7 +165,7 @@ fn the_operator_says_which_servers_are_used() {
         (&*socket, None, "has to allow with --hosts FOLDER"),
         (&socket, Some(&*here), &*here),
         ("127.0.0.1", Some(&socket), &socket),
-        ("127.0.0.1", Some("db.example.com"), "allows other servers only: db.example.com"),
+        ("127.0.0.1", Some("db.example.com"), "allows only these servers: db.example.com"),
     ] {
         let refused = check(host, hosts);
         assert!(refused.ends_with(message), "{refused}");

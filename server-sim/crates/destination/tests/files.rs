@@ -129,14 +129,17 @@ fn input_that_is_no_message_loses_nothing_silently() {
     for (line, message) in [
         (
             "{\"type\":\"RECORD\",\"record\":{\"stre",
-            "line 3 of the input is no message of the Airbyte protocol: it is cut off",
+            "line 3 of the input is not a message of the Airbyte protocol: it is cut off",
         ),
-        ("Traceback hidden", "line 3 of the input is no message of the Airbyte protocol: it cannot be read"),
+        (
+            "Traceback hidden",
+            "line 3 of the input is not a message of the Airbyte protocol: it cannot be read",
+        ),
         (
             r#"{"type":"RECORD","record":{"stream":"other","data":{}}}"#,
             "a record of the stream \"other\", which the catalog does not have",
         ),
-        (r#"{"type":"RECORD","record":{"stream":"users","data":[]}}"#, "a record is no JSON object"),
+        (r#"{"type":"RECORD","record":{"stream":"users","data":[]}}"#, "a record is not a JSON object"),
     ] {
         let outcome = setup.write(&catalog, &[record(r#"{"n":1}"#), state(1), line.to_owned()]);
         let (failure, kind) = outcome.failure();

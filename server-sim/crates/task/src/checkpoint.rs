@@ -101,7 +101,7 @@ impl CheckpointStore {
         // if the caller stops polling it and waits for another write.
         let CheckpointStore { meta, ownership, claim, .. } = self.clone();
         let written = background::spawn(async move { ownership.write(&claim, &*meta, packed).await });
-        written.await.unwrap_or_else(|error| Err(StoreError::Io(format!("a write has died: {error}"))))
+        written.await.unwrap_or_else(|error| Err(StoreError::Io(format!("the write task failed: {error}"))))
     }
 
     /// Like [`CheckpointStore::put`], but retries for a minute while the store is unreachable or

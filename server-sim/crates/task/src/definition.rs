@@ -57,7 +57,7 @@ pub fn decode_definition<T: DeserializeOwned>(
         format: u32,
     }
     // A JSON error can quote the value, which may hold secrets.
-    let unreadable = |_| StoreError::Corrupt(format!("{key:?} is no definition of a {what}"));
+    let unreadable = |_| StoreError::Corrupt(format!("{key:?} is not a valid {what} definition"));
     let Format { format } = serde_json::from_slice(value).map_err(unreadable)?;
     if format > newest {
         let text = format!("{key:?} was written by a later release, which alone can run this {what}");

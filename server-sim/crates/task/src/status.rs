@@ -93,7 +93,8 @@ impl Status {
     /// JSON serialisation fails.
     pub fn encode(&self) -> Result<Bytes, StoreError> {
         let text = serde_json::to_vec(self);
-        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("the status of a task: {error}")))
+        text.map(Bytes::from)
+            .map_err(|error| StoreError::Io(format!("cannot encode the status of a task: {error}")))
     }
 
     /// Decodes a stored status. An unreadable value gives the default status.

@@ -81,7 +81,7 @@ impl Catalog {
             Some((similarity, full))
         });
         match nearest(near.collect()) {
-            Some(near) => format!("the source has no stream {asked:?}; near names: {near}"),
+            Some(near) => format!("the source has no stream {asked:?}; similar names: {near}"),
             None => {
                 let all = self.streams.iter().map(|stream| stream.name.to_string());
                 format!("the source has no stream {asked:?}; it has {}", list(all))
@@ -93,7 +93,10 @@ impl Catalog {
         let names =
             places.iter().filter_map(|place| self.streams.get(*place)).map(|stream| stream.name.to_string());
         let count = places.len();
-        format!("{asked:?} means {count} streams of the source, name one with its namespace: {}", list(names))
+        format!(
+            "{asked:?} matches {count} streams of the source; name one with its namespace: {}",
+            list(names)
+        )
     }
 }
 

@@ -173,7 +173,7 @@ impl Command<'_> {
         let line = match line {
             Line::Whole(line) => line,
             Line::TooLong { start, bytes } => {
-                let text = format!("a line of {bytes} bytes, more than this server reads, was left out");
+                let text = format!("skipped a line of {bytes} bytes, more than this server reads");
                 self.log.line(Level::WARN, &text);
                 if Cut::of(&start).is_some_and(|cut| cut.kind == self.answer) {
                     heard.damage =
@@ -229,8 +229,9 @@ impl Command<'_> {
                 )
             }
             Some(exit) => {
-                let said =
-                    words.map(|words| format!(", and its last words were: {words}")).unwrap_or_default();
+                let said = words
+                    .map(|words| format!(", and its last line on stderr was: {words}"))
+                    .unwrap_or_default();
                 let advice = match exit.code {
                     Some(2) => {
                         "; it seems not to know the command, so the operator should look at its fixed arguments"

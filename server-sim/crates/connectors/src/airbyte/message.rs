@@ -242,7 +242,7 @@ impl Control {
         }
         // The parser's error could quote a value, and configurations hold secrets.
         let wire: Wire<'_> = serde_json::from_slice(text).map_err(|error| {
-            Damaged::new("CONTROL", format!("it has another shape at column {}", error.column()))
+            Damaged::new("CONTROL", format!("unexpected structure at column {}", error.column()))
         })?;
         if wire.kind.is_some_and(|Text(kind)| kind != "CONNECTOR_CONFIG") {
             return Ok(Message::Other);
@@ -251,7 +251,7 @@ impl Control {
             Some(config) if config.get().starts_with('{') => {
                 Ok(Message::Control(Control { config: Bytes::copy_from_slice(config.get().as_bytes()) }))
             }
-            _ => Err(Damaged::new("CONTROL", "its configuration is no object")),
+            _ => Err(Damaged::new("CONTROL", "its configuration is not an object")),
         }
     }
 }

@@ -34,7 +34,7 @@ impl Rejected {
         let Wire { record_id, reason } =
             serde_json::from_slice(text).map_err(|error| Damaged::new(KIND, error))?;
         let record = RecordId::from_str(&record_id)
-            .map_err(|_| Damaged::new(KIND, format!("{record_id:?} is no id of a record")))?;
+            .map_err(|_| Damaged::new(KIND, format!("{record_id:?} is not a record id")))?;
         Ok(Rejected { record, reason })
     }
 }

@@ -29,7 +29,7 @@ impl Spec {
         let wire: Wire<'_> = serde_json::from_slice(text).map_err(damaged)?;
         let schema: Value = serde_json::from_str(wire.schema.get()).map_err(damaged)?;
         if !schema.is_object() {
-            return Err(Damaged::new("SPEC", "its connectionSpecification is no object"));
+            return Err(Damaged::new("SPEC", "its connectionSpecification is not an object"));
         }
         Ok(Spec {
             schema,

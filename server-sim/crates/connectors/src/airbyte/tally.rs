@@ -27,7 +27,7 @@ impl Tally {
         if claimed <= received as f64 {
             return Ok(());
         }
-        Err(format!("the source counts {claimed} records, and {received} came"))
+        Err(format!("the source reports {claimed} records, but {received} arrived"))
     }
 }
 
@@ -42,7 +42,7 @@ mod tests {
         assert_eq!(tally.state(Some(4.0)), Ok(()));
         assert_eq!(tally.state(Some(0.0)), Ok(()), "the same cursor once more");
         tally.record();
-        assert_eq!(tally.state(Some(2.0)), Err("the source counts 6 records, and 5 came".to_owned()));
+        assert_eq!(tally.state(Some(2.0)), Err("the source reports 6 records, but 5 arrived".to_owned()));
     }
 
     #[test]

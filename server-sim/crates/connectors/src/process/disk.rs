@@ -35,8 +35,11 @@ pub(super) fn watch(group: &Group, folder: &Path, limit: u64) -> mpsc::Sender<()
             let begin = Instant::now();
             let used = used(&folder, group.id(), limit);
             if used > limit {
-                let text =
-                    format!("its working files take {} MiB and may take {} MiB", used / MIB, limit / MIB);
+                let text = format!(
+                    "its working files take {} MiB, and the limit is {} MiB",
+                    used / MIB,
+                    limit / MIB
+                );
                 return group.kill_for(Limit::Disk, &text);
             }
             pause = MIN_CHECK_INTERVAL.max(begin.elapsed() * IDLE_FACTOR);

@@ -37,12 +37,11 @@ impl fmt::Display for Exit {
         let Exit { code, signal, exceeded } = *self;
         match exceeded {
             Some(Limit::Memory) => {
-                return f.write_str("killed by the server, because it used more memory than it may");
+                return f.write_str("killed by the server, because it exceeded its memory limit");
             }
             Some(Limit::Disk) => {
-                return f.write_str(
-                    "killed by the server, because its working files were larger than they may be",
-                );
+                return f
+                    .write_str("killed by the server, because its working files exceeded their size limit");
             }
             None => {}
         }

@@ -42,7 +42,7 @@ pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
         }
         let used: u64 = of_group().map(|process| share(process).unwrap_or_else(|| resident(process))).sum();
         if used > *limit {
-            let text = format!("it uses {} MiB of memory and may use {} MiB", used / MIB, limit / MIB);
+            let text = format!("it uses {} MiB of memory, and the limit is {} MiB", used / MIB, limit / MIB);
             group.kill_for(Limit::Memory, &text);
         }
     }

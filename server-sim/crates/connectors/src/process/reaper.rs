@@ -74,7 +74,7 @@ impl Reaper {
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(id), (Some(stdin), Some(stdout), Some(stderr))) = (id, pipes) else {
             child.kill()?;
-            return Err(io::Error::other("the system gave the program no number or no pipes"));
+            return Err(io::Error::other("the new process has no pid or no pipes"));
         };
         let (stage_sender, stage) = watch::channel(Stage::Runs);
         let (release, released) = mpsc::channel();

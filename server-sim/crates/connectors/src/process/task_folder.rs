@@ -134,7 +134,7 @@ fn file_name(name: &str) -> io::Result<String> {
     let mut parts = Path::new(name).components();
     match (parts.next(), parts.next()) {
         (Some(Component::Normal(part)), None) if part == name => Ok(name.to_owned()),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is no name of a file"))),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is not a valid file name"))),
     }
 }
 

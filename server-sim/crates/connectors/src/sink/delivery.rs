@@ -59,7 +59,7 @@ impl StreamContext {
                 FeedEnd::Undeclared => {
                     let (pause, sample) = throttle.grow(Instant::now());
                     let text =
-                        format!("stream {:?} has new members or types: the schema grows", self.stream.name);
+                        format!("stream {:?} has new fields or types: the schema grows", self.stream.name);
                     self.run.log.line(Level::INFO, &text);
                     tokio::select! {
                         () = sleep(pause) => {}

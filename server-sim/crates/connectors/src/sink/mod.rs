@@ -75,8 +75,9 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     let mut streams = JoinSet::new();
     for (place, name) in names.iter().enumerate() {
         let folder = run.folder.part(&format!("stream-{place}")).await;
-        let folder =
-            folder.map_err(|error| Failure::passing(format!("the folder of the connector: {error}")))?;
+        let folder = folder.map_err(|error| {
+            Failure::passing(format!("cannot create the directory of the connector: {error}"))
+        })?;
         let (run, name, stop, shared) = (run.clone(), name.clone(), stop.clone(), shared.clone());
         streams.spawn(
             async move { StreamContext::open(run, &name, stop, folder, shared).await?.deliver().await },
@@ -84,8 +85,8 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     }
     let mut end = Ok(End::Stopped);
     while let Some(ended) = streams.join_next().await {
-        let ended =
-            ended.unwrap_or_else(|error| Err(Failure::passing(format!("the run has broken off: {error}"))));
+        let ended = ended
+            .unwrap_or_else(|error| Err(Failure::passing(format!("the run ended unexpectedly: {error}"))));
         if let Err(failure) = ended {
             stop.cancel();
             end = end.and(Err(failure));

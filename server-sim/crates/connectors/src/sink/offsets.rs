@@ -71,10 +71,7 @@ pub(super) async fn load(
 ) -> Result<Offsets, Failure> {
     let Some(stored) = saved.get(&key(&stream.name)).await? else { return Ok(Offsets::new()) };
     let mut offsets: Offsets = serde_json::from_slice(&stored).map_err(|error| {
-        Failure::lasting(format!(
-            "the offsets that were kept of stream {:?} cannot be read: {error}",
-            stream.name
-        ))
+        Failure::lasting(format!("the stored offsets of stream {:?} cannot be read: {error}", stream.name))
     })?;
     // Drop the offsets of a deleted stream of the same name. Shard ids are never reused.
     offsets.retain(|shard, _| stream.shard(*shard).is_some());

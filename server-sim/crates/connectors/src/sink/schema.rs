@@ -149,8 +149,8 @@ impl Schema {
         self.columns.settle();
         if self.columns.len() > MAX_COLUMNS {
             return Err(format!(
-                "the records have more than {MAX_COLUMNS} different members; set \"schema\" to \"single_column\", which writes \
-                 each record into one column"
+                "the records have more than {MAX_COLUMNS} different fields; set \"schema\" to \
+                 \"single_column\", which writes each record into one column"
             ));
         }
         let properties = self.properties();
@@ -158,7 +158,7 @@ impl Schema {
             Some(missing) => {
                 let names: Vec<_> = properties.keys().take(20).map(String::as_str).collect();
                 Err(format!(
-                    "the primary key {missing:?} is no member of the records; they have {}",
+                    "the primary key {missing:?} is not a field of the records; they have {}",
                     names.join(", ")
                 ))
             }
@@ -298,7 +298,7 @@ mod tests {
         };
         assert_eq!(settle("id").unwrap(), [ORDER, ID, "id", "name"]);
         let error = settle("idd").unwrap_err();
-        assert!(error.contains("\"idd\" is no member") && error.contains("id, name"), "{error}");
+        assert!(error.contains("\"idd\" is not a field") && error.contains("id, name"), "{error}");
     }
 
     #[test]

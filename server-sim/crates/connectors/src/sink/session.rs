@@ -136,7 +136,7 @@ async fn talk(
                 due = Some(Instant::now() + run.program.end_within);
             }
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                break Err(Failure::passing("the destination has not ended in time after its input did"));
+                break Err(Failure::passing("the destination did not exit in time after the end of its input"));
             }
             () = stall_timer.stalled(run.program.stall) => {
                 break Err(Failure::passing("the destination has stalled: it reads nothing and sends nothing"));
@@ -168,11 +168,12 @@ impl Outcome {
         if let Some(failure) = said {
             return Err(failure);
         }
-        let words = exit_reason.map(|words| format!("; its last words: {words}")).unwrap_or_default();
+        let words =
+            exit_reason.map(|words| format!("; its last line on stderr: {words}")).unwrap_or_default();
         match exit {
             Some(Exit { code: Some(0), .. }) => {}
             Some(exit) => return Err(Failure::passing(format!("the destination ended with {exit}{words}"))),
-            None => return Err(Failure::passing("the destination has closed its output and does not end")),
+            None => return Err(Failure::passing("the destination closed its output but did not exit")),
         }
         let fed = match fed {
             None | Some(Ok(FeedEnd::Refused)) => {
@@ -217,10 +218,10 @@ mod tests {
             (Outcome { fed: None, ..good() }, "ended before its input did", false),
             (Outcome { fed: Some(Ok(FeedEnd::Refused)), ..good() }, "ended before its input did", false),
             (Outcome { fed: Some(Err(Failure::lasting("the stream"))), ..good() }, "the stream", true),
-            (Outcome { exit: None, ..good() }, "does not end", false),
+            (Outcome { exit: None, ..good() }, "did not exit", false),
             (
                 Outcome { exit: Some(failed), exit_reason: Some("KeyError: 'a'".into()), ..good() },
-                "exit code 1; its last words: KeyError: 'a'",
+                "exit code 1; its last line on stderr: KeyError: 'a'",
                 false,
             ),
             (Outcome { said: error(Cause::System), exit: Some(failed), ..good() }, "no such table", false),

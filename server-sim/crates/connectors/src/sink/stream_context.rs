@@ -190,7 +190,7 @@ impl StreamContext {
     /// Reports a batch that cannot be delivered because it cannot be decoded.
     pub async fn damaged(&self, shard: ShardId, lsn: Lsn, records: u32, why: &str) {
         let from = id(shard, lsn, 0);
-        let text = format!("{records} records from {from} on cannot be taken out of their batch: {why}");
+        let text = format!("{records} records starting at {from} cannot be decoded from their batch: {why}");
         self.run.progress.note(text.as_str());
         self.tell("damaged", &text, json!({"from": from, "records": records})).await;
     }

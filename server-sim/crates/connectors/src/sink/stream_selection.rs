@@ -50,6 +50,6 @@ pub(super) async fn find(streams: &Streams, name: &str) -> std::result::Result<A
 fn missing(streams: &Streams, name: &str, visible: impl Fn(&str) -> bool) -> String {
     let all = streams.with_prefix("").into_iter().filter(|stream| visible(&stream.name));
     let near = all.filter_map(|stream| Some((similarity(name, &stream.name)?, stream.name.clone())));
-    let near = nearest(near.collect()).map(|near| format!("; near names: {near}")).unwrap_or_default();
+    let near = nearest(near.collect()).map(|near| format!("; similar names: {near}")).unwrap_or_default();
     format!("there is no stream {name:?}; create it{near}")
 }

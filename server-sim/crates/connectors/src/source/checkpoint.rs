@@ -33,7 +33,7 @@ impl Checkpoint {
     pub async fn load(saved: &CheckpointStore) -> Result<Checkpoint, Failure> {
         let Some(stored) = saved.get(RUNS).await? else { return Ok(Checkpoint::default()) };
         let unreadable =
-            |error| Failure::passing(format!("what earlier runs have kept cannot be read: {error}"));
+            |error| Failure::passing(format!("the checkpoint of earlier runs cannot be read: {error}"));
         serde_json::from_slice(&stored).map_err(unreadable)
     }
 

@@ -56,7 +56,7 @@ impl IdleTimer {
         let left = reset.and_then(|reset| reset.checked_sub(Duration::from_millis(now_ms())));
         self.since = Instant::now() + left.unwrap_or(INDEFINITE).min(INDEFINITE);
         let until = left.and(u64::try_from(reset_ms).ok());
-        let what = "the source has used up what the other side allows".to_owned();
+        let what = "the source is rate-limited by the other system".to_owned();
         self.excuse(Exemption::Quota, Some((what, until)));
     }
 

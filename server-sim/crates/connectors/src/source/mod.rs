@@ -114,7 +114,8 @@ async fn conduct(run: &Run) -> Result<End, Failure> {
     let storing = async {
         tokio::select! {
             stored = reading.finish() => stored,
-            () = hurry => Err(Failure::passing("not everything that was read could be stored in time; it comes again")),
+            () = hurry => Err(Failure::passing("the records that were read could not all be stored in time; the next run reads \
+                 them again")),
         }
     };
     let (exit, stored) = tokio::join!(ending, storing);

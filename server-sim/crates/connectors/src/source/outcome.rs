@@ -60,7 +60,7 @@ pub(super) fn judge<'a>(
         Err(Failure { why, final_ })
     };
     match exit {
-        None => return failure("the source has closed its output and does not end".to_owned()),
+        None => return failure("the source closed its output but did not exit".to_owned()),
         Some(Exit { code: Some(0), .. }) => {}
         Some(exit) => return failure(format!("the source ended with {exit}")),
     }
@@ -174,6 +174,6 @@ mod tests {
             failure.why,
             "the source ended with exit code 1: ModuleNotFoundError: No module named 'x'"
         );
-        assert!(judge(&[], &Errors::default(), None, None).unwrap_err().why.contains("does not end"));
+        assert!(judge(&[], &Errors::default(), None, None).unwrap_err().why.contains("did not exit"));
     }
 }

@@ -187,7 +187,8 @@ impl<'r> Reading<'r> {
         let Some(target) = target else {
             if is_new {
                 let text = format!(
-                    "the source sends records of stream {name}, which was not asked for; they are left out"
+                    "the source sends records of stream {name}, which was not selected; they are \
+                     skipped"
                 );
                 self.run.log.line(Level::WARN, &text);
                 self.run.progress.note(text);

@@ -67,7 +67,7 @@ pub fn of_connecting(error: &Error, server: &Server) -> Failure {
 
 fn connect_timeout(Server { host, port, .. }: &Server) -> Failure {
     Failure::transient(format!(
-        "PostgreSQL at {host}:{port} does not answer; look at host, port and the firewalls between"
+        "PostgreSQL at {host}:{port} does not answer; check the host, the port and any firewalls"
     ))
 }
 
@@ -82,7 +82,10 @@ pub fn of_call(error: &Error, doing: &str) -> Failure {
     let message = refused.message();
     let advice = match refused.code().code() {
         "42501" => "; let the owner of the database grant the right, or name another user",
-        "53100" => "; free some space on the disk of the database, the next try goes on from there",
+        "53100" => {
+            "; free some space on the disk of the database, and the next attempt resumes from the \
+             last commit"
+        }
         "54011" => "; the records have too many different fields for a table",
         "23502" => "; drop NOT NULL from this column or give it a default",
         _ => "",

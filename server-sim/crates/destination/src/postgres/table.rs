@@ -210,7 +210,7 @@ impl Table {
         loop {
             let unknown = self.columns.read(record);
             let unknown = unknown.map_err(|_| {
-                Failure::system(format!("a record for the table {} is no JSON object", self.sql))
+                Failure::system(format!("a record for the table {} is not a JSON object", self.sql))
             })?;
             if !unknown.is_empty() {
                 self.flush(client)?;

@@ -23,7 +23,7 @@ pub(super) fn reason(error: &Error, doing: &str) -> Failure {
     let cannot = |advice: &str| format!("cannot {doing}: {message}{advice}");
     match error.sqlite_error_code() {
         Some(ErrorCode::DiskFull) => {
-            Failure::transient(cannot("; free some space, the next try goes on from there"))
+            Failure::transient(cannot("; free some space, and the next attempt resumes from the last commit"))
         }
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
             Failure::transient(cannot("; another program keeps it locked"))

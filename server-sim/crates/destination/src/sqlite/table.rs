@@ -221,7 +221,7 @@ impl<'a> Table<'a> {
         loop {
             let unknown = self.columns.read(record);
             let unknown = unknown.map_err(|_| {
-                Failure::system(format!("a record for the table {:?} is no JSON object", self.name))
+                Failure::system(format!("a record for the table {:?} is not a JSON object", self.name))
             })?;
             if !unknown.is_empty() {
                 self.grow(&unknown)?;

@@ -85,7 +85,8 @@ fn streams_are_chosen_by_name_and_by_namespace_where_that_is_not_enough() {
     assert_eq!(select(&catalog, &[]).unwrap().len(), 5);
     assert_eq!(
         select(&catalog, &["users"]),
-        Err(r#""users" means 2 streams of the source, name one with its namespace: a.users, b.users"#.into())
+        Err(r#""users" matches 2 streams of the source; name one with its namespace: a.users, b.users"#
+            .into())
     );
 }
 
@@ -94,16 +95,16 @@ fn a_name_that_is_not_there_is_answered_with_near_ones() {
     let catalog =
         named(&[(None, "users"), (None, "user_roles"), (None, "purchases"), (Some("public"), "Products")]);
     for (asked, expected) in [
-        ("usres", r#"the source has no stream "usres"; near names: users"#),
-        ("USERS", r#"the source has no stream "USERS"; near names: users"#),
-        ("user", r#"the source has no stream "user"; near names: users, user_roles"#),
-        ("product", r#"the source has no stream "product"; near names: public.Products"#),
+        ("usres", r#"the source has no stream "usres"; similar names: users"#),
+        ("USERS", r#"the source has no stream "USERS"; similar names: users"#),
+        ("user", r#"the source has no stream "user"; similar names: users, user_roles"#),
+        ("product", r#"the source has no stream "product"; similar names: public.Products"#),
         ("zzz", r#"the source has no stream "zzz"; it has users, user_roles, purchases, public.Products"#),
     ] {
         assert_eq!(select(&catalog, &["users", asked]), Err(expected.into()));
     }
     let both = select(&catalog, &["usres", "zzz"]).unwrap_err();
-    assert!(both.contains("near names: users; the source has no stream \"zzz\""), "{both}");
+    assert!(both.contains("similar names: users; the source has no stream \"zzz\""), "{both}");
     assert_eq!(select(&named(&[]), &[]), Err("the source offers no streams with this configuration".into()));
 }
 

@@ -107,7 +107,7 @@ async fn a_failure_says_who_has_to_do_what() {
         (
             "echo 'usage: x [-h]\n  more\nx: error: invalid choice' >&2; exit 2".into(),
             false,
-            "its last words were: x: error: invalid choice",
+            "its last line on stderr was: x: error: invalid choice",
         ),
         ("kill -TERM $$".into(), false, "it printed no CATALOG and ended with killed by SIGTERM"),
         (

@@ -189,7 +189,7 @@ fn answers_that_cannot_be_read_say_why() {
         ),
         (
             r#"{"type":"SPEC","spec":{"connectionSpecification":[]}}"#,
-            "its connectionSpecification is no object",
+            "its connectionSpecification is not an object",
         ),
         (
             r#"{"type":"CONNECTION_STATUS","connectionStatus":{"status":"MAYBE"}}"#,
@@ -202,7 +202,7 @@ fn answers_that_cannot_be_read_say_why() {
         ),
         (
             r#"{"type":"CONTROL","control":{"connectorConfig":{"config":null}}}"#,
-            "its configuration is no object",
+            "its configuration is not an object",
         ),
         (r#"{"type":"STATE"}"#, "a STATE message that cannot be read: it has no `state`"),
         (r#"{"type":"STATE","state":{"type":"STREAM"}}"#, "names no stream"),

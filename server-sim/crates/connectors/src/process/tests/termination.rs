@@ -122,7 +122,7 @@ async fn a_program_that_uses_too_much_memory_is_ended_with_the_reason() {
     let exit = tokio::time::timeout(SOON, large.group.exit()).await.unwrap();
     assert_eq!(exit, Exit { signal: Some(9), exceeded: Some(Limit::Memory), ..Exit::default() });
     let log = task.log.read(1, 10).await.unwrap();
-    assert!(log.contains(" MiB of memory and may use 100 MiB"), "{log}");
+    assert!(log.contains(" MiB of memory, and the limit is 100 MiB"), "{log}");
     shared.input.write(b"\n").await.unwrap();
     assert_eq!(shared.group.exit().await.code, Some(0));
 }
@@ -148,5 +148,5 @@ async fn a_program_whose_working_files_grow_too_large_is_ended_with_the_reason()
         assert_eq!(task.runs(), 0, "its files are gone");
     }
     let log = task.log.read(1, 10).await.unwrap();
-    assert_eq!(log.matches(" MiB and may take 20 MiB").count(), 2, "{log}");
+    assert_eq!(log.matches(" MiB, and the limit is 20 MiB").count(), 2, "{log}");
 }

@@ -172,7 +172,7 @@ async fn several_streams_have_a_process_each_and_one_result() {
     assert!(failure.why.contains("there is no stream \"b\""), "{failure}");
     node.stream("people_users", 1).await;
     let failure = node.run(json!({}), json!({"stream": "people_usres"})).fails().await;
-    let why = "there is no stream \"people_usres\"; create it; near names: people_users";
+    let why = "there is no stream \"people_usres\"; create it; similar names: people_users";
     assert_eq!(failure, Failure::passing(why));
 }
 

@@ -62,5 +62,5 @@ async fn records_that_replace_each_other_have_key_and_order_in_the_catalog() {
     );
     assert_eq!(node.undeclared(), "");
     let failure = node.run(json!({}), json!({"stream": "s", "primary_key": "id"})).fails().await;
-    assert!(failure.final_ && failure.why.contains("\"id\" is no member"), "{failure}");
+    assert!(failure.final_ && failure.why.contains("\"id\" is not a field"), "{failure}");
 }
