@@ -12,6 +12,34 @@ use std::sync::{Arc, Weak};
 /// not keep the consumer alive: once the consumer is gone, acknowledging fails with `Closed`.
 ///
 /// To acknowledge a record later, keep an `Acker` and the record's [`id`](crate::ReceivedRecord::id).
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.create_subscription("billing", "orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+/// use std::time::Duration;
+///
+/// let consumer = client.consumer("billing").start().await?;
+/// if let Some(batch) = consumer.next_batch().await? {
+///     let acker = consumer.acker();
+///     let task = tokio::spawn(async move {
+///         println!("handling {} records", batch.len());
+///         acker.ack_batch(&batch)
+///     });
+///     task.await.expect("the task panicked")?;
+/// }
+/// consumer.stop(Duration::from_secs(30)).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Acker {
     shared: Weak<ConsumerShared>,

@@ -11,6 +11,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Configures and starts a [`Consumer`]. Returned by [`Client::consumer`](crate::Client::consumer).
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.create_subscription("billing", "orders", Default::default()).await?;
+/// use std::time::Duration;
+///
+/// let consumer = client
+///     .consumer("billing")
+///     .name("worker-1")
+///     .prefetch_batches(10)
+///     .on_event(|event| println!("consumer event: {}", event.name()))
+///     .start()
+///     .await?;
+/// assert_eq!(consumer.name(), "worker-1");
+/// consumer.stop(Duration::from_secs(30)).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 #[must_use = "a consumer does nothing before it is started"]
 pub struct ConsumerBuilder {

@@ -73,6 +73,36 @@ const MAX_WAIT: Duration = Duration::from_secs(10 * 365 * 86_400);
 ///
 /// Call [`stop`](Self::stop) to shut it down. If the last handle is dropped instead, the consumer detaches in
 /// the background within 5 seconds, provided that the runtime is still running.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::{Record, SubscriptionOptions};
+/// use std::time::Duration;
+///
+/// client.create_subscription("billing", "orders", SubscriptionOptions::new()).await?;
+/// client.append("orders", Record::raw("order 1")).await?;
+///
+/// let consumer = client.consumer("billing").start().await?;
+/// if let Some(batch) = consumer.next_batch().await? {
+///     for record in batch.decoded()? {
+///         assert_eq!(record.payload, "order 1");
+///     }
+///     consumer.ack_batch(&batch)?;
+/// }
+///
+/// let report = consumer.stop(Duration::from_secs(30)).await?;
+/// assert_eq!(report.unsent_acks, 0);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Consumer(Arc<Handle>);
 

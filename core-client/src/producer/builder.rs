@@ -18,6 +18,32 @@ use std::{
 };
 
 /// Configures and creates a [`Producer`]. Returned by [`Client::producer`](crate::Client::producer).
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::{Compression, Record, WhenFull};
+/// use std::time::Duration;
+///
+/// let producer = client
+///     .producer("orders")
+///     .batch_max_age(Duration::from_millis(10))
+///     .compression(Compression::Zstd)
+///     .when_full(WhenFull::Fail)
+///     .build()
+///     .await?;
+/// let id = producer.append(Record::raw("order 1")).await?.await?;
+/// println!("stored as {id}");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 #[must_use = "a builder does nothing until build() is awaited"]
 pub struct ProducerBuilder {

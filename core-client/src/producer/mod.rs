@@ -68,6 +68,33 @@ pub struct Pending {
 ///
 /// When the last clone is dropped, accepted records are still sent in the background. Call
 /// [`close`](Self::close) to wait for them.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::Record;
+/// use std::time::Duration;
+///
+/// let producer = client.producer("orders").build().await?;
+/// for number in 0..100 {
+///     let record = Record::raw(format!("order {number}")).with_key("customer-7");
+///     // The flush below reports any failure, so the receipt is not needed.
+///     let _receipt = producer.append(record).await?;
+/// }
+/// producer.flush().await?;
+///
+/// let report = producer.close(Duration::from_secs(30)).await?;
+/// assert_eq!(report.acknowledged, 100);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);
 
@@ -137,6 +164,30 @@ impl Producer {
     ///
     /// This is the fastest way to append. Each record costs one copy and one key hash, and consecutive
     /// records with the same key share the hash. An invalid record fails individually; the others are sent.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> hstreamdb::Result<()> {
+    /// # use hstream_server::node::{Node, NodeConfig};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+    /// # let node = Node::start(config).await.unwrap();
+    /// # let client = hstreamdb::Client::connect(&node.url()).await?;
+    /// # client.create_stream("orders", Default::default()).await?;
+    /// use hstreamdb::RecordBatch;
+    ///
+    /// let producer = client.producer("orders").build().await?;
+    /// let mut batch = RecordBatch::default();
+    /// batch.push("customer-7", b"order 1");
+    /// batch.push("customer-9", b"order 2");
+    ///
+    /// let receipt = producer.append_many(batch).await?;
+    /// let ids = receipt.await.into_result()?;
+    /// assert_eq!(ids.len(), 2);
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// `InvalidArgument` if the records together exceed the flow-control limits, `Overloaded` or `Closed`.

@@ -51,6 +51,29 @@ pub type Completion = Box<dyn FnOnce(AppendOutcome) + Send>;
 /// A future that resolves to the id of an appended record once the record is stored.
 ///
 /// Dropping the receipt does not cancel the append.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::Record;
+///
+/// let producer = client.producer("orders").build().await?;
+/// // Queue both records before awaiting a receipt, so that they can share a batch.
+/// let first = producer.append(Record::raw("created").with_key("order-1")).await?;
+/// let second = producer.append(Record::raw("paid").with_key("order-1")).await?;
+///
+/// let (first, second) = (first.await?, second.await?);
+/// assert!(first < second);
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "the record may fail: await the receipt, or flush the producer"]
 #[derive(Debug)]
 pub struct Receipt(oneshot::Receiver<Result<RecordId>>);

@@ -63,6 +63,30 @@ impl Client {
 ///
 /// The client prefetches a bounded number of rows. The server keeps further rows until the client has space
 /// for them.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::Record;
+///
+/// let mut rows = client.query("SELECT item FROM orders WHERE price > 100 EMIT CHANGES").await?;
+/// client.append("orders", Record::hrecord_json(r#"{"item": "lamp", "price": 40}"#)?).await?;
+/// client.append("orders", Record::hrecord_json(r#"{"item": "desk", "price": 250}"#)?).await?;
+///
+/// if let Some(row) = rows.next().await? {
+///     assert_eq!(row["item"], "desk");
+/// }
+/// rows.close().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Rows {
     query: PushQuery,

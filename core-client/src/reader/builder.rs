@@ -38,6 +38,35 @@ enum Source {
 
 /// Configures and opens a [`Reader`]. Returned by [`Client::shard_reader`], [`Client::stream_reader`],
 /// [`Client::single_shard_reader`] and [`Client::key_reader`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+/// use hstreamdb::{Offset, Record};
+///
+/// let reader = client.stream_reader("orders").until(Offset::Latest).open().await?;
+/// while let Some(batch) = reader.next_batch().await? {
+///     println!("read {} records", batch.len());
+/// }
+/// let position = reader.position();
+///
+/// // A second reader resumes where the first one ended.
+/// client.append("orders", Record::raw("order 2")).await?;
+/// let reader = client.stream_reader("orders").from(position).max_batches(1).open().await?;
+/// while let Some(batch) = reader.next_batch().await? {
+///     assert_eq!(batch.decoded()?[0].payload, "order 2");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 #[must_use = "a reader does nothing before it is opened"]
 pub struct ReaderBuilder {

@@ -50,6 +50,33 @@ use tokio::task::AbortHandle;
 ///
 /// A reader has dedicated connections and prefetches at most `prefetch_bytes` and `prefetch_batches`. An
 /// unread reader therefore does not block other calls.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 2")).await?;
+/// use hstreamdb::Offset;
+///
+/// // Read the records that the stream holds now.
+/// let reader = client.stream_reader("orders").until(Offset::Latest).open().await?;
+/// let mut payloads = Vec::new();
+/// while let Some(batch) = reader.next_batch().await? {
+///     for record in batch.decoded()? {
+///         payloads.push(record.payload.clone());
+///     }
+/// }
+/// assert_eq!(payloads, ["order 1", "order 2"]);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Reader(Arc<Inner>);
 

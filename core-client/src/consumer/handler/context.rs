@@ -5,6 +5,41 @@ use crate::consumer::acker::Acker;
 use crate::runtime::CancelToken;
 
 /// The context of one handler call: stop signal, acknowledgements and attempt number. Cheap to clone.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.create_subscription("billing", "orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+/// use std::time::Duration;
+/// use tokio::time::sleep;
+///
+/// let consumer = client.consumer("billing").start().await?;
+/// let run = consumer.run(|_batch, context| async move {
+///     let slow_work = sleep(Duration::from_secs(60));
+///     tokio::select! {
+///         () = slow_work => Ok(()),
+///         // The error leaves the batch to the next consumer.
+///         () = context.stopping() => Err("interrupted"),
+///     }
+/// });
+/// let stop = async {
+///     sleep(Duration::from_millis(200)).await;
+///     consumer.stop(Duration::from_secs(30)).await
+/// };
+///
+/// let ((), report) = tokio::try_join!(run, stop)?;
+/// assert_eq!(report.unfinished_handlers, 0);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct HandlerContext {
     pub(super) acker: Acker,

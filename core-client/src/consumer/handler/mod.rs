@@ -100,6 +100,39 @@ impl Consumer {
     ///
     /// In all other respects this behaves like [`run`](Self::run).
     ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> hstreamdb::Result<()> {
+    /// # use hstream_server::node::{Node, NodeConfig};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+    /// # let node = Node::start(config).await.unwrap();
+    /// # let client = hstreamdb::Client::connect(&node.url()).await?;
+    /// # client.create_stream("orders", Default::default()).await?;
+    /// # client.create_subscription("billing", "orders", Default::default()).await?;
+    /// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+    /// # client.append("orders", hstreamdb::Record::raw("end of day")).await?;
+    /// use std::time::Duration;
+    ///
+    /// let consumer = client.consumer("billing").start().await?;
+    /// let handle = consumer.clone();
+    /// consumer
+    ///     .run_records(move |record, _context| {
+    ///         let consumer = handle.clone();
+    ///         async move {
+    ///             println!("{}: {} bytes", record.id, record.payload.len());
+    ///             if record.payload == "end of day" {
+    ///                 consumer.stop(Duration::from_secs(30)).await?;
+    ///             }
+    ///             Ok::<_, hstreamdb::Error>(())
+    ///         }
+    ///     })
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// As for [`run`](Self::run).
     pub async fn run_records<H, F, E>(&self, handler: H) -> Result<()>

@@ -17,6 +17,33 @@ pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 ///
 /// By default, one handler runs at a time, without retries. A failed batch is skipped, and redelivered after
 /// the ack timeout. An undecodable batch is acknowledged, with a warning and an event.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.create_subscription("billing", "orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+/// use hstreamdb::{FailureAction, RunOptions};
+///
+/// let consumer = client.consumer("billing").start().await?;
+/// // Retry a failed batch twice, then stop the consumer.
+/// let options = RunOptions::new().retries(2).on_error(FailureAction::Stop);
+/// let result = consumer
+///     .run_with(options, |_batch, _context| async { Err::<(), _>("the database is down") })
+///     .await;
+///
+/// assert!(result.is_err());
+/// assert_eq!(consumer.stats().handler_failures, 3);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 #[must_use = "options do nothing until they are given to a run"]
 pub struct RunOptions {

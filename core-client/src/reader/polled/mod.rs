@@ -35,6 +35,29 @@ use tokio_util::sync::CancellationToken;
 /// [`close`](Self::close) deletes the reader on the server. Dropping the last clone does so in the
 /// background, within the request timeout. A killed process leaves the reader behind; see
 /// [`Client::list_shard_readers`](crate::Client::list_shard_readers).
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// # client.append("orders", hstreamdb::Record::raw("order 1")).await?;
+/// use std::time::Duration;
+///
+/// let shard = client.list_shards("orders").await?[0].id;
+/// let reader = client.polled_reader("orders", shard).timeout(Duration::from_secs(10)).open().await?;
+///
+/// let batches = reader.read(10).await?;
+/// assert_eq!(batches[0].decoded()?[0].payload, "order 1");
+/// reader.close().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct PolledReader(Arc<Inner>);
 
