@@ -53,7 +53,7 @@ mod tests {
 
     const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
-    /// Fails when even, answers when odd, after that many milliseconds.
+    /// Waits that many milliseconds, then fails for an even number and succeeds for an odd one.
     async fn ask(number: u64) -> Result<u64> {
         tokio::time::sleep(Duration::from_millis(number)).await;
         if number % 2 == 1 { Ok(number) } else { Err(Error::new(ErrorKind::Unavailable, "x")) }

@@ -164,7 +164,7 @@ mod tests {
         assert!(backlog.renew(part(1, 5, 4..15).ids()), "both parts together have them");
         let now = Instant::now();
         assert_eq!(backlog.take(|_| true).unwrap().since, now);
-        // Of the next part more comes than waits: it makes room.
+        // The redelivery has more records than the queued part, so it replaces that part.
         assert!(!backlog.renew(part(1, 5, 10..30).ids()));
         backlog.push(part(1, 5, 10..30), 10);
         assert_eq!(taken(&mut backlog, |_| true), [(1, 6, 1), (1, 5, 20)]);

@@ -182,7 +182,7 @@ mod tests {
         progress.begin_call();
         assert!(progress.take(&mut batch(14, 0..1), false, &gaps));
         assert_eq!(gaps.count(), 1, "the same again is not told again");
-        // Ids may have holes of their own where reading has begun, and where nobody said that there is a record.
+        // Batch ids need not be consecutive once reading has begun, or where no record was expected.
         assert!(progress.take(&mut batch(20, 0..1), false, &gaps));
         let mut next = Progress::new(1, Start::Next(record(30, 0)));
         assert!(next.take(&mut batch(40, 0..1), false, &gaps));

@@ -443,12 +443,12 @@ mod tests {
         assert_eq!(flow.try_acquire(1, 1).unwrap_err().kind(), ErrorKind::Closed);
     }
 
-    /// One step of somebody who uses flow control.
+    /// One operation on flow control.
     #[derive(Debug, Clone)]
     enum Step {
         Wait(usize, usize),
         Try(usize, usize),
-        /// Gives up the waiting append at this place.
+        /// Cancels the waiting append at this index.
         GiveUp(usize),
         /// Cuts a part off a permit.
         Split(usize, usize, usize),
@@ -516,7 +516,7 @@ mod tests {
                     Step::Drop(at) if at < permits.len() => drop(permits.swap_remove(at)),
                     _ => {}
                 }
-                // Those who wait are served in their order: nobody is while an earlier one is not.
+                // Waiting appends are served in order: none overtakes an earlier one.
                 while let Some(first) = waiting.front_mut() {
                     let Some(granted) = poll_once(first) else { break };
                     permits.push(granted.unwrap().1);

@@ -14,7 +14,7 @@ fn numbered(count: usize) -> RecordBatch {
     batch
 }
 
-/// The network of these models takes no time, so whatever passes is spent waiting here.
+/// The model network has no latency, so all elapsed time is batching delay.
 #[tokio::test(start_paused = true)]
 async fn what_is_awaited_at_once_waits_for_the_server_only() {
     let narrow = ProducerSettings {
@@ -33,7 +33,8 @@ async fn what_is_awaited_at_once_waits_for_the_server_only() {
             by_default.append_many(numbered(10)).await.unwrap().await.into_result().unwrap();
             drop(by_default.append(record()).await.unwrap());
             by_default.flush().await.unwrap();
-            // Each waits for the room of the one before, whose batch nothing else would end.
+            // Each append waits for the capacity of the previous one, whose batch has no other reason to be
+            // sent.
             drop(full.append(record()).await.unwrap());
         }
         assert_eq!(started.elapsed(), Duration::ZERO);

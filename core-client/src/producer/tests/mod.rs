@@ -19,7 +19,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::{collections::HashMap, pin::pin, sync::atomic::Ordering::SeqCst, time::Duration};
 use tokio::time::sleep;
 
-/// What was appended in one call and what became of it.
+/// The records of one call and their outcome.
 struct CallOutcome {
     first: usize,
     outcome: AppendOutcome,
@@ -169,7 +169,7 @@ async fn batches_that_run_out_of_time_are_told_apart_from_those_that_are_certain
         let settings = ProducerSettings { delivery_timeout: Duration::from_millis(400), ..small_batches() };
         let producer = producer(&model, settings);
         let told = append_numbered(&producer, 300, seed, false).await;
-        // What is late comes in before the books are checked.
+        // Let delayed requests arrive before checking.
         sleep(Duration::from_secs(10)).await;
         check(&model, &told, true, &format!("seed {seed}"));
         assert_eq!(producer.pending().records, 0);
@@ -270,7 +270,7 @@ async fn close_gives_up_in_time_and_says_what_may_be_stored() {
     let shards: Vec<_> =
         report.shards.iter().map(|shard| (shard.shard_id, shard.may_be_stored, shard.not_stored)).collect();
     assert_eq!(shards, [(1, 2, 3)]);
-    // They were reported once; closing the client afterwards has nothing to complain of.
+    // They were already reported, so closing the client succeeds.
     crate::cluster::Closable::close(&**producer.shared(), Duration::from_secs(1)).await.unwrap();
     let mut kinds = Vec::new();
     for receipt in receipts {

@@ -34,7 +34,7 @@ use std::{
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-/// How often the network does what, in percent.
+/// The probabilities of network faults, in percent.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Faults {
     pub connect_fails: u32,
@@ -64,7 +64,7 @@ pub struct Model {
     pub metrics: Metrics,
     /// Fails every call as if no connection could be made.
     pub down: AtomicBool,
-    /// Gives no append a turn.
+    /// Admits no append.
     pub crowded: AtomicBool,
     /// Answers so many appends as a node that does not know the shard yet.
     pub ignorant: AtomicU32,

@@ -85,7 +85,7 @@ async fn a_record_of_a_tagged_call_that_gets_into_no_batch_is_told_alone() {
     let seen = seen.lock().unwrap();
     let mut told: Vec<_> = seen.iter().map(|batch| (batch.parts.clone(), batch.result.is_ok())).collect();
     told.sort_by_key(|(parts, ok)| (parts[0].0, !ok));
-    // Without a tag nobody could say which record it is.
+    // Without a tag, the report could not identify the record.
     assert_eq!(told, [(vec![(0, 0..1)], true), (vec![(5, 0..1)], true), (vec![(5, 1..2)], false)]);
 }
 

@@ -62,7 +62,7 @@ impl Outcomes {
             let told = outcomes.told.lock().unwrap()[place].replace(outcome);
             assert!(told.is_none(), "a completion ran twice");
         });
-        // Records that lie elsewhere are treated like those of a batch, which may have a tag.
+        // Borrowed records behave like a batch, which may have a tag.
         let posted = if place % 2 == 1 && batch.tag() == 0 {
             producer.post_views(&batch.views().collect::<Vec<_>>(), done)
         } else {
@@ -211,7 +211,7 @@ async fn no_kind_of_append_overtakes_another() {
     assert_eq!(producer.pending(), Default::default());
 }
 
-/// tokio makes futures of a task that has run for long pause, whether or not they have to wait.
+/// tokio's cooperative scheduling makes a long-running task yield even if its futures are ready.
 #[tokio::test(start_paused = true)]
 async fn a_task_that_has_run_for_long_keeps_its_order() {
     let model = Model::new(1, 1, Faults::default(), true);

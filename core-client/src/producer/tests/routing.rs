@@ -40,7 +40,7 @@ async fn a_node_that_does_not_know_the_shard_yet_is_asked_again() {
     assert_eq!(model.appends.load(SeqCst), 4);
 }
 
-/// To a shard that has never heard of the producer any batch but the first is one of a producer that it has forgotten.
+/// A shard that does not know the producer reports it as expired for any batch but the first.
 #[tokio::test(start_paused = true)]
 async fn batches_that_overtake_the_first_one_are_not_lost_track_of() {
     for seed in 0..300 {
@@ -57,7 +57,7 @@ async fn batches_that_overtake_the_first_one_are_not_lost_track_of() {
     }
 }
 
-/// Nodes learn of a stream that was made again one after the other, so its shards can come, go and come back.
+/// Nodes learn of a recreated stream at different times, so its shards can appear, vanish and reappear.
 #[tokio::test(start_paused = true)]
 async fn what_is_appended_to_a_shard_that_came_back_is_no_repeat_of_what_it_has() {
     let model = Model::new(1, 1, Faults::default(), true);
