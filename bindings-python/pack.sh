@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Packs a finished library as the wheel of the client: bindings-python/pack.sh LIBRARY TAG FOLDER
+# Packs a built library as the client's wheel: bindings-python/pack.sh LIBRARY TAG FOLDER
 #
-# TAG says for which systems it is, as in the names of wheels. `maturin build` would call cargo again, which compiles what depends on the
-# features of all crates once more.
+# TAG is the wheel's platform tag. `maturin build` is not used because it would run cargo again with other features and
+# recompile dependencies.
 set -euo pipefail
 if [ $# != 3 ]; then
     echo "usage: bindings-python/pack.sh LIBRARY TAG FOLDER" >&2

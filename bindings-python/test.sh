@@ -6,7 +6,7 @@
 # HSTREAM_TEST_ALL=1 runs all tests with every version; PYTHONS="python3 /path/python3.9" chooses the interpreters.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
-# Loops, threads, signals, forks, exits, and what becomes of values on their way.
+# Tests that depend on the interpreter: event loops, threads, signals, forks, exit and value conversion.
 of_the_interpreter="test_edges test_process test_records test_sync test_values"
 
 broken() {
@@ -38,7 +38,7 @@ candidates() {
     done | if [ -n "${HSTREAM_TEST_ALL:-}" ]; then cat; else sed -n '1p;$p'; fi
 }
 
-# install PYTHON ENVIRONMENT EXTRA...: the wheel, and packages that some tests are about; these are skipped without.
+# install PYTHON ENVIRONMENT EXTRA...: installs the wheel and optional packages. Tests skip the missing ones.
 install() {
     local python=$1 environment=$2 extra
     shift 2
@@ -86,11 +86,11 @@ wait
 passed=0
 failed=0
 for version in "${versions[@]}"; do
-    # The counts of its parts would be added up twice.
+    # The counts of its parts would otherwise be added twice.
     sed '/^typing: /d' "$logs/$version"
     read -r good bad < <(sed -nE 's/^tests: ([0-9]+) good, ([0-9]+) bad$/\1 \2/p; s/^typing: ([0-9]+) passed, ([0-9]+) failed$/\1 \2/p' \
         "$logs/$version" | awk '{ good += $1; bad += $2 } END { print good + 0, bad + 0 }')
-    # A run that ended without its count, or badly with a count of none, is a failure, too.
+    # A run also fails if it printed no count, or exited with an error despite counting no failures.
     if ! grep -q '^tests: ' "$logs/$version" || { grep -q '^it ended with status' "$logs/$version" && [ "$bad" = 0 ]; }; then
         bad=$((bad + 1))
     fi

@@ -25,7 +25,7 @@ sources=$PWD/bindings-python/python
 types=$PWD/.setup/types/bin
 check mypy env MYPYPATH="$sources" "$types/mypy" --config-file "$config" -p hstreamdb
 check pyright "$types/pyright" --project "$config" "$sources/hstreamdb"
-# From elsewhere: the package that is installed is meant, not its sources.
+# Run from another folder, so that the installed package is checked and not the sources.
 check stubtest env -C / PYTHONPATH="$site" MYPYPATH="$site" "$types/stubtest" hstreamdb --mypy-config-file "$config" \
     --allowlist "$PWD/bindings-python/tests/stubtest-allowed.txt"
 echo "typing: $passed passed, $failed failed"

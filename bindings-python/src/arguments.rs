@@ -1,4 +1,4 @@
-//! Arguments from Python: options as keyword arguments, time spans, payloads.
+//! Converts Python arguments: keyword options, durations and payloads.
 
 use crate::{
     errors, gate,
@@ -19,8 +19,7 @@ use pyo3::{
 };
 use std::time::Duration;
 
-/// Hands every keyword argument to the `set` of a builder, which knows the options and refuses others.
-/// `None` stands for the default.
+/// Passes each keyword argument to the builder's `set`, which rejects unknown options. `None` selects the default.
 pub fn apply<B>(
     py: Python<'_>,
     mut builder: B,
@@ -40,17 +39,17 @@ pub fn apply<B>(
     Ok(builder)
 }
 
-/// The exception for arguments that the core refuses, with names as Python has them.
+/// Returns the exception for arguments that the core rejects, with the Python spelling of names.
 pub fn refusal(py: Python<'_>, error: &Error) -> PyErr {
     let text = error.message().replace("options are from,", "options are from_,");
     let text = text.replace("the table of statistics", "stat_table()");
     errors::raise(py, &error.clone().with_message(text))
 }
 
-/// An option as the core has it.
+/// Converts an option's name and value for the core.
 pub fn option(name: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<(String, Value)> {
     let name: String = name.extract()?;
-    // `from_`: the spelling of names that are keywords of Python.
+    // Python keywords have a trailing underscore, as in `from_`.
     let name = name.strip_suffix('_').unwrap_or(&name);
     Ok((name.to_owned(), option_value(name, value)?))
 }
@@ -60,7 +59,7 @@ fn option_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
     if value.is_instance_of::<PyBool>() {
         return Ok(Value::Bool(value.extract()?));
     }
-    // Whole numbers of numpy are of a class of their own.
+    // NumPy integers are not instances of `int`.
     if value.is_instance_of::<PyInt>() || value.hasattr("__index__")? {
         return Ok(Value::Integer(value.extract()?));
     }
@@ -105,20 +104,20 @@ fn no_option(name: &str, value: &Bound<'_, PyAny>) -> PyErr {
     ))
 }
 
-/// A `timedelta` in the unit that the option's name says, a `datetime` as ISO 8601 text.
+/// Converts a `timedelta` to the unit in the option's name, and a `datetime` to ISO 8601 text.
 fn time_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Value>> {
     let py = value.py();
     static DELTA: PyOnceLock<Py<PyType>> = PyOnceLock::new();
     if value.is_instance(DELTA.import(py, "datetime", "timedelta")?)? {
         let seconds: f64 = value.call_method0("total_seconds")?.extract()?;
         let unit = if name.to_ascii_lowercase().ends_with("ms") { 1000.0 } else { 1.0 };
-        // Up, so that a short time does not become none.
+        // Round up, so that a short duration does not become zero.
         return Ok(Some(Value::Number((seconds * unit).ceil())));
     }
     Ok(iso_text(value)?.map(Value::Text))
 }
 
-/// A `datetime` as ISO 8601 text in UTC; one without a time zone is local time, as everywhere in Python, and a `date` its beginning.
+/// Formats a `datetime` as ISO 8601 text in UTC. A naive `datetime` is local time, and a `date` means midnight.
 pub fn iso_text(value: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
     static DATETIME: PyOnceLock<Py<PyType>> = PyOnceLock::new();
     static DATE: PyOnceLock<Py<PyType>> = PyOnceLock::new();
@@ -136,15 +135,15 @@ pub fn iso_text(value: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
     Ok(Some(in_utc.call_method1("isoformat", ("T", "milliseconds"))?.extract()?))
 }
 
-/// A time span in seconds.
+/// Converts seconds to a duration.
 pub fn seconds(name: &str, value: f64) -> PyResult<Duration> {
     Duration::try_from_secs_f64(value)
         .map_err(|_| PyValueError::new_err(format!("{name}: {value} is not a time span in seconds")))
 }
 
-/// A limit in seconds; `None` stands for none.
+/// Converts a timeout in seconds; `None` means no limit.
 pub fn time_limit(timeout: Option<f64>) -> PyResult<Duration> {
-    /// Ten years: no limit, and far from what clocks can add.
+    /// Ten years: effectively unlimited, but safe to add to an `Instant`.
     const NONE: Duration = Duration::from_secs(10 * 365 * 86_400);
     timeout.map_or(Ok(NONE), |timeout| Ok(seconds("timeout", timeout)?.min(NONE)))
 }
@@ -152,7 +151,7 @@ pub fn time_limit(timeout: Option<f64>) -> PyResult<Duration> {
 /// The attributes of a record.
 type Pairs = Vec<(String, String)>;
 
-/// Text pairs out of a mapping or an iterable of pairs; `None` without one.
+/// Reads attributes from a mapping or an iterable of pairs.
 fn attributes(value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Pairs>> {
     let Some(value) = value.filter(|value| !value.is_none()) else { return Ok(None) };
     let wrong = || PyTypeError::new_err("attributes: expected a mapping of str to str, or pairs of str");
@@ -171,8 +170,8 @@ fn text_pair(value: &Bound<'_, PyAny>) -> Option<(String, String)> {
     }
 }
 
-/// Adds one record to a batch: bytes-like and text are raw payloads, a dict is a structured record. A received record keeps its kind, and
-/// its key and attributes unless others are given.
+/// Adds one record to a batch. Bytes-like objects and strings are raw payloads, and a dict is a structured record. A
+/// received record keeps its kind, and also its key and attributes unless they are overridden.
 fn push(
     batch: &mut RecordBatch,
     key: Option<&str>,
@@ -206,9 +205,9 @@ fn push(
     } else if let Ok(encoded) = payload.cast::<HRecord>() {
         batch.push_record(&with_attributes(encoded.get().record().with_key(key), attributes));
     } else {
-        // Whatever else shows its memory, such as an array.
+        // Any other object with the buffer protocol, such as an array.
         let view = PyMemoryView::from(payload).map_err(|_| wrong_payload(payload))?;
-        // An array of objects holds their addresses.
+        // An array of objects holds pointers, not data.
         if view.getattr("format")?.eq("O")? {
             return Err(wrong_payload(payload));
         }
@@ -270,7 +269,7 @@ impl<'py> Keys<'py> {
     }
 }
 
-/// The attributes of `append_many`: the same for all records, or those of each.
+/// The attributes of `append_many`: one set for all records, or one per record.
 enum Attributes {
     One(Option<Pairs>),
     Each(Vec<Option<Pairs>>),
@@ -301,7 +300,7 @@ pub fn batch(
     attributes: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<RecordBatch> {
     let py = payloads.py();
-    // What is iterated over may be a generator, and encoding a dict is Python, too.
+    // Iterating over a generator and encoding a dict both run Python code.
     let _staying = gate::stay(py);
     let keys = Keys::from_argument(keys)?;
     let attributes = Attributes::from_argument(attributes)?;

@@ -1,4 +1,4 @@
-//! A received batch: decoded when its content is asked for, column by column or record by record; acknowledged as a whole.
+//! `ReceivedBatch`: a lazily decoded batch, with access by column or by record.
 
 use crate::{
     errors, gate,
@@ -15,21 +15,21 @@ use pyo3::{
     types::{PyBytes, PyIterator, PyList, PyString, PyTuple},
 };
 
-/// Records of one shard, decoded when they are asked for.
+/// A batch of records from one shard, decoded on first access.
 ///
-/// `payloads`, `keys`, `ids` and the other columns make one list each, with one call for the whole batch; `records` makes an
-/// object per record. A batch that cannot be decoded raises `CodecError` from all of them but `ids`; it can be acknowledged
-/// all the same.
+/// `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one call. `records`
+/// creates one object per record. If the batch cannot be decoded, all of these except `ids` raise `CodecError`. The
+/// batch can still be acknowledged.
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct ReceivedBatch {
     inner: hstreamdb::ReceivedBatch,
-    /// Of a consumer's batch. It does not keep the consumer attached: a batch lives as long as a variable does.
+    /// Set for a consumer's batch. It does not keep the consumer attached, because a batch can live indefinitely.
     acker: Option<Acker>,
     records: PyOnceLock<Py<PyList>>,
 }
 
 impl ReceivedBatch {
-    /// A batch for Python; `acker` is where its acknowledgement goes.
+    /// Wraps a batch. Acks go to `acker`.
     pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>) -> Self {
         ReceivedBatch { inner, acker, records: PyOnceLock::new() }
     }
@@ -39,7 +39,7 @@ impl ReceivedBatch {
         gate::detach(py, || self.inner.decoded()).map_err(|error| errors::raise(py, &error))
     }
 
-    /// Where the records lie. Columns made from there need no value for each record.
+    /// Returns the offsets of the records, from which columns are built without a value per record.
     fn content(&self, py: Python<'_>) -> PyResult<&BatchContent> {
         gate::detach(py, || self.inner.content()).map_err(|error| errors::raise(py, &error))
     }
@@ -54,7 +54,7 @@ where
 
 #[pymethods]
 impl ReceivedBatch {
-    /// One object per record, made at the first access.
+    /// One `ReceivedRecord` per record, created on first access.
     #[getter]
     fn records<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let records = self.records.get_or_try_init(py, || {
@@ -69,7 +69,7 @@ impl ReceivedBatch {
         Ok(records.bind(py).clone())
     }
 
-    /// The ids of all records, known without decoding.
+    /// The ids of all records. Does not decode the batch.
     #[getter]
     fn ids<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         record_id::tuple(py, self.inner.ids())
@@ -83,7 +83,7 @@ impl ReceivedBatch {
         column(py, content.records().iter().map(|record| Ok(keys.make(py, content.key_of(record)))))
     }
 
-    /// The contents of all records as bytes; of structured records, their encoded form.
+    /// The payloads of all records as bytes. Structured records are in their encoded form.
     #[getter]
     fn payloads<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let content = self.content(py)?;
@@ -91,7 +91,7 @@ impl ReceivedBatch {
         column(py, content.records().iter().map(|record| Ok(PyBytes::new(py, payload(record)))))
     }
 
-    /// The attributes of all records, a dict each.
+    /// The attributes of all records, one dict per record.
     #[getter]
     fn attributes<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         column(py, self.decoded(py)?.iter().map(|record| attributes_of(py, record)))
@@ -104,7 +104,7 @@ impl ReceivedBatch {
         column(py, records.iter().map(|record| Ok(PyString::intern(py, record.kind().name()))))
     }
 
-    /// The contents of all records as they were appended: bytes, or the dict of a structured record.
+    /// Returns the payloads of all records: bytes for a raw record, a dict for a structured record.
     fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let value = |record: &hstreamdb::ReceivedRecord| match record.kind {
             PayloadKind::HRecord => json_of(py, record),
@@ -113,7 +113,7 @@ impl ReceivedBatch {
         column(py, self.decoded(py)?.iter().map(value))
     }
 
-    /// The shard all records are of.
+    /// Id of the shard that holds the records.
     #[getter]
     fn shard_id(&self) -> u64 {
         self.inner.shard_id()
@@ -125,21 +125,21 @@ impl ReceivedBatch {
         self.inner.publish_time_ms()
     }
 
-    /// Bytes as received, possibly compressed.
+    /// Size as received, in bytes, possibly compressed.
     #[getter]
     fn encoded_bytes(&self) -> usize {
         self.inner.encoded_bytes()
     }
 
-    /// Whether a consumer got it, or a part of it, before. Best effort: what other consumers got is not known.
+    /// Whether this consumer has received any of these records before. Deliveries to other consumers are not detected.
     #[getter]
     fn is_redelivered(&self) -> bool {
         self.inner.is_redelivered()
     }
 
-    /// Acknowledges every record of the batch. Never waits: the consumer sends it with the next group.
+    /// Acknowledges every record of the batch. Never blocks: the consumer sends acks in groups.
     ///
-    /// Raises `InvalidArgumentError` for a reader's batch, `ClosedError` after the consumer has stopped.
+    /// Raises `InvalidArgumentError` if the batch came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {
         let acker = self.acker.as_ref().ok_or_else(|| not_from_consumer(py))?;
         gate::detach(py, || acker.ack_batch(&self.inner)).map_err(|error| errors::raise(py, &error))

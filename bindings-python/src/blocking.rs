@@ -1,4 +1,4 @@
-//! Waiting of a thread of Python for the core: detached from the interpreter, and awake often enough for Ctrl-C.
+//! Blocks a Python thread on a call of the core, with the GIL released and regular checks for Ctrl-C.
 
 use crate::{gate, lock::lock};
 use hstreamdb::bindings::{CancelToken, Runtime};
@@ -8,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a waiting thread does not look for signals.
+/// Interval between checks for signals.
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Where one value is left by the core and waited for by threads of Python.
+/// A slot that the core fills with one value and that Python threads wait on.
 pub struct ResultSlot<T> {
     value: Mutex<Option<T>>,
     arrived: Condvar,
@@ -24,23 +24,23 @@ impl<T> Default for ResultSlot<T> {
 }
 
 impl<T: Send> ResultSlot<T> {
-    /// What is there, if anything is. Never held while the interpreter is entered.
+    /// Locks the slot. The guard must not be held while acquiring the GIL.
     pub fn value(&self) -> MutexGuard<'_, Option<T>> {
         lock(&self.value)
     }
 
-    /// Whether it is there, for a forked child: a thread that only the parent has may have been leaving it.
+    /// Checks for a value without blocking. In a forked child, the lock may belong to a thread of the parent.
     pub fn was_there(&self) -> bool {
         self.value.try_lock().is_ok_and(|value| value.is_some())
     }
 
-    /// Leaves the value.
+    /// Stores the value and wakes the waiting threads.
     pub fn put(&self, value: T) {
         *self.value() = Some(value);
         self.arrived.notify_all();
     }
 
-    /// Waits for it; `false` when the time is up. An error is what a signal handler raised, such as `KeyboardInterrupt`.
+    /// Waits for the value; returns `false` on timeout. Errors come from signal handlers, such as `KeyboardInterrupt`.
     pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<bool> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {
@@ -62,7 +62,7 @@ impl<T: Send> ResultSlot<T> {
     }
 }
 
-/// Runs a call of the core and waits for it. A signal that raises cancels the call.
+/// Runs a call of the core and waits for it. An exception from a signal handler cancels the call.
 pub fn run<T, F>(py: Python<'_>, runtime: &Runtime, future: F) -> PyResult<hstreamdb::Result<T>>
 where
     T: Send + 'static,
@@ -76,7 +76,7 @@ where
         match meeting.wait(py, None) {
             Err(interrupt) => break interrupt,
             Ok(_) => {
-                // Raised behind this call, it would take along what the call gives. A batch goes to the next one from here.
+                // A signal handled after the return would discard the result. Here, a batch is kept for the next call.
                 if let Err(interrupt) = py.check_signals() {
                     break interrupt;
                 }

@@ -1,8 +1,7 @@
-//! Calls of the core as asyncio futures.
+//! Exposes calls of the core as asyncio futures.
 //!
-//! Results reach an event loop through its [`Port`]: the first result of a burst wakes the loop with one
-//! `call_soon_threadsafe`, the others only join the queue, so that a thousand finished appends cost one entry
-//! into the interpreter and not a thousand.
+//! Results reach an event loop through its [`Port`]. The first result of a burst wakes the loop with
+//! `call_soon_threadsafe`, and the others only join the queue. A burst therefore acquires the GIL once.
 
 use crate::{errors, fork_guard::ForkGuard, gate, lock::lock, runtime};
 use hstreamdb::{
@@ -12,9 +11,9 @@ use hstreamdb::{
 use pyo3::{exceptions::PyRuntimeError, prelude::*, sync::PyOnceLock, types::PyWeakrefReference};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Turns a result into a Python value, on the loop's thread. Dropped unused when nobody waits any more.
+/// Converts a result to a Python value on the loop's thread. Dropped unused if the future was cancelled.
 type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
-/// Something else to be run on the loop's thread. What it raises comes out of the loop.
+/// A callback to run on the loop's thread. Its exceptions propagate to the loop.
 type LoopCallback = Box<dyn FnOnce(Python<'_>) -> PyResult<()> + Send>;
 
 enum Arrival {
@@ -22,30 +21,30 @@ enum Arrival {
     LoopCallback(LoopCallback),
 }
 
-/// Where results for one event loop queue up. Never longer than the number of calls in flight.
+/// The result queue of one event loop. Its length is bounded by the number of calls in flight.
 pub struct Port {
     /// Weak, because the table of ports must not keep loops alive.
     event_loop: Py<PyWeakrefReference>,
     arrived: ForkGuard<Mutex<Vec<Arrival>>>,
 }
 
-/// What an event loop calls for its port.
+/// The callable through which an event loop drains its port.
 ///
-/// The threads of the core hold the port itself and not this object: a reference to Python that is dropped without the interpreter
-/// goes through a lock of PyO3, which a fork at that moment would leave locked in the child.
+/// The core's threads hold the port, not this object. Dropping a Python reference without the GIL takes a PyO3 lock,
+/// and a concurrent fork would leave that lock held in the child.
 #[pyclass(frozen, module = "hstreamdb._native")]
 struct LoopPort(Arc<Port>);
 
 #[pymethods]
 impl LoopPort {
-    /// Run by the event loop: resolves what arrived.
+    /// Resolves the queued results. Called by the event loop.
     fn __call__(&self, py: Python<'_>) -> PyResult<()> {
         let _staying = gate::stay(py);
         let mut raised = Ok(());
         let arrived = self.0.take_all();
         for arrival in arrived {
             match arrival {
-                // The others have their turn all the same.
+                // An error does not prevent the remaining callbacks from running.
                 Arrival::LoopCallback(errand) => raised = raised.and(errand(py)),
                 Arrival::Result(future, landing) => {
                     if let Err(problem) = settle(py, future.bind(py), landing) {
@@ -59,7 +58,7 @@ impl LoopPort {
 }
 
 fn settle(py: Python<'_>, future: &Bound<'_, PyAny>, landing: Conversion) -> PyResult<()> {
-    // Cancelled meanwhile: dropping the landing hands back what must not be lost.
+    // The future was cancelled. Dropping the conversion returns any batch to its handle.
     if future.call_method0("done")?.is_truthy()? {
         return Ok(());
     }
@@ -82,17 +81,17 @@ pub fn ready(py: Python<'_>, outcome: PyResult<Py<PyAny>>) -> PyResult<Bound<'_,
 }
 
 impl Port {
-    /// Nothing in a forked child: the lock may be held by a thread that is not there, and what arrived is the parent's.
+    /// Returns `None` in a forked child, where the queue belongs to the parent and its lock may be held.
     fn arrived(&self) -> Option<MutexGuard<'_, Vec<Arrival>>> {
         self.arrived.is_same_process().then(|| lock(&self.arrived))
     }
 
-    /// What arrived. Dropped, it goes back to where it came from.
+    /// Takes all queued results. Dropping one returns its batch to the handle.
     fn take_all(&self) -> Vec<Arrival> {
         self.arrived().map(|mut arrived| std::mem::take(&mut *arrived)).unwrap_or_default()
     }
 
-    /// Runs something on the loop's thread, soon; never, when the loop is closed.
+    /// Schedules a callback on the loop's thread. It never runs if the loop is closed.
     pub fn post(port: Arc<Port>, errand: LoopCallback) {
         Self::bring(port, Arrival::LoopCallback(errand));
     }
@@ -111,7 +110,7 @@ impl Port {
         }
         let mut port = Some(port);
         gate::attach(|py| {
-            // Dropped in here, with the interpreter.
+            // Drop the port while holding the GIL.
             if let Some(port) = port.take()
                 && port.wake(py).is_none()
             {
@@ -120,7 +119,7 @@ impl Port {
             }
         });
         if let Some(port) = port {
-            // The interpreter leaves.
+            // The interpreter is exiting.
             drop(port.take_all());
         }
     }
@@ -150,8 +149,8 @@ impl Port {
         {
             return Ok((event_loop, port.get().0.clone()));
         }
-        // A loop that was closed with results on their way runs no more: the first call on another one sends them back.
-        // By a list of them: other threads add theirs meanwhile.
+        // A closed loop may still have queued results. The first call on another loop returns them to their handles.
+        // Iterate over a copy of the keys, because other threads can add loops.
         for other in ports.call_method0("keyrefs")?.try_iter()? {
             let other = other?.call0()?;
             if other.is_none() || !other.call_method0("is_closed")?.is_truthy()? {
@@ -170,8 +169,8 @@ impl Port {
     }
 }
 
-/// The right to resolve one asyncio future, from any thread, exactly once: dropped unused it resolves to
-/// an error, so that no caller waits for ever.
+/// Resolves one asyncio future exactly once, from any thread. If dropped unused, it fails the future so that the caller
+/// does not hang.
 pub struct Promise(Option<(Arc<Port>, Py<PyAny>)>);
 
 impl Promise {
@@ -183,7 +182,7 @@ impl Promise {
         Ok((Promise(Some((port, future.clone().unbind()))), future))
     }
 
-    /// Resolves with what `land` makes of an outcome, on the loop's thread.
+    /// Resolves the future with the result of `land`, which runs on the loop's thread.
     pub fn resolve(mut self, land: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send + 'static) {
         self.deliver(Box::new(land));
     }
@@ -223,7 +222,7 @@ pub fn cancel_with(future: &Bound<'_, PyAny>, token: &CancelToken) -> PyResult<(
     future.call_method1("add_done_callback", (Canceller(ForkGuard::new(token.clone())),)).map(|_| ())
 }
 
-/// Runs a call of the core and gives the asyncio future of its result.
+/// Runs a call of the core and returns an asyncio future for its result.
 pub fn call<'py, T, F>(
     py: Python<'py>,
     runtime: &Arc<Runtime>,

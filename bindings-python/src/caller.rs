@@ -1,12 +1,13 @@
-//! How the caller of a handle waits: on an event loop, or with the calling thread. The handles of `hstreamdb` and those of
-//! `hstreamdb.sync` differ in nothing else.
+//! Selects how a call waits: on an event loop, or by blocking the calling thread.
+//!
+//! This is the only difference between the handles of `hstreamdb` and `hstreamdb.sync`.
 
 use crate::{blocking, bridge, errors, gate, runtime};
 use hstreamdb::bindings::Runtime;
 use pyo3::prelude::*;
 use std::sync::Arc;
 
-/// Goes from a client to everything made from it.
+/// The runtime and waiting mode of a client, shared by all its handles.
 #[derive(Clone)]
 pub struct Caller {
     runtime: Arc<Runtime>,
@@ -14,32 +15,32 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Of the runtime of this process.
+    /// Creates a caller on this process's runtime.
     pub fn new(py: Python<'_>, blocking: bool) -> PyResult<Self> {
         Ok(Caller { runtime: runtime::get(py)?, blocking })
     }
 
-    /// Whether the calling thread waits.
+    /// Whether calls block the calling thread.
     pub fn is_blocking(&self) -> bool {
         self.blocking
     }
 
-    /// The threads of the core.
+    /// The core's runtime.
     pub fn runtime(&self) -> &Arc<Runtime> {
         &self.runtime
     }
 
-    /// Fails in a forked child and while the interpreter is leaving.
+    /// Fails in a forked child and while the interpreter is exiting.
     pub fn check(&self, py: Python<'_>) -> PyResult<()> {
         runtime::check(py, &self.runtime)
     }
 
-    /// Fails where no awaitable can be made, before anything is done whose outcome it should tell.
+    /// Fails if an asyncio caller has no running loop. Call it before any side effect.
     pub fn check_loop(&self, py: Python<'_>) -> PyResult<()> {
         if self.blocking { Ok(()) } else { bridge::Port::of_running_loop(py).map(|_| ()) }
     }
 
-    /// Runs a call of the core: gives an awaitable of its converted result, or the result itself.
+    /// Runs a call of the core. Returns an awaitable, or the converted result if blocking.
     pub fn call<'py, T, F>(
         &self,
         py: Python<'py>,
@@ -62,7 +63,7 @@ impl Caller {
         }
     }
 
-    /// What a call without a result gives that had not to wait.
+    /// Returns the outcome of a call that has no result and completed immediately.
     pub fn ready_none<'py>(
         &self,
         py: Python<'py>,

@@ -1,22 +1,22 @@
-//! Batches on their way through an event loop to the coroutine that awaits them.
+//! Makes receiving batches cancel-safe under asyncio.
 //!
-//! The task of that coroutine can be cancelled when the future has its result already. Until the coroutine says that it has the
-//! result, the core's [`Handed`] stays here: the batch then comes with the next call.
+//! A task can be cancelled after its future has a result. The core's [`Handed`] therefore stays here until the
+//! coroutine confirms that it has the result. Otherwise the next call returns the batch.
 
 use crate::{bridge, caller::Caller, errors, fork_guard::ForkGuard, lock::lock};
 use hstreamdb::{ReceivedBatch, bindings::Handed};
 use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// What event loops were given and coroutines do not have yet.
+/// Batches passed to an event loop that their coroutines have not confirmed yet.
 #[derive(Default)]
 pub struct PendingBatches(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// By the address of the value that stands for it in Python.
+    /// Keyed by the address of the Python value.
     on_their_way: Vec<(usize, Handed)>,
-    /// An error that came back. The core tells it once.
+    /// An error that was put back. The core reports it only once.
     error: Option<PyErr>,
 }
 
@@ -27,19 +27,19 @@ impl PendingBatches {
 
     fn find(&self, value: &Bound<'_, PyAny>) -> Option<Handed> {
         let mut state = self.state();
-        // The newest one: an older value of this address is gone.
+        // Take the newest entry: an older value at this address has been freed.
         let at = state.on_their_way.iter().rposition(|(address, _)| *address == value.as_ptr() as usize)?;
         Some(state.on_their_way.remove(at).1)
     }
 
-    /// The caller has what a future of `_pull` gave.
+    /// Confirms that the caller received the result of `_pull`.
     pub fn took(&self, value: &Bound<'_, PyAny>) {
         if let Some(handed) = self.find(value) {
             handed.arrived();
         }
     }
 
-    /// Takes back what a future of `_pull` gave, or the error it failed with.
+    /// Takes back the result or error of `_pull`, for the next call.
     pub fn put_back(&self, value: &Bound<'_, PyAny>) {
         if value.is_instance_of::<PyBaseException>() {
             self.state().error = Some(PyErr::from_value(value.clone()));
@@ -47,14 +47,14 @@ impl PendingBatches {
         drop(self.find(value));
     }
 
-    /// Forgets everything, after the core's `Handout` was closed.
+    /// Drops all entries. Call it after closing the core's `Handout`.
     pub fn close(&self) {
         let left = std::mem::take(&mut *self.state());
         drop(left);
     }
 }
 
-/// Gives what `convert` makes of the next batches, or an awaitable of it for [`arrive`]. None mean the end.
+/// Returns the next batches converted by `convert`, or an awaitable for [`arrive`]. No batches means the end.
 pub fn pull<'py>(
     py: Python<'py>,
     caller: &Caller,
@@ -72,7 +72,7 @@ pub fn pull<'py>(
         let (value, is_end) = match handed.result() {
             Ok(batches) => match convert(py, batches) {
                 Ok(value) => (value, batches.is_empty()),
-                // It would fail again and again.
+                // Do not put the batch back: the conversion would fail every time.
                 Err(error) => {
                     handed.arrived();
                     return Err(error);
@@ -93,7 +93,7 @@ pub fn pull<'py>(
     })
 }
 
-/// The coroutine that a caller awaits: calls `_pull` of the handle with what was asked for, and says whether it has the result.
+/// Returns the coroutine that calls the handle's `_pull` with `wanted` and confirms the result.
 pub fn arrive<'py, A>(handle: &Bound<'py, PyAny>, wanted: A) -> PyResult<Bound<'py, PyAny>>
 where
     A: IntoPyObject<'py>,
@@ -104,7 +104,7 @@ where
     ARRIVE.import(py, "hstreamdb._cancel_safe", "arrive")?.call1((handle, wanted))
 }
 
-/// The methods by which `hstreamdb._cancel_safe` says whether a coroutine has what `_pull` gave.
+/// Defines the methods that `hstreamdb._cancel_safe` calls to confirm or return the result of `_pull`.
 macro_rules! arrivals {
     ($base:ident) => {
         #[pymethods]

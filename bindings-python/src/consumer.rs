@@ -1,4 +1,4 @@
-//! Consumers.
+//! The `Consumer` and `SyncConsumer` classes.
 
 use crate::{
     arguments,
@@ -27,10 +27,10 @@ use std::{sync::Arc, time::Duration};
 
 /// How long leaving the `with` block waits for acks to be sent.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How a consumer that was never started ends.
+/// The stop report of a consumer that was never started.
 const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, unfinished_handlers: 0 };
 
-/// What consumers of both kinds are made of.
+/// Base class of `Consumer` and `SyncConsumer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]
 pub struct ConsumerBase {
     slot: ForkGuard<Arc<LazyHandle<ConsumerBuilder, Handout<CoreConsumer>>>>,
@@ -40,16 +40,16 @@ pub struct ConsumerBase {
     on_event: Callback,
 }
 
-/// Receives one subscription; started by `async with`, or by awaiting it.
+/// Receives the records of a subscription. Start it with `async with` or `await`.
 ///
-/// What was delivered and not acknowledged is delivered again. A lost connection is no error: it goes on by itself.
+/// Unacknowledged records are redelivered. The consumer reconnects automatically.
 #[pyclass(frozen, extends = ConsumerBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Consumer;
 
-/// Receives one subscription; started by `with`, or by `start`.
+/// Receives the records of a subscription. Start it with `with` or `start`.
 ///
-/// What was delivered and not acknowledged is delivered again. A lost connection is no error: it goes on by itself.
+/// Unacknowledged records are redelivered. The consumer reconnects automatically.
 #[pyclass(frozen, extends = ConsumerBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncConsumer;
@@ -93,7 +93,7 @@ impl ConsumerBase {
         let limit = arguments::time_limit(timeout)?;
         let subscription = self.subscription.clone();
         let next = async move {
-            // What comes too late is for the next call.
+            // A batch that arrives after the timeout is kept for the next call.
             tokio::time::timeout(limit, handout.next()).await.map_err(|_| {
                 Error::new(ErrorKind::Timeout, "consume")
                     .with_resource(subscription)
@@ -116,7 +116,7 @@ impl ConsumerBase {
         self.caller.check(py)?;
         self.caller.check_loop(py)?;
         let stop = |handler| {
-            // Begun here and not in the task: no handler is called after this method has returned.
+            // Start here, not in the task, so that no handler is called after this method returns.
             let stopping = gate::detach(py, || {
                 let handout = self.slot.closing()?;
                 handout.close();
@@ -133,14 +133,14 @@ impl ConsumerBase {
         if handler.is_none() || self.caller.is_blocking() {
             return stop(handler);
         }
-        // Who awaits it decides: the handler must not wait for its own end, others may.
+        // The handler must not wait for itself, but other tasks may. `Stopping` chooses by the awaiting task.
         let (at_the_end, at_once) = (stop(None)?, stop(handler)?);
         py.import("hstreamdb._handlers")?.getattr("Stopping")?.call1((at_the_end, at_once))
     }
 }
 
 impl ConsumerBase {
-    /// Stops it at the end of a block.
+    /// Stops the consumer at the end of a `with` block.
     fn leave<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.stop_with(py, STOP_TIMEOUT, |py, _| Ok(py.None()))
     }
@@ -154,29 +154,32 @@ impl ConsumerBase {
         &self.subscription
     }
 
-    /// Name under which the server knows this consumer; may get a suffix when the name stays taken.
+    /// The consumer's name on the server. It may get a suffix if the requested name remains in use.
     #[getter]
     fn name(&self, py: Python<'_>) -> PyResult<String> {
         Ok(self.core(py)?.name())
     }
 
-    /// Where it is in its life: `"connecting"`, `"connected"`, `"reconnecting"`, `"stopping"` or `"closed"`.
+    /// The state: `"connecting"`, `"connected"`, `"reconnecting"`, `"stopping"` or `"closed"`.
     #[getter]
     fn state(&self, py: Python<'_>) -> PyResult<&'static str> {
         Ok(self.core(py)?.state().name())
     }
 
-    /// Its counters: a `ConsumerStats`.
+    /// The consumer's counters, as `ConsumerStats`.
     #[getter]
     fn stats(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let consumer = self.core(py)?;
         reports::consumer_stats(py, gate::detach(py, || consumer.stats()))
     }
 
-    /// Starts receiving and gives the consumer back, when it is attached or after the request timeout; it goes on trying then.
+    /// Starts the consumer and returns it.
     ///
-    /// Raises `NotFoundError` for an unknown subscription, `InvalidArgumentError` for a name that is none,
-    /// `UnauthenticatedError`, `ClosedError`.
+    /// Returns once the consumer is attached, or after the request timeout. In the second case it keeps trying in the
+    /// background.
+    ///
+    /// Raises `NotFoundError` for an unknown subscription, `InvalidArgumentError` for an invalid name,
+    /// `UnauthenticatedError` or `ClosedError`.
     fn start(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let (py, this) = (slf.py(), slf.get());
         handle::open(&slf, &this.caller, &this.slot, |mut builder| {
@@ -195,12 +198,13 @@ impl ConsumerBase {
         })
     }
 
-    /// The next batch, or `None` after `stop`. Cancelling it, or a timeout around it, loses nothing.
+    /// Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no batch.
     ///
-    /// With `timeout` it raises `TimeoutError` if no batch comes within so many seconds. The consumer goes on.
+    /// With `timeout`, it raises `TimeoutError` if no batch arrives within that many seconds. The consumer keeps
+    /// running.
     ///
-    /// Raises, once and after what had been received, what ended the consumer: `NotFoundError`, `FailedPreconditionError` when the
-    /// subscription is deleted, `UnauthenticatedError`, `InvalidArgumentError`.
+    /// An error that ends the consumer is raised once, after the batches already received: `NotFoundError`,
+    /// `FailedPreconditionError` if the subscription is deleted, `UnauthenticatedError` or `InvalidArgumentError`.
     #[pyo3(signature = (timeout = None))]
     fn next_batch(slf: Bound<'_, Self>, timeout: Option<f64>) -> PyResult<Bound<'_, PyAny>> {
         let py = slf.py();
@@ -217,8 +221,8 @@ impl ConsumerBase {
         self.pull(py, timeout, at_end)
     }
 
-    /// Begins what `run` and `run_records` of `hstreamdb._handlers` do: those call handlers, and have no frame of ours below
-    /// them, which a daemon thread that is ended with the interpreter could not leave.
+    /// Starts a run for `run` and `run_records` in `hstreamdb._handlers`. These call the handlers from Python, because
+    /// a daemon thread that is terminated at exit cannot unwind Rust frames.
     fn _start_run(
         &self,
         py: Python<'_>,
@@ -232,26 +236,27 @@ impl ConsumerBase {
         Run::start(py, consumer, run_options, records, asked, &self.caller)
     }
 
-    /// Acknowledges records by id: one, or any iterable. Never waits.
+    /// Acknowledges one record id or an iterable of ids. Never blocks.
     ///
-    /// Raises `ClosedError` after the consumer has stopped, `OverloadedError` when about 100 000 ranges wait for a connection;
-    /// none is taken then.
+    /// Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are waiting for
+    /// a connection. None of the ids is acknowledged in that case.
     fn ack(&self, py: Python<'_>, ids: &Bound<'_, PyAny>) -> PyResult<()> {
         let consumer = self.core(py)?;
         let ids = record_id::list_argument(ids)?;
         gate::detach(py, || consumer.ack(&ids)).map_err(|error| errors::raise(py, &error))
     }
 
-    /// Waits until every ack made so far was sent. The wire has no answer to an ack; only a clean `stop` tells that the server
-    /// has read them.
+    /// Waits until all earlier acks have been sent.
     ///
-    /// Raises `ClosedError` when the consumer ends before that.
+    /// The protocol does not confirm acks. Only a clean `stop` proves that the server has read them.
+    ///
+    /// Raises `ClosedError` if the consumer ends first.
     fn flush_acks<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let consumer = self.core(py)?;
         self.caller.call_none(py, async move { consumer.flush_acks().await })
     }
 
-    /// Ends delivery: nothing more is received, while acks still go out. For handlers to finish before `stop`.
+    /// Stops delivery but keeps sending acks, so that handlers can finish before `stop`.
     fn stop_delivery(&self, py: Python<'_>) -> PyResult<()> {
         let handout = self.handout(py)?;
         gate::detach(py, || {
@@ -262,8 +267,11 @@ impl ConsumerBase {
         Ok(())
     }
 
-    /// Ends delivery, waits at most `timeout` seconds (30; `None`: without limit) until handlers have ended and the acks are sent, and gives a `StopReport`.
-    /// No handler is called after this call, even if it is not awaited. May be called again. A handler does not wait for itself: it is told at once that it is unfinished.
+    /// Stops the consumer and returns a `StopReport`. Idempotent.
+    ///
+    /// Waits at most `timeout` seconds (default 30; `None`: unlimited) for handlers to finish and acks to be sent. No
+    /// handler starts after this call, even if it is not awaited. Inside a handler it returns immediately and reports
+    /// that handler as unfinished.
     #[pyo3(signature = (timeout = Some(30.0)))]
     fn stop<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.stop_with(py, arguments::time_limit(timeout)?, reports::stop)

@@ -1,4 +1,4 @@
-//! One exception class per error kind of the core, all below `HStreamError`, made from the core's own table.
+//! Creates one subclass of `HStreamError` per error kind of the core.
 
 use hstreamdb::{Error, ErrorKind, FailureAction};
 use pyo3::{
@@ -16,7 +16,7 @@ struct Tree {
 
 static TREE: PyOnceLock<Tree> = PyOnceLock::new();
 
-/// Class-level defaults, so that the attributes exist on every instance, also on one a test makes by hand.
+/// Attributes with class-level defaults, so that they also exist on instances that a test creates.
 const ATTRIBUTES: [&str; 9] =
     ["kind", "status", "code", "message", "extra", "node", "operation", "resource", "errors"];
 
@@ -30,11 +30,11 @@ fn tree(py: Python<'_>) -> PyResult<&Tree> {
         defaults.set_item("tries", 0)?;
         defaults.set_item("retryable", false)?;
         defaults.set_item("may_have_been_applied", false)?;
-        // `new_type` lets go of the dict before it is used, so a second reference has to outlive the call.
+        // `new_type` drops the dict before using it, so a second reference must outlive the call.
         let base = PyErr::new_type(
             py,
             c"hstreamdb.errors.HStreamError",
-            Some(c"Base of every error of this package; the text is one line that says what to do."),
+            Some(c"Base class of all client errors. The message is one line that says what to do."),
             Some(&py.get_type::<PyException>()),
             Some(defaults.clone().into_any().unbind()),
         )?;
@@ -57,7 +57,7 @@ fn tree(py: Python<'_>) -> PyResult<&Tree> {
     })
 }
 
-/// Puts the classes, and the tuple `ERROR_CLASSES` of all of them, into the extension module.
+/// Adds the exception classes and their list `ERROR_CLASSES` to the extension module.
 pub fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
     let tree = tree(py)?;
@@ -70,23 +70,23 @@ pub fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("ERROR_CLASSES", classes)
 }
 
-/// An exception of the application's code on its way through the core; it comes out as the cause of the core's error.
+/// An application exception that passes through the core and becomes the cause of the core's error.
 pub struct Raised {
     exception: PyErr,
     text: String,
-    /// What the application wants done about it, where it was asked.
+    /// The action that `on_failure` chose, if it was called.
     pub action: Option<FailureAction>,
 }
 
 impl Raised {
-    /// From an exception.
+    /// Wraps an exception.
     pub fn new(py: Python<'_>, exception: PyErr, action: Option<FailureAction>) -> Self {
         let name = exception.get_type(py).name().map_or_else(|_| "Exception".into(), |name| name.to_string());
         let text = format!("{name}: {}", exception.value(py));
         Raised { exception, text, action }
     }
 
-    /// The one that an error of the core rests on.
+    /// Finds the application exception among the sources of an error.
     pub fn of(error: &Error) -> Option<&Raised> {
         let mut source = error.source();
         while let Some(found) = source {

@@ -1,4 +1,4 @@
-//! What a client tells about its cluster, one event after the other.
+//! Iterators over the membership and connection events of a client.
 
 use crate::{caller::Caller, fork_guard::ForkGuard, handle, resources};
 use hstreamdb::{ClientEvent, Events as CoreEvents};
@@ -12,30 +12,32 @@ use std::sync::{
 };
 use tokio::sync::Mutex;
 
-/// What events of both kinds are made of.
+/// Base class of `Events` and `SyncEvents`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Events")]
 pub struct EventsBase {
     events: ForkGuard<Arc<Mutex<CoreEvents>>>,
     dropped: Arc<AtomicU64>,
-    /// The client was closed: that was the last event.
+    /// Set after the `Closed` event, which is the last one.
     ended: Arc<AtomicBool>,
     caller: Caller,
 }
 
-/// Membership and connection events of a client, for `async for`. At most 256 unread ones are kept; a reader that is slower
-/// loses the oldest, see `dropped`.
+/// An async iterator over the membership and connection events of a client.
+///
+/// It buffers 256 unread events and then drops the oldest; see `dropped`.
 #[pyclass(frozen, extends = EventsBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Events;
 
-/// Membership and connection events of a client, for `for`. At most 256 unread ones are kept; a reader that is slower loses the
-/// oldest, see `dropped`.
+/// An iterator over the membership and connection events of a client.
+///
+/// It buffers 256 unread events and then drops the oldest; see `dropped`.
 #[pyclass(frozen, extends = EventsBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncEvents;
 
 impl EventsBase {
-    /// Events from now on; none when the client is closed already.
+    /// Creates the iterator. It is empty if the client is already closed.
     pub fn make(py: Python<'_>, events: CoreEvents, closed: bool, caller: &Caller) -> PyResult<Py<PyAny>> {
         let base = EventsBase {
             events: ForkGuard::new(Arc::new(Mutex::new(events))),
@@ -71,12 +73,12 @@ impl EventsBase {
 
 #[pymethods]
 impl EventsBase {
-    /// The next `ClientEvent`; `None` after the one that says that the client was closed.
+    /// Returns the next `ClientEvent`, or `None` after the `"closed"` event.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.pull(py, |py| Ok(py.None()))
     }
 
-    /// How many events were lost because nobody read them.
+    /// Number of events dropped because the buffer was full.
     #[getter]
     fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)

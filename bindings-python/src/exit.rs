@@ -1,9 +1,9 @@
-//! What is done when the interpreter leaves, and around a fork.
+//! Hooks for interpreter exit and `fork`.
 
 use crate::{gate, logs, runtime};
 use pyo3::prelude::*;
 
-/// Registered with `atexit`: after it no thread of ours enters Python.
+/// Registered with `atexit`. Afterwards, no thread of this extension enters Python.
 #[pyfunction]
 pub fn _at_exit(py: Python<'_>) {
     logs::stop(py);

@@ -8,7 +8,7 @@ use pyo3::{
     types::{PyDict, PyFloat, PyInt, PyList, PyString, PyTuple},
 };
 
-/// Deeper than a structured record can be. `json.dumps` and the core report cycles and deep nesting.
+/// Exceeds the maximum depth of a structured record. `json.dumps` and the core report cycles and deep nesting.
 const MAX_DEPTH: usize = 64;
 
 enum Problem {
@@ -77,7 +77,7 @@ fn check_value(value: &Bound<'_, PyAny>, texts: Texts, depth: usize) -> Checked 
 }
 
 fn check_dict(dict: &Bound<'_, PyDict>, texts: Texts, depth: usize) -> Checked {
-    // Copies: another thread may change the dict while Python code runs.
+    // Iterate over copies: another thread may change the dict while Python code runs.
     for (key, member) in dict.keys().iter().zip(dict.values()) {
         let name = match key.cast::<PyString>() {
             Ok(name) => name.clone(),
@@ -90,7 +90,7 @@ fn check_dict(dict: &Bound<'_, PyDict>, texts: Texts, depth: usize) -> Checked {
     Ok(())
 }
 
-/// The name that JSON gives a key that is not text. Another key must not have it.
+/// Returns the JSON name of a non-string key. Fails if another key has that name.
 fn name_of<'py>(
     dict: &Bound<'py, PyDict>,
     key: &Bound<'py, PyAny>,

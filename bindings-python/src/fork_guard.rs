@@ -1,21 +1,23 @@
-//! What a forked child must not touch: objects of the core that the parent made.
+//! Prevents a forked child from dropping the parent's core objects.
 
 use std::{mem::ManuallyDrop, ops::Deref, process};
 
-/// Belongs to the process that made it. Dropping most objects of the core wakes tasks, which takes locks of the runtime; one that a
-/// thread of the parent held at the moment of the fork stays locked in the child. The child therefore lets the memory be.
+/// A value that only the process that created it drops; a forked child leaks it.
+///
+/// Dropping most core objects wakes tasks, which takes runtime locks. A lock that a thread of the parent held during
+/// the fork stays locked in the child.
 pub struct ForkGuard<T> {
     value: ManuallyDrop<T>,
     process: u32,
 }
 
 impl<T> ForkGuard<T> {
-    /// Of this process.
+    /// Ties a value to the current process.
     pub fn new(value: T) -> Self {
         ForkGuard { value: ManuallyDrop::new(value), process: process::id() }
     }
 
-    /// Whether this is the process that made it, and not a child.
+    /// Whether the current process created the value.
     pub fn is_same_process(&self) -> bool {
         self.process == process::id()
     }

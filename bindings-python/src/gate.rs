@@ -1,7 +1,7 @@
-//! The one door through which our threads enter Python, and which `atexit` shuts.
+//! Tracks the threads that run Python code for this extension, and blocks new ones at exit.
 //!
-//! CPython aborts when a foreign thread is inside the interpreter while it is finalised. Counting who is
-//! inside and letting nobody in any more before that moment is the whole cure.
+//! CPython aborts if a foreign thread is inside the interpreter during finalisation. The `atexit` hook therefore closes
+//! the gate and waits until the count of threads inside is zero.
 
 use pyo3::prelude::*;
 use std::{
@@ -14,31 +14,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Threads inside, with the top bit saying that the gate is shut. An atomic and not a mutex: a lock that
-/// another thread held at the moment of a fork would stay locked in the child for ever.
+/// Count of threads inside; the top bit means that the gate is closed. It is an atomic because a mutex held during a
+/// fork would stay locked in the child.
 static STATE: AtomicUsize = AtomicUsize::new(0);
 const CLOSED: usize = 1 << (usize::BITS - 1);
-/// Longer than any thread of ours stays inside; only a debugger or a stopped machine exceeds it.
+/// Exceeded only under a debugger or on a suspended machine.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Threads on their way in, with the top bit saying that a thread is about to fork. Making the state of a thread takes a lock of
-/// CPython, without the interpreter, and CPython 3.11 takes that lock in the child before it makes it anew.
+/// Count of threads that are attaching; the top bit means that a fork is imminent. Creating a thread state takes a
+/// CPython lock without the GIL, and CPython 3.11 acquires that lock in the child before reinitialising it.
 static ENTERING: AtomicUsize = AtomicUsize::new(0);
 const FORKING: usize = 1 << (usize::BITS - 1);
-/// How long a fork waits for threads on their way in, and they for a fork. Bounded: a thread that has the interpreter already, and
-/// comes here once more, would keep the one that forks from it.
+/// Maximum time that a fork and attaching threads wait for each other. Without a limit, a thread that already holds the
+/// GIL and re-enters would block the forking thread.
 const FORK_TIMEOUT: Duration = Duration::from_millis(200);
 const FORK_POLL_INTERVAL: Duration = Duration::from_micros(50);
 
-/// The thread that leaves; it alone may still run Python.
+/// The thread that runs the exit hook. Only it may still run Python code.
 static EXITING_THREAD: OnceLock<ThreadId> = OnceLock::new();
 
 thread_local! {
-    /// How often this thread is counted: what it runs in Python may come back here.
+    /// How many times this thread is counted. Python code can re-enter the extension.
     static DEPTH: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Takes the thread out once. Made before or after `count_in`, on the same thread.
+/// Decrements this thread's count on drop. Paired with `count_in` on the same thread.
 struct Inside;
 
 impl Drop for Inside {
@@ -48,20 +48,20 @@ impl Drop for Inside {
     }
 }
 
-/// Counts this thread in, and says whether the gate was shut already.
+/// Adds to this thread's count and returns whether the gate is closed.
 fn count_in(times: usize) -> bool {
     DEPTH.set(DEPTH.get() + times);
     STATE.fetch_add(times, SeqCst) & CLOSED != 0
 }
 
-/// Takes this thread out however often it is counted, and says how often that was.
+/// Resets this thread's count and returns the previous value.
 fn take_out() -> usize {
     let depth = DEPTH.replace(0);
     STATE.fetch_sub(depth, SeqCst);
     depth
 }
 
-/// Out for as long as this lives. Called, and dropped, detached from the interpreter.
+/// Restores this thread's count on drop. Created and dropped without the GIL.
 struct Outside(usize);
 
 impl Drop for Outside {
@@ -76,8 +76,8 @@ fn is_exiting_thread() -> bool {
     EXITING_THREAD.get().is_none_or(|leaving| *leaving == thread::current().id())
 }
 
-/// The end of a thread that came after the gate was shut; it is detached from the interpreter. Only daemon threads are left by then,
-/// and nobody waits for those.
+/// Parks a detached thread that arrived after the gate closed. Only daemon threads remain by then, and the exit does
+/// not wait for them.
 fn park_forever() -> ! {
     take_out();
     loop {
@@ -85,7 +85,7 @@ fn park_forever() -> ! {
     }
 }
 
-/// Runs `f` with the interpreter attached, or not at all once the interpreter is leaving.
+/// Runs `f` with the GIL. Returns `None` without running it if the interpreter is exiting.
 pub fn attach<R>(f: impl for<'py> FnOnce(Python<'py>) -> R) -> Option<R> {
     let shut = count_in(1);
     let _inside = Inside;
@@ -99,7 +99,7 @@ pub fn attach<R>(f: impl for<'py> FnOnce(Python<'py>) -> R) -> Option<R> {
     })
 }
 
-/// One thread on its way in.
+/// Guard for a thread that is attaching.
 struct Entering;
 
 impl Entering {
@@ -120,18 +120,19 @@ impl Drop for Entering {
     }
 }
 
-/// Whether the interpreter is leaving.
+/// Whether the interpreter is exiting.
 pub fn is_shut() -> bool {
     STATE.load(SeqCst) & CLOSED != 0
 }
 
-/// Runs `f` without the interpreter, as `Python::detach`, and comes back through the gate. Every thread of Python that lets go of
-/// the interpreter does it here: one that came back while the interpreter is finalised would be ended by CPython in the middle of
-/// our frames, which aborts the process.
+/// Runs `f` without the GIL, like `Python::detach`, and re-enters through the gate.
 ///
-/// Leaving does not wait for `f`, also where this is called by a function of the application that we have called.
+/// Always use this to release the GIL. CPython terminates a thread that reattaches during finalisation, and doing so
+/// inside Rust frames aborts the process.
+///
+/// The exit does not wait for `f`, even inside an application callback.
 pub fn detach<R: Send>(py: Python<'_>, f: impl FnOnce() -> R + Send) -> R {
-    // Coming back counts once more, until the interpreter is attached again.
+    // The thread counts once more until it has the GIL again.
     let _coming_back = Inside;
     py.detach(|| {
         let _outside = Outside(take_out());
@@ -139,8 +140,8 @@ pub fn detach<R: Send>(py: Python<'_>, f: impl FnOnce() -> R + Send) -> R {
     })
 }
 
-/// For a thread of Python that is to run Python code below our frames: leaving waits until the guard is dropped. A thread that comes
-/// when the interpreter is leaving already ends here, as in `detach`.
+/// Delays the interpreter's exit until the guard is dropped. Use it before running Python code from Rust frames. If the
+/// exit has begun, the thread is parked, as in `detach`.
 pub fn stay(py: Python<'_>) -> impl Drop {
     count_in(1);
     let inside = Inside;
@@ -148,14 +149,14 @@ pub fn stay(py: Python<'_>) -> impl Drop {
     inside
 }
 
-/// Called now and then by a thread that stays for long, so that leaving does not wait for all of its work.
+/// Parks the thread if the interpreter is exiting. Long loops call it so that they do not delay the exit.
 pub fn yield_to_exit(py: Python<'_>) {
     if is_shut() && !is_exiting_thread() {
         py.detach(|| park_forever());
     }
 }
 
-/// Lets nobody in any more and waits, bounded, until everybody is out.
+/// Closes the gate and waits, with a timeout, until all other threads have left.
 pub fn shut(py: Python<'_>) {
     EXITING_THREAD.get_or_init(|| thread::current().id());
     STATE.fetch_or(CLOSED, SeqCst);
@@ -168,7 +169,7 @@ pub fn shut(py: Python<'_>) {
     });
 }
 
-/// Keeps threads from coming in until the fork is over, and waits, bounded, for those on their way.
+/// Blocks threads from attaching until the fork is over. Waits, with a timeout, for those that have begun.
 pub fn before_fork(py: Python<'_>) {
     if ENTERING.fetch_or(FORKING, SeqCst) & !FORKING == 0 {
         return;
@@ -181,13 +182,13 @@ pub fn before_fork(py: Python<'_>) {
     });
 }
 
-/// In the parent the threads come in again.
+/// Lets the parent's threads attach again.
 pub fn after_fork_in_parent() {
     ENTERING.fetch_and(!FORKING, SeqCst);
 }
 
-/// In a forked child the threads that were inside do not exist, but for the one that forked: a function of the application may do
-/// that, and it returns to us in the child, too.
+/// Resets the counts in a forked child, which has only the forking thread. That thread can be inside, if an application
+/// callback forked.
 pub fn after_fork() {
     STATE.store(DEPTH.get(), SeqCst);
     ENTERING.store(0, SeqCst);

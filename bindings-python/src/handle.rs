@@ -1,10 +1,10 @@
-//! Every handle is two classes of Python over one base: what is not about waiting is written once.
+//! Shared code for handles, each of which is an asyncio class and a blocking class over one base class.
 
 use crate::{caller::Caller, errors, lazy_handle::LazyHandle};
 use pyo3::{PyClass, PyClassInitializer, prelude::*};
 use std::sync::Arc;
 
-/// An object of the class that fits the caller.
+/// Instantiates the asyncio or the blocking class, depending on the caller.
 pub fn make<B, A, S>(
     py: Python<'_>,
     base: B,
@@ -25,7 +25,7 @@ where
     }
 }
 
-/// Opens a handle with the call that `open` makes of its builder, and gives the handle back.
+/// Opens a handle by running `open` on its builder, and returns the handle.
 pub fn open<'py, H, B, T, F>(
     handle: &Bound<'py, H>,
     caller: &Caller,
@@ -48,7 +48,8 @@ where
     })
 }
 
-/// The methods behind `async with` and `await` of the one class, and behind `with` of the other. `$leave` ends the block.
+/// Defines `async with` and `await` for the asyncio class, and `with` for the blocking class. `$leave` runs at the end
+/// of the block.
 macro_rules! blocks {
     ($base:ident, $open:ident, $leave:ident: $on_a_loop:ident, $with_the_thread:ident) => {
         #[pymethods]

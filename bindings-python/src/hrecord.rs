@@ -1,4 +1,4 @@
-//! Structured records that are encoded before they are appended.
+//! Encoding and decoding of structured records.
 
 use crate::{
     errors,
@@ -13,8 +13,10 @@ use pyo3::{
 };
 use std::borrow::Cow;
 
-/// A structured record that is encoded already: from a dict, or from bytes that `hrecord_encode` made or a received record holds.
-/// It can be appended like a dict; `len()` is what it takes.
+/// An encoded structured record, which can be appended like a dict.
+///
+/// Create it from a dict, from the result of `hrecord_encode`, or from the payload of a received structured record.
+/// `len()` is its size in bytes.
 ///
 /// >>> from hstreamdb import HRecord, hrecord_encode
 /// >>> record = HRecord({"a": 1})
@@ -34,7 +36,7 @@ impl HRecord {
 
 #[pymethods]
 impl HRecord {
-    /// Raises `InvalidArgumentError` for a dict that cannot be one.
+    /// Raises `InvalidArgumentError` if the dict cannot be encoded.
     #[new]
     fn new(value: &Bound<'_, PyAny>) -> PyResult<Self> {
         if let Ok(encoded) = value.cast::<PyBytes>() {
@@ -58,18 +60,18 @@ impl HRecord {
     }
 }
 
-/// What a dict is stored as. Numbers become floats.
+/// Encodes a dict as a structured record. Numbers become floats.
 ///
-/// Raises `InvalidArgumentError` for a dict that cannot be stored, also for one with a whole number beyond 2**53 that a float does not hold;
-/// write those as text.
+/// Raises `InvalidArgumentError` if the dict cannot be stored. This includes integers beyond 2**53 that a float cannot
+/// represent exactly; store those as strings.
 #[pyfunction]
 pub fn hrecord_encode<'py>(py: Python<'py>, value: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyBytes>> {
     Ok(PyBytes::new(py, &structured(value.as_any())?.payload))
 }
 
-/// The dict of bytes that `hrecord_encode` made, or a received record holds.
+/// Decodes the result of `hrecord_encode`, or the payload of a received structured record, to a dict.
 ///
-/// Raises `CodecError` for bytes that are none.
+/// Raises `CodecError` if the bytes are not a structured record.
 #[pyfunction]
 pub fn hrecord_decode<'py>(py: Python<'py>, encoded: &[u8]) -> PyResult<Bound<'py, PyAny>> {
     let record = hstreamdb::ReceivedRecord {
@@ -85,7 +87,7 @@ pub fn hrecord_decode<'py>(py: Python<'py>, encoded: &[u8]) -> PyResult<Bound<'p
     py.import("json")?.call_method1("loads", (text,))
 }
 
-/// The partition key that a number stands for, however it is written: `7.0` is `7`.
+/// Returns the canonical partition key of a number: `7.0` becomes `7`.
 #[pyfunction]
 pub fn _number_key(number: &str) -> Cow<'_, str> {
     hstreamdb::bindings::number_key(number)

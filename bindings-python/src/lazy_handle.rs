@@ -1,5 +1,6 @@
-//! A handle that is made at once and opened by `async with` or `await`: its options are checked where they
-//! were written, and the network is touched where Python can wait.
+//! A handle that is created immediately and opened later by `async with` or `await`.
+//!
+//! Options are validated at creation. Network calls happen when it opens, where Python can wait.
 
 use crate::{caller::Caller, lock::lock};
 use hstreamdb::{Error, ErrorKind, Result};
@@ -12,18 +13,18 @@ enum State<B, T> {
     Closed,
 }
 
-/// The life of such a handle: builder `B` first, core object `T` once open.
+/// The state of a handle: first the builder `B`, then the core object `T`.
 pub struct LazyHandle<B, T> {
     noun: &'static str,
     /// The method that opens it.
     opener: &'static str,
-    /// Whether the calling thread waits for that.
+    /// Whether opening blocks the calling thread.
     blocking: bool,
     state: Mutex<State<B, T>>,
 }
 
 impl<B, T: Clone> LazyHandle<B, T> {
-    /// A handle not opened yet; error texts call it `noun`, and name the method `opener`.
+    /// Creates an unopened handle. `noun` and `opener` appear in error messages.
     pub fn new(noun: &'static str, opener: &'static str, caller: &Caller, builder: B) -> Self {
         LazyHandle { noun, opener, blocking: caller.is_blocking(), state: Mutex::new(State::New(builder)) }
     }
@@ -32,7 +33,7 @@ impl<B, T: Clone> LazyHandle<B, T> {
         lock(&self.state)
     }
 
-    /// The builder, for the one call that opens.
+    /// Takes the builder. Only the first call succeeds.
     pub fn begin(&self) -> Result<B> {
         let mut state = self.state();
         match std::mem::replace(&mut *state, State::Opening) {
@@ -41,7 +42,7 @@ impl<B, T: Clone> LazyHandle<B, T> {
                 *state = other;
                 let message = match &*state {
                     State::Closed => "it was closed; make a new one",
-                    State::Opening => "it is being opened, or its opening failed; make a new one then",
+                    State::Opening => "it is still opening, or failed to open; if it failed, make a new one",
                     _ => "it is open already",
                 };
                 Err(self.error(message))
@@ -49,7 +50,7 @@ impl<B, T: Clone> LazyHandle<B, T> {
         }
     }
 
-    /// Ends the opening with the core object; gives it back when the handle was closed meanwhile.
+    /// Stores the opened core object. Fails if the handle was closed in the meantime.
     pub fn opened(&self, core: T) -> Result<()> {
         let mut state = self.state();
         if matches!(&*state, State::Opening) {
@@ -64,12 +65,12 @@ impl<B, T: Clone> LazyHandle<B, T> {
         match &*self.state() {
             State::Open(core) => Ok(core.clone()),
             State::New(_) => Err(self.error(self.how_to_open())),
-            State::Opening => Err(self.error("it is not open: its opening has not ended, or failed")),
+            State::Opening => Err(self.error("it is not open: it is still opening, or failed to open")),
             State::Closed => Err(self.error("it was closed; make a new one")),
         }
     }
 
-    /// The core object, if there is anything to close. A handle never opened is closed by this.
+    /// Returns the core object to close. A handle that is not open is marked as closed.
     pub fn closing(&self) -> Option<T> {
         let mut state = self.state();
         match &*state {
@@ -84,7 +85,7 @@ impl<B, T: Clone> LazyHandle<B, T> {
     fn how_to_open(&self) -> String {
         let LazyHandle { noun, opener, blocking, .. } = self;
         let (block, wait) = if *blocking { ("with", "") } else { ("async with", "await ") };
-        format!("it is not open yet: use `{block}`, or `{wait}{noun}.{opener}()` where no block can stand")
+        format!("it is not open yet: use `{block}`, or `{wait}{noun}.{opener}()` outside a block")
     }
 
     fn error(&self, message: impl Into<String>) -> Error {

@@ -1,5 +1,7 @@
-//! The extension module `hstreamdb._native`: converts arguments, runs calls of the core on its runtime,
-//! converts results. Everything that has to do with records, nodes and retries is in the core.
+//! The extension module `hstreamdb._native`.
+//!
+//! It converts arguments, runs calls on the core's runtime and converts results. Batching, routing and retries are in
+//! the core.
 
 mod arguments;
 mod batch;
@@ -41,7 +43,7 @@ mod runtime;
 
 use pyo3::prelude::*;
 
-// Free-threaded builds were not tried: there, importing the module turns the GIL on.
+// Free-threaded builds are untested, so importing the module enables the GIL.
 #[pymodule(gil_used = true)]
 mod _native {
     use pyo3::{prelude::*, types::PyDict};

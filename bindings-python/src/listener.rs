@@ -1,7 +1,7 @@
-//! Callbacks of the application for things that happen: never on a thread of the core, which may not wait for Python.
+//! Runs application callbacks outside the core's threads, which must not wait for Python.
 //!
-//! A handle of an event loop has its callbacks run by that loop; one of `hstreamdb.sync`, by a thread that is there for nothing
-//! else. What waits for a callback is bounded: it is dropped and counted when the application is too slow.
+//! An asyncio handle runs its callbacks on the event loop, and a blocking handle on a dedicated thread. The queue is
+//! bounded: if the application is too slow, calls are dropped and counted.
 
 use crate::{bridge::Port, caller::Caller, gate, lock::lock};
 use pyo3::{PyTraverseError, PyVisit, exceptions::PyException, prelude::*, types::PyDict};
@@ -11,22 +11,22 @@ use std::sync::{
     mpsc::{Receiver, Sender, channel},
 };
 
-/// Calls of one listener that may wait.
+/// Maximum number of queued calls per listener.
 const CAPACITY: usize = 1024;
 
-/// Something that enters Python, on the thread for that.
+/// A job that runs Python code on a dedicated thread.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// A function of the application, shared by a handle and what the core calls for it.
+/// An application callback, shared by a handle and the core.
 ///
-/// Where it is a method of the object that has the handle, the two hold each other through the core. This is therefore emptied after
-/// the last call; and handles that can do without show it to Python's garbage collector, for those that nobody closes. Touched with
-/// the interpreter attached only.
+/// If it is a method of the handle's owner, it forms a reference cycle through the core. It is therefore cleared after
+/// the last call. Where possible, the handle also exposes it to the garbage collector, in case the handle is never
+/// closed. Access requires the GIL.
 #[derive(Clone)]
 pub struct Callback(Arc<Mutex<Option<Py<PyAny>>>>);
 
 impl Callback {
-    /// Of a function, if there is one.
+    /// Wraps an optional function.
     pub fn new(function: Option<Py<PyAny>>) -> Self {
         Callback(Arc::new(Mutex::new(function)))
     }
@@ -35,34 +35,34 @@ impl Callback {
         lock(&self.0)
     }
 
-    /// The function, unless there is none or nobody is left to be told.
+    /// Returns the function, unless it is unset or cleared.
     pub fn get(&self, py: Python<'_>) -> Option<Py<PyAny>> {
         self.function().as_ref().map(|function| function.clone_ref(py))
     }
 
-    /// For `__traverse__` of the one handle that has it.
+    /// Implements `__traverse__` for the owning handle.
     pub fn show(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&*self.function())
     }
 
-    /// For `__clear__` of that handle.
+    /// Drops the function, as `__clear__` requires.
     pub fn clear(&self) {
         let function = self.function().take();
-        // Not while it is locked: it may be the last reference to much.
+        // Drop it after unlocking: this can run arbitrary destructors.
         drop(function);
     }
 }
 
-/// What calls a function of the application.
+/// Queues calls of an application callback.
 #[derive(Clone)]
 pub struct Listener(Arc<ListenerState>);
 
 struct ListenerState {
     callback: Callback,
-    /// What it is called for, in log lines.
+    /// The callback's name in log messages.
     noun: &'static str,
     place: Executor,
-    /// How many calls may wait.
+    /// Maximum number of queued calls.
     capacity: usize,
     waiting: AtomicUsize,
     dropped: AtomicUsize,
@@ -74,7 +74,7 @@ enum Executor {
 }
 
 impl Listener {
-    /// For a handle of that caller, on the loop that runs now.
+    /// Creates a listener on the running loop, or on the callback thread for a blocking caller.
     pub fn new(
         py: Python<'_>,
         callback: &Callback,
@@ -84,8 +84,8 @@ impl Listener {
         Listener::with_capacity(py, callback, noun, caller, CAPACITY)
     }
 
-    /// The same for what must not be missed. On a loop nothing is dropped: while the loop is busy it makes nothing new happen,
-    /// so what can wait is what was under way, which flow control bounds.
+    /// Like `new`, but never drops calls on an event loop. A busy loop starts no new work, so flow control bounds the
+    /// queue.
     pub fn lossless(
         py: Python<'_>,
         callback: &Callback,
@@ -119,7 +119,7 @@ impl Listener {
         })))
     }
 
-    /// Calls it soon with what `make` makes. Never waits.
+    /// Schedules a call with the argument that `make` returns. Never blocks.
     pub fn notify(&self, make: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send + 'static) {
         if self.0.waiting.fetch_add(1, Relaxed) >= self.0.capacity {
             self.0.waiting.fetch_sub(1, Relaxed);
@@ -134,7 +134,7 @@ impl Listener {
         self.soon(call);
     }
 
-    /// Lets go of the function, once it was called for everything told until now.
+    /// Releases the function after all queued calls have run.
     pub fn end(&self) {
         let callback = self.0.callback.clone();
         self.soon(move |_| {
@@ -148,7 +148,7 @@ impl Listener {
             Executor::Loop(port) => Port::post(port.clone(), Box::new(call)),
             Executor::Thread(jobs) => {
                 let noun = self.0.noun;
-                // Nobody takes jobs any more when the interpreter has left.
+                // The send can fail after the interpreter has exited.
                 let _ = jobs.send(Box::new(move || {
                     gate::attach(|py| {
                         if let Err(error) = call(py) {
@@ -160,8 +160,7 @@ impl Listener {
         }
     }
 
-    /// An exception is logged. What is none for Python, such as `KeyboardInterrupt` and `SystemExit`, is meant for whoever runs the
-    /// thread.
+    /// Calls the function and logs any `Exception`. Others, such as `KeyboardInterrupt` and `SystemExit`, propagate.
     fn call(&self, py: Python<'_>, make: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>>) -> PyResult<()> {
         let Some(callback) = self.0.callback.get(py) else { return Ok(()) };
         let dropped = self.0.dropped.swap(0, Relaxed);
@@ -179,7 +178,7 @@ impl Listener {
     }
 }
 
-/// A line for the logger `hstreamdb`; where logging itself fails, for `sys.unraisablehook`.
+/// Logs to the logger `hstreamdb`. A failure of logging goes to `sys.unraisablehook`.
 pub fn log(py: Python<'_>, level: &str, text: &str, error: Option<PyErr>) {
     let logged = || -> PyResult<()> {
         let logger = py.import("logging")?.call_method1("getLogger", ("hstreamdb",))?;
@@ -194,11 +193,11 @@ pub fn log(py: Python<'_>, level: &str, text: &str, error: Option<PyErr>) {
     }
 }
 
-/// A thread of this process that does jobs of one sort in turn; started when the first comes.
+/// A lazily started thread, one per process, that runs jobs in order.
 #[derive(Debug)]
 pub struct Jobs {
     name: &'static str,
-    /// Touched with the interpreter attached only, as the runtime is.
+    /// Accessed only with the GIL, like the runtime.
     thread: Mutex<Option<Thread>>,
 }
 
@@ -208,16 +207,16 @@ struct Thread {
     jobs: Sender<Job>,
 }
 
-/// Callbacks of the application, which may take their time.
+/// The thread for application callbacks, which may be slow.
 static CALLBACKS: Jobs = Jobs::new("hstreamdb-callbacks");
 
 impl Jobs {
-    /// For a thread of that name.
+    /// Creates the queue; `name` is the thread's name.
     pub const fn new(name: &'static str) -> Self {
         Jobs { name, thread: Mutex::new(None) }
     }
 
-    /// The way to the thread.
+    /// Returns the job sender, and starts the thread if necessary.
     pub fn thread(&self, _py: Python<'_>) -> Sender<Job> {
         let mut thread = lock(&self.thread);
         let process = std::process::id();
@@ -227,7 +226,7 @@ impl Jobs {
             return thread.jobs.clone();
         }
         let (jobs, received) = channel::<Job>();
-        // Without a thread nothing is called; everything else works.
+        // If the spawn fails, no job runs, but everything else works.
         let _ = std::thread::Builder::new().name(self.name.into()).spawn(move || work(&received));
         *thread = Some(Thread { process, jobs: jobs.clone() });
         jobs

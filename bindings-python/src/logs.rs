@@ -1,14 +1,15 @@
-//! Log lines of the core on their way to `logging`: through a bounded queue and a thread of their own, so that a slow handler of
-//! the application holds up nothing but log lines.
+//! Forwards the core's log lines to `logging`.
+//!
+//! A bounded queue and a dedicated thread keep a slow log handler from blocking the client.
 
 use crate::{gate, listener};
 use hstreamdb::bindings::{LogLevel, LogLine, LogQueue};
 use pyo3::{prelude::*, sync::PyOnceLock};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 
-/// Lines that may wait; older ones are dropped and counted.
+/// Maximum number of queued lines. Older lines are dropped and counted.
 const CAPACITY: usize = 1000;
-/// Lines handed over with one entry into Python.
+/// Maximum number of lines forwarded per acquisition of the GIL.
 const MAX_LINES_PER_CALL: usize = 100;
 
 static QUEUE: PyOnceLock<LogQueue> = PyOnceLock::new();
@@ -16,23 +17,23 @@ static INSTALLED: AtomicBool = AtomicBool::new(false);
 /// The process that has the thread.
 static PROCESS: AtomicU32 = AtomicU32::new(0);
 
-/// Begins to hand lines over, once per process.
+/// Starts forwarding, once per process.
 pub fn start(py: Python<'_>) {
     let queue = QUEUE.get_or_init(py, || LogQueue::new(CAPACITY, LogLevel::Debug)).clone();
     if !INSTALLED.swap(true, SeqCst) && queue.install().is_err() {
-        // Nothing else in this library takes lines.
+        // Unexpected: nothing else in this library installs a logger.
         listener::log(py, "debug", "log lines of the core go elsewhere", None);
     }
     let process = std::process::id();
     if PROCESS.swap(process, SeqCst) != process {
-        // Without the thread there are no lines; everything else works.
+        // If the spawn fails, nothing is logged, but everything else works.
         let _ = std::thread::Builder::new().name("hstreamdb-logs".into()).spawn(move || hand_over(&queue));
     }
 }
 
 fn hand_over(queue: &LogQueue) {
     let mut dropped = 0;
-    // A forked child has the queue, too, and this thread only if it starts its own.
+    // A forked child inherits the queue but has to start its own thread.
     while let Some(first) = queue.wait_next() {
         let mut lines = vec![first];
         while lines.len() < MAX_LINES_PER_CALL
@@ -78,14 +79,14 @@ fn one(py: Python<'_>, line: &LogLine) -> PyResult<()> {
     logger.call_method1("log", (level, "%s", &line.message)).map(|_| ())
 }
 
-/// In a forked child: the lock of the queue may be held by a thread that is not there.
+/// Resets the queue in a forked child, where a thread of the parent may have held its lock.
 pub fn after_fork(py: Python<'_>) {
     if let Some(queue) = QUEUE.get(py) {
         queue.after_fork();
     }
 }
 
-/// Nothing more is handed over.
+/// Stops forwarding.
 pub fn stop(py: Python<'_>) {
     if let Some(queue) = QUEUE.get(py) {
         queue.close();

@@ -1,7 +1,6 @@
-//! Instances of named tuples, by the thousand.
+//! Creates instances of named tuples quickly.
 //!
-//! Calling such a class runs its `__new__`, which is a function of Python; for a record of a batch that would cost more than
-//! everything else on its way.
+//! Calling the class runs its `__new__`, which is Python code and would dominate the cost per record.
 
 use pyo3::{
     ffi,
@@ -11,7 +10,7 @@ use pyo3::{
 };
 use std::{ffi::c_void, mem};
 
-/// Makes instances of one class below `tuple`.
+/// Creates instances of one subclass of `tuple`.
 #[derive(Debug)]
 pub struct TupleFactory<'py> {
     class: Bound<'py, PyType>,
@@ -19,7 +18,7 @@ pub struct TupleFactory<'py> {
 }
 
 impl<'py> TupleFactory<'py> {
-    /// `TypeError` for a class that is not below `tuple`.
+    /// Fails with `TypeError` if `class` is not a subclass of `tuple`.
     pub fn new(class: &Bound<'py, PyType>) -> PyResult<Self> {
         if !class.is_subclass_of::<PyTuple>()? {
             return Err(pyo3::exceptions::PyTypeError::new_err("expected a class of named tuples"));
@@ -27,12 +26,12 @@ impl<'py> TupleFactory<'py> {
         Ok(TupleFactory { class: class.clone(), new: new_of_tuple(class.py())? })
     }
 
-    /// An instance with these fields; how many there are is for the caller to get right.
+    /// Creates an instance. The caller must pass the right number of fields.
     pub fn make(&self, fields: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
         let py = fields.py();
         let arguments = PyTuple::new(py, [fields])?;
-        // SAFETY: the function is `tuple`'s own and the class is below `tuple`, which is all it asks for; it gives a new
-        // reference, or null with an exception set.
+        // SAFETY: `new` is `tuple`'s `tp_new`, which only requires a subclass of `tuple`. It returns a new reference,
+        // or null with an exception set.
         unsafe {
             let made = (self.new)(self.class.as_type_ptr(), arguments.as_ptr(), std::ptr::null_mut());
             Bound::from_owned_ptr_or_err(py, made)
@@ -40,17 +39,17 @@ impl<'py> TupleFactory<'py> {
     }
 }
 
-/// Takes a tuple that no cycle goes through off the list of the garbage collector, which would look at thousands of them again and
-/// again. The interpreter does that by itself, but only for tuples that are of no other class.
+/// Removes an acyclic tuple from garbage collector tracking, to avoid repeated scans. The interpreter does this itself
+/// only for exact tuples, not for subclasses.
 pub fn untrack(tuple: &Bound<'_, PyAny>) {
-    // SAFETY: instances of `tuple` and of classes below it are objects of the collector, and may be taken off more than once.
+    // SAFETY: instances of `tuple` and its subclasses are GC objects, and untracking them twice is allowed.
     unsafe { ffi::PyObject_GC_UnTrack(tuple.as_ptr().cast()) }
 }
 
-/// What `tuple` itself makes instances with, of its own and of classes below it.
+/// Returns the `tp_new` of `tuple`, which also creates instances of subclasses.
 fn new_of_tuple(py: Python<'_>) -> PyResult<ffi::newfunc> {
     static TUPLE_SUBCLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    // Before Python 3.10 only classes that were made at run time may be asked; one that adds nothing has inherited it.
+    // Before Python 3.10, `PyType_GetSlot` accepts only heap types. An empty subclass inherits the slot.
     let heir = TUPLE_SUBCLASS.get_or_try_init(py, || {
         let members = PyDict::new(py);
         members.set_item("__slots__", PyTuple::empty(py))?;

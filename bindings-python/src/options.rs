@@ -1,4 +1,4 @@
-//! The core's tables and small helpers, for documentation, tests and programs.
+//! Exposes the core's tables of options, metrics and statistics, and `plain_row`.
 
 use crate::gate;
 use hstreamdb::{Row, Stat, bindings::OptionKind};
@@ -7,7 +7,7 @@ use pyo3::{
     types::{PyDict, PyList},
 };
 
-/// Every option as a dict: scope, name, kind, unit, default, doc.
+/// Returns one dict per option, with the keys scope, name, kind, unit, default and doc.
 #[pyfunction]
 pub fn option_table(py: Python<'_>) -> PyResult<Bound<'_, PyList>> {
     let table = PyList::empty(py);
@@ -37,7 +37,7 @@ fn kind(kind: OptionKind) -> String {
     }
 }
 
-/// Every metric of `Client.metrics` as a dict: name, kind, doc.
+/// Returns one dict per metric of `Client.metrics`, with the keys name, kind and doc.
 #[pyfunction]
 pub fn metric_table(py: Python<'_>) -> PyResult<Bound<'_, PyList>> {
     let table = PyList::empty(py);
@@ -51,7 +51,7 @@ pub fn metric_table(py: Python<'_>) -> PyResult<Bound<'_, PyList>> {
     Ok(table)
 }
 
-/// Every statistic as a dict: name, subject, unit, level, doc. A level goes down as well.
+/// Returns one dict per statistic, with the keys name, subject, unit, level and doc. `level` is true for a gauge.
 #[pyfunction]
 pub fn stat_table(py: Python<'_>) -> PyResult<Bound<'_, PyList>> {
     let table = PyList::empty(py);
@@ -67,7 +67,7 @@ pub fn stat_table(py: Python<'_>) -> PyResult<Bound<'_, PyList>> {
     Ok(table)
 }
 
-/// A row of a query with SQL values as plain ones: numbers as numbers, times, intervals and Base64 as text.
+/// Converts the SQL values in a query row to plain values: numbers, and strings for times, intervals and Base64.
 ///
 /// >>> from hstreamdb import plain_row
 /// >>> plain_row({"n": {"$numberLong": "22"}, "city": "Ulm"})

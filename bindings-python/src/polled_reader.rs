@@ -1,4 +1,4 @@
-//! Readers that the server keeps and that are polled.
+//! The `PolledReader` and `SyncPolledReader` classes.
 
 use crate::{
     batch::ReceivedBatch,
@@ -19,7 +19,7 @@ use pyo3::{
 };
 use std::sync::Arc;
 
-/// What polled readers of both kinds are made of.
+/// Base class of `PolledReader` and `SyncPolledReader`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_PolledReader")]
 pub struct PolledReaderBase {
     slot: ForkGuard<Arc<LazyHandle<PolledReaderBuilder, Handout<CoreReader>>>>,
@@ -29,16 +29,16 @@ pub struct PolledReaderBase {
     shard_id: u64,
 }
 
-/// Reads one shard through a reader that the server keeps, one question at a time; opened by `async with`, or by awaiting it.
+/// Reads one shard by polling a server-side reader. Open it with `async with` or `await`.
 ///
-/// Nothing is read ahead. For everything else `Client.shard_reader` is faster and leaves nothing on the server.
+/// It never prefetches. Otherwise prefer `Client.shard_reader`, which is faster and leaves no state on the server.
 #[pyclass(frozen, extends = PolledReaderBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct PolledReader;
 
-/// Reads one shard through a reader that the server keeps, one question at a time; opened by `with`, or by `open`.
+/// Reads one shard by polling a server-side reader. Open it with `with` or `open`.
 ///
-/// Nothing is read ahead. For everything else `SyncClient.shard_reader` is faster and leaves nothing on the server.
+/// It never prefetches. Otherwise prefer `SyncClient.shard_reader`, which is faster and leaves no state on the server.
 #[pyclass(frozen, extends = PolledReaderBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncPolledReader;
@@ -85,16 +85,16 @@ impl PolledReaderBase {
         &self.stream
     }
 
-    /// The shard that is read.
+    /// Id of the shard.
     #[getter]
     fn shard_id(&self) -> u64 {
         self.shard_id
     }
 
-    /// Creates the reader on the server and gives it back. What "latest" means is fixed here.
+    /// Creates the reader on the server and returns this object. `"latest"` is resolved at this point.
     ///
-    /// Raises `AlreadyExistsError` for a reader id that is taken, `NotFoundError` for an unknown shard,
-    /// `InvalidArgumentError`, `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `AlreadyExistsError` if the reader id is in use, `NotFoundError` for an unknown shard,
+    /// `InvalidArgumentError`, `UnavailableError`, `TimeoutError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |builder| {
@@ -102,11 +102,12 @@ impl PolledReaderBase {
         })
     }
 
-    /// A list of up to `max_batches` batches that follow what was given last; empty when nothing came within `timeout_ms`.
-    /// Cancelling it, or a timeout around it, loses nothing.
+    /// Returns the next batches, at most `max_batches`, or an empty list if none arrives within `timeout_ms`.
     ///
-    /// Raises `InvalidArgumentError` for 0 batches, `NotFoundError` when the shard is gone, `UnavailableError`,
-    /// `TimeoutError`, `ClosedError`. The reader goes on where it was when it is read again.
+    /// Cancel-safe: a cancellation or timeout loses no batch.
+    ///
+    /// Raises `InvalidArgumentError` if `max_batches` is 0, `NotFoundError` if the shard was deleted,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`. The next read resumes at the same position.
     #[pyo3(signature = (max_batches = 1))]
     fn read(slf: Bound<'_, Self>, max_batches: u32) -> PyResult<Bound<'_, PyAny>> {
         let (py, this) = (slf.py(), slf.get());
@@ -120,33 +121,33 @@ impl PolledReaderBase {
         self.pull(py, max_batches)
     }
 
-    /// Where this reader is: behind every batch that `read` gave. Other readers can go on from there, too.
+    /// The position after the last batch that `read` returned. Another reader can resume from it.
     #[getter]
     fn position(&self, py: Python<'_>) -> PyResult<StreamPosition> {
         Ok(StreamPosition::from_core(self.handout(py)?.position()))
     }
 
-    /// The id the server knows the reader by now; another one whenever it had to be created anew. `None` while it has none.
+    /// The reader's current id on the server, or `None` if it has none. The id changes when the reader is recreated.
     #[getter]
     fn reader_id(&self, py: Python<'_>) -> PyResult<Option<String>> {
         Ok(self.handout(py)?.source().reader_id())
     }
 
-    /// What was missing so far and was passed over: the newest 100 `ReadGap`, oldest first.
+    /// The last 100 gaps that the reader skipped, as `ReadGap`, oldest first.
     #[getter]
     fn gaps<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         resources::gaps(py, &self.handout(py)?.source().gaps())
     }
 
-    /// How many gaps there were so far.
+    /// Total number of gaps so far.
     #[getter]
     fn gap_count(&self, py: Python<'_>) -> PyResult<u64> {
         Ok(self.handout(py)?.source().gap_count())
     }
 
-    /// Ends reading and deletes the reader on the server. May be called again, also after an error.
+    /// Stops reading and deletes the reader on the server. Can be called again, also after an error.
     ///
-    /// Raises when it could not be deleted: the text names the id that is left on the server.
+    /// If the deletion fails, the error names the reader id that remains on the server.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (slot, returned) = (self.slot.clone(), self.returned.clone());
         self.caller.call_none(py, async move {

@@ -1,13 +1,12 @@
-//! How far a reader has come.
+//! The `StreamPosition` class.
 
 use crate::{errors, lock::lock, record_id};
 use pyo3::{prelude::*, types::PyList};
 use std::sync::{Mutex, MutexGuard};
 
-/// How far a reader has come: for each shard the last record that was read, or where reading begins.
+/// A reader's position: for each shard, the last record read or the start offset.
 ///
-/// `str()` of it is one line that can be kept anywhere and be given to `from_` of another reader, in another process or
-/// language, too.
+/// `str()` returns one line that you can store and pass as `from_` to another reader, in any process or language.
 ///
 /// >>> from hstreamdb import RecordId, StreamPosition
 /// >>> position = StreamPosition()
@@ -30,7 +29,7 @@ impl StreamPosition {
         lock(&self.0)
     }
 
-    /// Its line.
+    /// Returns the text form.
     pub fn text(&self) -> String {
         self.lock().to_string()
     }
@@ -38,7 +37,7 @@ impl StreamPosition {
 
 #[pymethods]
 impl StreamPosition {
-    /// From its text; without one, before everything: shards it does not name are read from their oldest record.
+    /// Parses the text form. Shards that it does not mention are read from their oldest record.
     #[new]
     #[pyo3(signature = (text = ""))]
     fn new(py: Python<'_>, text: &str) -> PyResult<Self> {
@@ -46,20 +45,20 @@ impl StreamPosition {
         Ok(StreamPosition::from_core(position))
     }
 
-    /// The ids of the shards it names, ascending.
+    /// The ids of the shards in this position, in ascending order.
     #[getter]
     fn shards<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let shards: Vec<u64> = self.lock().shards().collect();
         PyList::new(py, shards)
     }
 
-    /// The last record that was read of a shard; `None` when none was.
+    /// Returns the id of the last record read from a shard, or `None`.
     fn last_read(&self, py: Python<'_>, shard_id: u64) -> PyResult<Option<Py<PyAny>>> {
         let last = self.lock().last_read(shard_id);
         last.map(|id| record_id::make(py, id)).transpose()
     }
 
-    /// Says that everything of the record's shard up to it, itself included, was read. A position never goes back.
+    /// Marks the record and all earlier records of its shard as read. A position never moves backwards.
     fn advance(&self, record_id: &Bound<'_, PyAny>) -> PyResult<()> {
         let id = record_id::argument(record_id)?;
         self.lock().advance(id);
@@ -75,7 +74,7 @@ impl StreamPosition {
     }
 
     fn __eq__(&self, other: &Bound<'_, PyAny>) -> bool {
-        // One after the other: a position may be compared with itself.
+        // Lock one at a time: a position may be compared with itself.
         let text = self.text();
         other.cast::<StreamPosition>().is_ok_and(|other| other.get().text() == text)
     }

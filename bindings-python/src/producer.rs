@@ -1,4 +1,4 @@
-//! Producers.
+//! The `Producer` and `SyncProducer` classes.
 
 use crate::{
     arguments,
@@ -27,26 +27,26 @@ use std::{
     time::Duration,
 };
 
-/// How long leaving the `with` block waits for what is in flight.
+/// How long leaving the `with` block waits for records in flight.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What producers of both kinds are made of.
+/// Base class of `Producer` and `SyncProducer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Producer")]
 pub struct ProducerBase {
     slot: ForkGuard<Arc<LazyHandle<ProducerBuilder, CoreProducer>>>,
     caller: Caller,
     stream: String,
     on_batch: Callback,
-    /// What calls it, from when the producer was opened.
+    /// Calls `on_batch`. Set when the producer opens.
     listener: OnceLock<Listener>,
 }
 
-/// Appends to one stream; opened by `async with`, or by awaiting it.
+/// Appends records to one stream. Open it with `async with` or `await`.
 #[pyclass(frozen, extends = ProducerBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Producer;
 
-/// Appends to one stream; opened by `with`, or by `open`.
+/// Appends records to one stream. Open it with `with` or `open`.
 #[pyclass(frozen, extends = ProducerBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncProducer;
@@ -93,12 +93,12 @@ impl ProducerBase {
         self.caller.call(py, close, convert)
     }
 
-    /// Closes it at the end of a block.
+    /// Closes the producer at the end of a `with` block.
     fn leave<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.close_with(py, CLOSE_TIMEOUT, |py, _| Ok(py.None()))
     }
 
-    /// What gives the caller what `convert` makes of an outcome, and what is told the outcome.
+    /// Returns the caller's awaitable or receipt, and the completion that resolves it through `convert`.
     fn answer<'py>(&self, py: Python<'py>, convert: Convert) -> PyResult<(Answer<'py>, Completion)> {
         if self.caller.is_blocking() {
             let (receipt, done) = receipt(&self.caller, convert);
@@ -109,7 +109,7 @@ impl ProducerBase {
         Ok((Answer::Awaitable(awaitable), done))
     }
 
-    /// Hands a batch over in call order and gives an awaitable of what `convert` makes of its outcome, or that itself.
+    /// Submits a batch in call order. Returns an awaitable, or the converted outcome if blocking.
     fn submit<'py>(
         &self,
         py: Python<'py>,
@@ -137,7 +137,7 @@ impl ProducerBase {
         }
     }
 
-    /// For a thread that does not wait for the outcome, but for room.
+    /// Submits a batch and blocks for buffer space, but not for the outcome.
     fn submit_with_receipt(&self, py: Python<'_>, batch: RecordBatch, convert: Convert) -> PyResult<Receipt> {
         let producer = self.core(py)?;
         let (receipt, done) = receipt(&self.caller, convert);
@@ -145,7 +145,7 @@ impl ProducerBase {
         if posted.accepted().is_none() {
             let accepted = posted.clone();
             let waited = self.caller.call_none(py, async move {
-                // The receipt tells why they were refused.
+                // The receipt reports a rejection.
                 let _ = accepted.wait().await;
                 Ok(())
             });
@@ -158,13 +158,13 @@ impl ProducerBase {
     }
 }
 
-/// Gives the outcome of an append, as its caller waits.
+/// The pending outcome of an append, for a blocking or an asyncio caller.
 enum Answer<'py> {
     Receipt(Receipt),
     Awaitable(Bound<'py, PyAny>),
 }
 
-/// Done-callback of a future: cancelling the future takes back what waits for room.
+/// Done-callback of a future: cancellation withdraws the records that are waiting for buffer space.
 #[pyclass(frozen, module = "hstreamdb._native")]
 struct TakeBack(ForkGuard<Posted>);
 
@@ -199,9 +199,9 @@ impl ProducerBase {
         &self.stream
     }
 
-    /// Opens the producer and gives it back: looks the shards up.
+    /// Looks up the stream's shards and returns the open producer.
     ///
-    /// Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let (py, this) = (slf.py(), slf.get());
         handle::open(&slf, &this.caller, &this.slot, |mut builder| {
@@ -217,18 +217,19 @@ impl ProducerBase {
         })
     }
 
-    /// Appends one record and gives its id once it is stored. `payload`: bytes-like and text are raw, a dict is a structured
-    /// record. `attributes`: texts stored beside it, as a mapping or pairs. A `ReceivedRecord` keeps its kind, and its key and
-    /// attributes unless others are given.
+    /// Appends one record and returns its id once it is stored.
     ///
-    /// To be fast, call it many times before awaiting: records that come while others are on the way share a batch.
+    /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a mapping or
+    /// pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them.
     ///
-    /// The order of calls is the order within a shard. Cancelling takes back what still waits for room; what was sent is stored
-    /// all the same.
+    /// For throughput, call it many times before awaiting: records appended while others are in flight share a batch.
     ///
-    /// Raises `InvalidArgumentError` (code 207) for a record that is too large, `OverloadedError` when there is no room,
-    /// `OutcomeUnknownError` when it may be stored and nobody can say, `NotFoundError` when the stream is gone, `TimeoutError`
-    /// after `delivery_timeout_ms`, `ClosedError`.
+    /// Within a shard, records are stored in call order. Cancellation withdraws a record that is waiting for buffer
+    /// space, but not one that was sent.
+    ///
+    /// Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer is full,
+    /// `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream was deleted,
+    /// `TimeoutError` after `delivery_timeout_ms`, or `ClosedError`.
     #[pyo3(signature = (payload, key = None, attributes = None))]
     fn append<'py>(
         &self,
@@ -240,8 +241,9 @@ impl ProducerBase {
         self.submit(py, arguments::single(payload, key, attributes)?, only_id)
     }
 
-    /// Like `append`, but raises `OverloadedError` at once where that would wait for room. With `hstreamdb.sync` it does not wait for
-    /// the outcome either: it gives a `Receipt`.
+    /// Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
+    ///
+    /// With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
     #[pyo3(signature = (payload, key = None, attributes = None))]
     fn append_nowait<'py>(
         &self,
@@ -267,11 +269,13 @@ impl ProducerBase {
         }
     }
 
-    /// Appends many records in order and gives the list of their ids once all are stored. `keys`: one per payload, one text for
-    /// all, or none; `attributes`: one mapping per payload, one for all, or none.
+    /// Appends records in order and returns their ids once all are stored. This is the fastest way to append.
     ///
-    /// The fast way: one call for all of them. If some records fail, the error of the first carries `ids` (what was stored all the
-    /// same, else `None`) and `errors`, a list of `(start, end, error)`; otherwise raises as `append` does.
+    /// `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per payload, one for
+    /// all, or `None`.
+    ///
+    /// Raises the errors of `append`. If only some records fail, it raises the error of the first. Its `ids` has the id
+    /// of each stored record and `None` for the others. Its `errors` is a list of `(start, end, error)`.
     #[pyo3(signature = (payloads, keys = None, attributes = None))]
     fn append_many<'py>(
         &self,
@@ -283,35 +287,37 @@ impl ProducerBase {
         self.submit(py, arguments::batch(payloads, keys, attributes)?, all_ids)
     }
 
-    /// Sends what waits in open batches, and waits until everything appended before is stored or has failed; raises the first
-    /// failure.
+    /// Sends all open batches and waits until every earlier record is stored or has failed.
+    ///
+    /// Raises the first failure.
     fn flush<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
         self.caller.call_none(py, async move { producer.flush().await })
     }
 
-    /// The same for the shard of one key; other shards go on collecting.
+    /// Like `flush`, but only for the shard of `key`.
     ///
-    /// Raises the first failure, or `RoutingError` when no shard takes the key.
+    /// Raises the first failure, or `RoutingError` if no shard covers the key.
     fn flush_key<'py>(&self, py: Python<'py>, key: String) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
         self.caller.call_none(py, async move { producer.flush_key(&key).await })
     }
 
-    /// The same for one shard.
+    /// Like `flush`, but only for one shard.
     ///
-    /// Raises the first failure, or `RoutingError` when the stream has no such shard.
+    /// Raises the first failure, or `RoutingError` if the stream has no such shard.
     fn flush_shard<'py>(&self, py: Python<'py>, shard_id: u64) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
         self.caller.call_none(py, async move { producer.flush_shard(shard_id).await })
     }
 
-    /// Appends many records whose outcome only `on_batch` tells: waits until they are *accepted*, which is for room. `tag` is a
-    /// number other than 0 by which `on_batch` names them again, in `BatchReport.parts`; a record that gets into no batch is told
-    /// alone. Otherwise as `append_many`.
+    /// Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
     ///
-    /// Raises `OverloadedError`, `ClosedError`, and `InvalidArgumentError` for a record larger than flow control ever allows. Only
-    /// of a call larger than that a part may have been appended then: `on_batch` tells of it.
+    /// `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins no batch
+    /// gets its own report. The other arguments are as for `append_many`.
+    ///
+    /// Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the flow-control
+    /// limit. A failed call is partly appended only if its total size exceeds that limit; `on_batch` reports that part.
     #[pyo3(signature = (payloads, keys = None, attributes = None, *, tag = 0))]
     fn post<'py>(
         &self,
@@ -324,7 +330,7 @@ impl ProducerBase {
         let batch = arguments::batch(payloads, keys, attributes)?.with_tag(tag);
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
-        // In the order of calls, whenever it is awaited. The outcome is told by `on_batch`.
+        // Submit now, so that the order of calls counts and not the order of awaits.
         let posted = gate::detach(py, || producer.post(batch, Box::new(|_| {})));
         if let Some(accepted) = posted.accepted() {
             return self.caller.ready_none(py, accepted);
@@ -339,14 +345,15 @@ impl ProducerBase {
         accepted
     }
 
-    /// Takes nothing more, waits at most `timeout` seconds (30; `None`: without limit) for what is in flight, gives up the rest, and
-    /// gives a `CloseReport`. May be called again.
+    /// Stops accepting records and returns a `CloseReport`. Idempotent.
+    ///
+    /// Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons the rest.
     #[pyo3(signature = (timeout = Some(30.0)))]
     fn close<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.close_with(py, arguments::time_limit(timeout)?, reports::close)
     }
 
-    /// Records and payload bytes that are not resolved yet: a `Pending`.
+    /// The number of unresolved records and their payload bytes, as `Pending`.
     #[getter]
     fn pending(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let producer = self.core(py)?;
@@ -355,7 +362,7 @@ impl ProducerBase {
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        // From then on records may be under way, and they are to be sent and told of even if nobody else knows the producer.
+        // An open producer must send and report its records even if it is unreachable from Python.
         if self.listener.get().is_some() { Ok(()) } else { self.on_batch.show(&visit) }
     }
 
@@ -372,7 +379,8 @@ impl ProducerBase {
 
 #[pymethods]
 impl SyncProducer {
-    /// Appends one record without waiting for its outcome, but for room: gives a `Receipt`. Many of them share a batch.
+    /// Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so consecutive
+    /// records share a batch.
     #[pyo3(signature = (payload, key = None, attributes = None))]
     fn submit<'py>(
         slf: Bound<'py, Self>,
@@ -384,7 +392,7 @@ impl SyncProducer {
         slf.as_super().get().submit_with_receipt(slf.py(), batch, only_id)
     }
 
-    /// The same for many records; the receipt's result is the list of their ids.
+    /// Like `submit`, for many records. The receipt's result is the list of their ids.
     #[pyo3(signature = (payloads, keys = None, attributes = None))]
     fn submit_many<'py>(
         slf: Bound<'py, Self>,

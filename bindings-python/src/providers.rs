@@ -1,7 +1,7 @@
-//! Functions of the application that the core asks: for tokens, and for the addresses of hosts.
+//! Connects the application's `token_provider` and `name_resolver` to the core.
 //!
-//! They may be coroutine functions or plain ones. How either is run is `hstreamdb._providers`: on the event loop that connected,
-//! or in a thread of its own, so that a slow one holds up nothing.
+//! `hstreamdb._providers` runs them on the event loop that connected, or in a new thread, so a slow one blocks nothing
+//! else.
 
 use crate::{
     errors::Raised,
@@ -17,12 +17,12 @@ use std::{
     sync::{Arc, Mutex, mpsc::Sender},
 };
 
-/// Apart from the callbacks: one that waits may wait for a client that asks for a token or an address.
+/// Separate from the callback thread, because a callback may block on a client that needs a token or an address.
 static PROVIDERS: Jobs = Jobs::new("hstreamdb-providers");
 
 type Reply = Box<dyn FnOnce(Python<'_>, PyResult<Py<PyAny>>) + Send>;
 
-/// Where the answer of the application goes; called once with it, or with the exception.
+/// Receives the provider's result or exception, once.
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct Answer(Mutex<Option<Reply>>);
 
@@ -46,7 +46,7 @@ impl Answer {
     }
 }
 
-/// A function with the loop it belongs to.
+/// A provider function and its event loop.
 struct Provider {
     function: Callback,
     /// Weak: a client may outlive the loop that it was made on.
@@ -68,7 +68,7 @@ impl Provider {
         Ok(Arc::new(Provider { function, event_loop, jobs }))
     }
 
-    /// Asks it, and converts what it gives.
+    /// Calls the provider and converts its result.
     async fn ask<T: Send + 'static>(
         self: Arc<Self>,
         arguments: Vec<String>,
@@ -78,7 +78,7 @@ impl Provider {
         let (send, answered) = tokio::sync::oneshot::channel();
         let reply: Reply = Box::new(move |py, given| {
             let converted = given.and_then(|value| convert(py, value));
-            // The call that asked may be over.
+            // The requesting call may have ended.
             let _ = send.send(converted.map_err(|error| failed(py, operation, error)));
         });
         let provider = self.clone();
@@ -88,7 +88,7 @@ impl Provider {
                     listener::log(
                         py,
                         "error",
-                        "a function of the application could not be asked",
+                        "cannot call the token_provider or name_resolver",
                         Some(error),
                     );
                 }
@@ -96,12 +96,12 @@ impl Provider {
         });
         let _ = self.jobs.send(job);
         answered.await.unwrap_or_else(|_| {
-            Err(Error::new(ErrorKind::Closed, operation).with_message("the function gave no answer"))
+            Err(Error::new(ErrorKind::Closed, operation).with_message("the function returned no result"))
         })
     }
 
     fn run(&self, py: Python<'_>, arguments: Vec<String>, reply: Reply) -> PyResult<()> {
-        // Nobody is left who could use an answer; dropping the reply says so.
+        // The client is closed. Dropping the reply fails the request.
         let Some(function) = self.function.get(py) else { return Ok(()) };
         let event_loop = self.event_loop.as_ref().and_then(|event_loop| event_loop.bind(py).upgrade());
         let answer = Py::new(py, Answer(Mutex::new(Some(reply))))?;
@@ -116,7 +116,7 @@ fn failed(py: Python<'_>, operation: &'static str, error: PyErr) -> Error {
     Error::new(ErrorKind::Unauthenticated, operation).with_message(raised.to_string()).with_source(raised)
 }
 
-/// Sets `token_provider`: it gives a `str`, or a `str` and for how many seconds it is good.
+/// Sets `token_provider`, which returns a `str`, or a `str` and its lifetime in seconds.
 pub fn token_provider(
     py: Python<'_>,
     builder: ClientBuilder,
@@ -134,12 +134,12 @@ fn token(py: Python<'_>, value: Py<PyAny>) -> PyResult<AuthToken> {
         return Ok(AuthToken::new(text).valid_for(valid_for));
     }
     let text: String = value.extract(py).map_err(|_| {
-        PyTypeError::new_err("the token_provider has to give a str, or a tuple of a str and seconds")
+        PyTypeError::new_err("the token_provider must return a str, or a tuple of a str and seconds")
     })?;
     Ok(AuthToken::new(text))
 }
 
-/// Sets `name_resolver`: given a host it gives addresses as text.
+/// Sets `name_resolver`, which maps a host to IP addresses as strings.
 pub fn name_resolver(
     py: Python<'_>,
     builder: ClientBuilder,
@@ -160,7 +160,7 @@ fn addresses(py: Python<'_>, value: Py<PyAny>) -> PyResult<Vec<IpAddr>> {
         let text: String = address?.str()?.extract()?;
         let address = text.parse().map_err(|_| {
             pyo3::exceptions::PyValueError::new_err(format!(
-                "the name_resolver gave {text:?}, which is no address"
+                "the name_resolver returned {text:?}, which is not an IP address"
             ))
         })?;
         found.push(address);

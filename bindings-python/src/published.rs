@@ -1,4 +1,4 @@
-//! Records as the published API has them: a named tuple with a named tuple in it for each.
+//! Builds the nested named tuples that represent records in the upstream API.
 
 use crate::{
     batch::ReceivedBatch,
@@ -13,10 +13,11 @@ use pyo3::{
     types::{PyBytes, PyDict, PyFloat, PyList, PyType},
 };
 
-/// The records of a batch as `record(id, header(time, key, attributes), payload)`, made in one crossing. A record without a key has
-/// `None`; numbers of structured records are floats, also whole ones.
+/// Converts a batch to a list of `record(id, header(time, key, attributes), payload)` in one call.
 ///
-/// Raises `CodecError` for a batch that cannot be decoded.
+/// A missing key is `None`. All numbers in structured records are floats.
+///
+/// Raises `CodecError` if the batch cannot be decoded.
 #[pyfunction]
 pub fn _published_records<'py>(
     batch: &Bound<'py, ReceivedBatch>,
@@ -34,8 +35,8 @@ pub fn _published_records<'py>(
         let attributes = record::attributes_of(py, received)?;
         let key = (!received.key.is_empty()).then(|| keys.make(py, &received.key));
         let about = header.make((time, key, attributes).into_pyobject(py)?)?;
-        // Texts, numbers and a dict of texts; so is the record around it unless it holds a structured payload. Only a program that puts
-        // a record into its own attributes makes a ring of them, which then stays.
+        // The header and a raw record hold only strings, numbers and a dict of strings. A cycle needs a program that
+        // puts a record into its own attributes; that cycle then leaks.
         untrack(&about);
         let id = ids.make(py, received.id)?;
         made.push(if received.kind == PayloadKind::HRecord {

@@ -1,4 +1,4 @@
-//! Readers: records from a position, without a subscription and without acks.
+//! The `Reader` and `SyncReader` classes, which read from a position without a subscription or acks.
 
 use crate::{
     batch::ReceivedBatch,
@@ -20,7 +20,7 @@ use pyo3::{
 };
 use std::sync::Arc;
 
-/// What readers of both kinds are made of.
+/// Base class of `Reader` and `SyncReader`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Reader")]
 pub struct ReaderBase {
     slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, Handout<CoreReader>>>>,
@@ -29,16 +29,16 @@ pub struct ReaderBase {
     stream: String,
 }
 
-/// Reads a shard, a stream or a key from a position, without a subscription; opened by `async with`, or by awaiting it.
+/// Reads a shard, stream or key from a position, without a subscription. Open it with `async with` or `await`.
 ///
-/// It goes on by itself after a lost connection, without a repeat and without a hole.
+/// After a lost connection it resumes automatically, without duplicates or gaps.
 #[pyclass(frozen, extends = ReaderBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Reader;
 
-/// Reads a shard, a stream or a key from a position, without a subscription; opened by `with`, or by `open`.
+/// Reads a shard, stream or key from a position, without a subscription. Open it with `with` or `open`.
 ///
-/// It goes on by itself after a lost connection, without a repeat and without a hole.
+/// After a lost connection it resumes automatically, without duplicates or gaps.
 #[pyclass(frozen, extends = ReaderBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncReader;
@@ -87,10 +87,10 @@ impl ReaderBase {
         &self.stream
     }
 
-    /// Opens the reader and gives it back. What "latest" means, and where a time ends the read, is fixed here.
+    /// Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
     ///
-    /// Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for a position or record id of other
-    /// shards and bounds that contradict each other, `UnavailableError`, `ClosedError`.
+    /// Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for contradictory bounds or a
+    /// position or record id of other shards, `UnavailableError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |builder| {
@@ -98,11 +98,13 @@ impl ReaderBase {
         })
     }
 
-    /// The next batch, or `None` at the end (`until` or `max_batches` reached) and after `close`. Cancelling it, or a timeout
-    /// around it, loses nothing.
+    /// Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
     ///
-    /// Raises `NotFoundError`, `InvalidArgumentError`, or `UnavailableError` after a minute without the cluster, once;
-    /// `TimeoutError` when `timeout_ms` is set and nothing came in time: the reader goes on then.
+    /// Cancel-safe: a cancellation or timeout loses no batch.
+    ///
+    /// An error that ends the reader is raised once: `NotFoundError`, `InvalidArgumentError`, or `UnavailableError`
+    /// after the cluster has been unreachable for a minute. If `timeout_ms` is set and no batch arrives in time, it
+    /// raises `TimeoutError` and the reader stays usable.
     fn next_batch(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let py = slf.py();
         if slf.get().caller.is_blocking() {
@@ -115,26 +117,27 @@ impl ReaderBase {
         self.pull(py, if iterating { |_| Err(PyStopAsyncIteration::new_err(())) } else { |py| Ok(py.None()) })
     }
 
-    /// Where this reader is: behind every batch that `next_batch` or the iteration gave. A reader opened `from_` it gives what
-    /// follows. A batch whose caller stopped waiting counts as not given: it comes with the next call.
+    /// The position after the last batch returned. Pass it as `from_` to resume with another reader.
+    ///
+    /// The batch of a cancelled call does not count: the next call returns it.
     #[getter]
     fn position(&self, py: Python<'_>) -> PyResult<StreamPosition> {
         Ok(StreamPosition::from_core(self.handout(py)?.position()))
     }
 
-    /// What was missing so far and was passed over: the newest 100 `ReadGap`, oldest first.
+    /// The last 100 gaps that the reader skipped, as `ReadGap`, oldest first.
     #[getter]
     fn gaps<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         resources::gaps(py, &self.handout(py)?.source().gaps())
     }
 
-    /// How many gaps there were so far.
+    /// Total number of gaps so far.
     #[getter]
     fn gap_count(&self, py: Python<'_>) -> PyResult<u64> {
         Ok(self.handout(py)?.source().gap_count())
     }
 
-    /// Ends reading. May be called again.
+    /// Stops reading. Idempotent.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (slot, returned) = (self.slot.clone(), self.returned.clone());
         self.caller.call_none(py, async move {

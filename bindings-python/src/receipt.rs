@@ -1,27 +1,27 @@
-//! What a thread that does not wait for an append gets.
+//! `Receipt`: the pending result of an append in the blocking API.
 
 use crate::{blocking::ResultSlot, caller::Caller, errors, fork_guard::ForkGuard, gate};
 use hstreamdb::AppendOutcome;
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
 use std::{sync::Arc, time::Duration};
 
-/// Makes the value of an outcome.
+/// Converts an append outcome to a Python value.
 pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
 
-/// Stands for an append that `SyncProducer.submit` or `append_nowait` made: `result()` waits for it.
+/// The pending result of `SyncProducer.submit`, `submit_many` or `append_nowait`. `result()` waits for it.
 ///
-/// Dropping it takes nothing back. Threads may share it.
+/// Dropping a receipt does not cancel the append. Threads can share it.
 #[pyclass(frozen, module = "hstreamdb.sync")]
 pub struct Receipt {
     caller: Caller,
     outcome: ForkGuard<Arc<ResultSlot<AppendOutcome>>>,
     convert: Convert,
-    /// Made at the first look: the value, or the exception.
+    /// The value or exception, converted on first access.
     result: PyOnceLock<Result<Py<PyAny>, PyErr>>,
 }
 
 impl Receipt {
-    /// Of an outcome to come.
+    /// Creates a receipt for a pending outcome.
     pub fn new(caller: &Caller, outcome: Arc<ResultSlot<AppendOutcome>>, convert: Convert) -> Self {
         Receipt {
             caller: caller.clone(),
@@ -31,13 +31,13 @@ impl Receipt {
         }
     }
 
-    /// Waits, and gives the converted outcome.
+    /// Waits for the outcome and converts it.
     pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<&Result<Py<PyAny>, PyErr>> {
         if let Some(result) = self.result.get(py) {
             return Ok(result);
         }
         if !self.done() {
-            // In a forked child nothing comes any more.
+            // In a forked child the outcome would never arrive.
             self.caller.check(py)?;
         }
         if !self.outcome.wait(py, timeout)? {
@@ -51,9 +51,9 @@ impl Receipt {
 
 #[pymethods]
 impl Receipt {
-    /// Waits for the append: gives the id (of `submit_many` the list of ids), or raises why it failed.
+    /// Waits for the append and returns the id (a list of ids for `submit_many`), or raises the append's error.
     ///
-    /// Raises the built-in `TimeoutError` when it is not resolved within `timeout` seconds; the append goes on then.
+    /// Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case.
     #[pyo3(signature = (timeout = None))]
     fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
         match self.wait(py, seconds(timeout)?)? {
@@ -62,7 +62,7 @@ impl Receipt {
         }
     }
 
-    /// Waits for the append: gives why it failed, or `None`. Raises as `result` does when the time is up.
+    /// Waits for the append and returns its error, or `None`. Times out like `result`.
     #[pyo3(signature = (timeout = None))]
     fn exception(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Option<Py<PyAny>>> {
         Ok(match self.wait(py, seconds(timeout)?)? {
@@ -71,7 +71,7 @@ impl Receipt {
         })
     }
 
-    /// Whether the append is stored or has failed. Never waits.
+    /// Returns whether the append is stored or has failed. Never blocks.
     fn done(&self) -> bool {
         if self.outcome.is_same_process() { self.outcome.value().is_some() } else { self.outcome.was_there() }
     }
@@ -96,8 +96,8 @@ pub fn only_id(py: Python<'_>, outcome: AppendOutcome) -> PyResult<Py<PyAny>> {
     }
 }
 
-/// The list of ids; or the first error, which carries the ids of the records that were stored all the same
-/// (`ids`, with `None` for the others) and every failed range (`errors`).
+/// Returns the list of ids, or the first error. The error's `ids` has `None` for each failed record, and its `errors`
+/// lists every failed range.
 pub fn all_ids(py: Python<'_>, outcome: AppendOutcome) -> PyResult<Py<PyAny>> {
     let mut maker = crate::record_id::TupleFactory::new(py)?;
     let mut ids = Vec::with_capacity(outcome.ids.len());

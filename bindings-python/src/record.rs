@@ -1,4 +1,4 @@
-//! Received records as Python sees them.
+//! The `ReceivedRecord` class and conversions of received records.
 
 use crate::{errors, gate, record_id};
 use hstreamdb::{Acker, PayloadKind};
@@ -13,14 +13,14 @@ use pyo3::{
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct ReceivedRecord {
     inner: hstreamdb::ReceivedRecord,
-    /// Of a consumer's record. It does not keep the consumer attached.
+    /// Set for a consumer's record. It does not keep the consumer attached.
     acker: Option<Acker>,
     id: PyOnceLock<Py<PyAny>>,
     payload: PyOnceLock<Py<PyBytes>>,
 }
 
 impl ReceivedRecord {
-    /// A record of a batch; `acker` is where its acknowledgement goes.
+    /// Wraps a record. Its ack goes to `acker`.
     pub fn new(inner: hstreamdb::ReceivedRecord, acker: Option<Acker>) -> Self {
         ReceivedRecord { inner, acker, id: PyOnceLock::new(), payload: PyOnceLock::new() }
     }
@@ -33,22 +33,22 @@ impl ReceivedRecord {
 
 #[pymethods]
 impl ReceivedRecord {
-    /// Identity and position: a `RecordId`.
+    /// The record's `RecordId`.
     #[getter]
     fn id<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let id = self.id.get_or_try_init(py, || record_id::make(py, self.inner.id))?;
         Ok(id.bind(py).clone())
     }
 
-    /// Its partition key; `""` when it has none.
+    /// The partition key; `""` if the record has none.
     #[getter]
     fn key(&self) -> &str {
         &self.inner.key
     }
 
-    /// The content as it was appended: bytes, or the dict of a structured record. As `values` of a batch.
+    /// Returns the payload: bytes for a raw record, a dict for a structured record.
     ///
-    /// Raises `CodecError` for a structured record that is none.
+    /// Raises `CodecError` if a structured record is malformed.
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         match self.inner.kind {
             PayloadKind::HRecord => json_of(py, &self.inner),
@@ -56,7 +56,7 @@ impl ReceivedRecord {
         }
     }
 
-    /// The bytes; copied out of the batch at the first access. Of a structured record its encoded form, see `value`.
+    /// The payload as bytes, copied on first access. A structured record is in its encoded form; see `value`.
     #[getter]
     fn payload<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
         self.payload.get_or_init(py, || PyBytes::new(py, &self.inner.payload).unbind()).bind(py).clone()
@@ -74,13 +74,13 @@ impl ReceivedRecord {
         self.inner.publish_time_ms
     }
 
-    /// Texts that were appended beside the content.
+    /// The record's attributes, as a dict of strings.
     #[getter]
     fn attributes<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         attributes_of(py, &self.inner)
     }
 
-    /// The dict of a structured record, or the value of a raw record that is JSON text.
+    /// Returns the dict of a structured record, or parses a raw record as JSON.
     ///
     /// Raises `InvalidArgumentError` for a raw record that is not JSON, `CodecError` for a damaged structured record.
     fn json<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
@@ -99,9 +99,9 @@ impl ReceivedRecord {
         })
     }
 
-    /// Acknowledges this record. Never waits.
+    /// Acknowledges this record. Never blocks.
     ///
-    /// Raises `InvalidArgumentError` for a reader's record, `ClosedError` after the consumer has stopped.
+    /// Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {
         let acker = self.acker.as_ref().ok_or_else(|| not_from_consumer(py))?;
         gate::detach(py, || acker.ack(&[self.inner.id])).map_err(|error| errors::raise(py, &error))
@@ -113,7 +113,7 @@ impl ReceivedRecord {
     }
 }
 
-/// Keys for Python. Records that follow each other often have the same one: then it is one object.
+/// Creates Python strings for keys. Consecutive records with the same key share one object.
 #[derive(Debug, Default)]
 pub struct Keys<'py>(Option<(String, Bound<'py, PyString>)>);
 
@@ -155,7 +155,7 @@ pub fn json_text(py: Python<'_>, record: &hstreamdb::ReceivedRecord) -> PyResult
     record.to_json().map_err(|error| errors::raise(py, &error))
 }
 
-/// What acknowledging a reader's record gives.
+/// Returns the error for acknowledging a reader's record.
 pub fn not_from_consumer(py: Python<'_>) -> PyErr {
     let error = hstreamdb::Error::new(hstreamdb::ErrorKind::InvalidArgument, "ack")
         .with_message("it came from a reader; only what a consumer delivered can be acknowledged");

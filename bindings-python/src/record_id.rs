@@ -1,4 +1,4 @@
-//! Record ids: named tuples of Python, numbers here.
+//! Converts record ids to and from Python's `RecordId` named tuple.
 
 use crate::{errors, gate, named_tuple};
 use hstreamdb::RecordId;
@@ -8,7 +8,7 @@ use pyo3::{
     types::{PyInt, PyTuple, PyType},
 };
 
-/// Shard and batch, and their numbers for Python.
+/// A shard id and batch id, with their Python integers.
 type BatchNumbers<'py> = ((u64, u64), Bound<'py, PyInt>, Bound<'py, PyInt>);
 
 /// Makes ids for Python. The numbers that all records of a batch share are made once per batch.
@@ -18,7 +18,7 @@ pub struct TupleFactory<'py> {
 }
 
 impl<'py> TupleFactory<'py> {
-    /// For some ids.
+    /// Creates a factory.
     pub fn new(py: Python<'py>) -> PyResult<Self> {
         static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         let ids = named_tuple::TupleFactory::new(CLASS.import(py, "hstreamdb.record_id", "RecordId")?)?;
@@ -62,7 +62,7 @@ pub fn extract(value: &Bound<'_, PyAny>) -> Option<RecordId> {
     Some(RecordId { shard_id, batch_id, batch_index })
 }
 
-/// An id that has to be one.
+/// Like `extract`, but raises `TypeError` for other values.
 pub fn argument(value: &Bound<'_, PyAny>) -> PyResult<RecordId> {
     extract(value).ok_or_else(|| {
         let given = value.get_type().name().map_or_else(|_| "something else".into(), |name| name.to_string());
@@ -77,7 +77,7 @@ pub fn list_argument(ids: &Bound<'_, PyAny>) -> PyResult<Vec<RecordId>> {
     }
     let _staying = gate::stay(ids.py());
     let mut found: Vec<RecordId> = Vec::with_capacity(ids.len().unwrap_or(0));
-    // Ids of a batch share the objects of their first two numbers, which then need not be read again.
+    // The ids of a batch share their first two integer objects, so these are read only once.
     let mut shared: Option<(Bound<'_, PyAny>, Bound<'_, PyAny>)> = None;
     for id in ids.try_iter()? {
         let id = id?;

@@ -1,4 +1,4 @@
-//! What producers and consumers tell about themselves, as the named tuples of `hstreamdb.reports`.
+//! Converts reports, events and statistics to the named tuples of `hstreamdb.reports`.
 
 use crate::{errors, gate, record_id};
 use hstreamdb::{BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, RecordId, StopReport};
@@ -64,7 +64,7 @@ pub fn consumer_stats(py: Python<'_>, stats: ConsumerStats) -> PyResult<Py<PyAny
     )
 }
 
-/// What became of a batch, on its way to a callback.
+/// An owned batch report, queued for a callback.
 pub struct Batch {
     stream: String,
     shard_id: u64,
@@ -76,7 +76,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// A copy that may be kept.
+    /// Copies a borrowed report.
     pub fn of(report: &BatchReport<'_>) -> Self {
         Batch {
             stream: report.stream.to_owned(),
@@ -108,7 +108,7 @@ impl Batch {
     }
 }
 
-/// `ConsumerEvent(kind, name, node, delay, records, acked, first, report, error)`; what does not belong to the kind is `None`.
+/// `ConsumerEvent(kind, name, node, delay, records, acked, first, report, error)`; unused fields are `None`.
 pub fn consumer_event(py: Python<'_>, event: &ConsumerEvent) -> PyResult<Py<PyAny>> {
     let (mut name, mut node, mut delay, mut records, mut acked) = (None, None, None, None, None);
     let (mut first, mut report, mut error) = (None, None, None);

@@ -1,4 +1,4 @@
-//! What the cluster tells, as Python has it: what has fields are the named tuples of `hstreamdb.resources`.
+//! Converts the core's values to Python. Structs become the named tuples of `hstreamdb.resources`.
 
 use crate::{classes::CLASSES, errors, gate, record_id};
 use hstreamdb::{ClientEvent, ReadGap, bindings::Value};
@@ -15,8 +15,7 @@ fn make<'py>(py: Python<'py>, class: &str, fields: impl PyCallArgs<'py>) -> PyRe
     Ok(py.import("hstreamdb.resources")?.getattr(class)?.call1(fields)?.unbind())
 }
 
-/// What makes the result of a call out of what it gives. The results of some are older than the table of calls, and not as it has
-/// them.
+/// Returns the converter for a call's result. For compatibility, some results differ from the core's table of calls.
 pub fn result_of(
     call: &'static str,
     given: &[(String, Value)],
@@ -39,7 +38,7 @@ pub fn result_of(
     }
 }
 
-/// A `Shard` says whose it is, and not whether it takes records.
+/// Adapts shards to Python's `Shard`, which has the stream name but does not say whether the shard accepts records.
 fn with_stream(value: Value, stream: &Value) -> Value {
     match value {
         Value::List(shards) => {
@@ -54,7 +53,7 @@ fn with_stream(value: Value, stream: &Value) -> Value {
     }
 }
 
-/// A value of the core for Python.
+/// Converts a core value to Python.
 pub fn python(py: Python<'_>, value: Value) -> PyResult<Py<PyAny>> {
     match value {
         Value::Null => Ok(py.None()),
@@ -104,7 +103,7 @@ pub fn gaps<'py>(py: Python<'py>, gaps: &[ReadGap]) -> PyResult<Bound<'py, PyLis
     Ok(list)
 }
 
-/// `ClientEvent(kind, node, address, before, connections, error)`; what does not belong to the kind is `None`.
+/// `ClientEvent(kind, node, address, before, connections, error)`; unused fields are `None`.
 pub fn client_event(py: Python<'_>, event: ClientEvent) -> PyResult<Py<PyAny>> {
     let (mut member, mut address, mut before, mut connections, mut error) = (None, None, None, None, None);
     let kind = match event {
@@ -141,7 +140,7 @@ pub fn client_event(py: Python<'_>, event: ClientEvent) -> PyResult<Py<PyAny>> {
             "discovery_failed"
         }
         ClientEvent::Closed => "closed",
-        // What this version does not know.
+        // An event added in a later version of the core.
         _ => "unknown",
     };
     let address = address.or_else(|| member.as_ref().map(|node| node.address.clone()));

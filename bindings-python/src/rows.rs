@@ -1,4 +1,4 @@
-//! Push queries: the rows of a `SELECT` over streams as they come.
+//! The `Rows` and `SyncRows` classes, which iterate over the results of a push query.
 
 use crate::{
     caller::Caller,
@@ -24,7 +24,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// A query that has not begun.
+/// A query that has not started.
 struct Statement {
     client: Client,
     sql: String,
@@ -36,32 +36,32 @@ impl Statement {
     }
 }
 
-/// What rows of both kinds are made of.
+/// Base class of `Rows` and `SyncRows`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Rows")]
 pub struct RowsBase {
     slot: ForkGuard<Arc<LazyHandle<Statement, Handout<PushQuery>>>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
-    /// Of a batch, those that the iteration has not given yet.
+    /// The rows of the current batch that the iterator has not returned yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
 }
 
-/// The rows of a push query, for `async for`; made by `Client.query`. `async with` closes it.
+/// An async iterator over the rows of a push query, returned by `Client.query`. `async with` closes it.
 ///
-/// Each row is a `dict` and comes once, in the order of the results, also over lost connections. A bounded number is received ahead.
+/// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Rows;
 
-/// The rows of a push query, for `for`; made by `SyncClient.query`. `with` closes it.
+/// An iterator over the rows of a push query, returned by `SyncClient.query`. `with` closes it.
 ///
-/// Each row is a `dict` and comes once, in the order of the results, also over lost connections. A bounded number is received ahead.
+/// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncRows;
 
 impl RowsBase {
-    /// The rows of a query that has not begun yet.
+    /// Creates the iterator without starting the query.
     pub fn make(py: Python<'_>, client: &Client, caller: &Caller, sql: &str) -> PyResult<Py<PyAny>> {
         let statement = Statement { client: client.clone(), sql: sql.to_owned() };
         let base = RowsBase {
@@ -77,7 +77,7 @@ impl RowsBase {
         lock(&self.left)
     }
 
-    /// The next batch of rows as a list. The first call begins the query, unless `open` has.
+    /// Returns the next batch of rows as a list. Starts the query if `open` has not.
     fn pull<'py>(
         &self,
         py: Python<'py>,
@@ -92,7 +92,7 @@ impl RowsBase {
                     slot.opened(handout.clone())?;
                     handout
                 }
-                // It has begun, or says why not.
+                // The query has started, or `get` returns the reason why it cannot.
                 Err(_) => slot.get()?,
             };
             Ok(handout.read(u32::MAX).await)
@@ -111,7 +111,7 @@ fn list_of(py: Python<'_>, batches: &[ReceivedBatch]) -> PyResult<Py<PyAny>> {
     Ok(py.import("json")?.call_method1("loads", (text,))?.unbind())
 }
 
-/// A coroutine of `hstreamdb._cancel_safe` that takes the rows.
+/// Creates the named coroutine of `hstreamdb._cancel_safe` for these rows.
 fn coroutine<'py>(rows: &Bound<'py, PyAny>, name: &str) -> PyResult<Bound<'py, PyAny>> {
     static ARRIVAL: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
     let py = rows.py();
@@ -121,21 +121,22 @@ fn coroutine<'py>(rows: &Bound<'py, PyAny>, name: &str) -> PyResult<Bound<'py, P
 
 #[pymethods]
 impl RowsBase {
-    /// Begins the query and gives the rows back. Without it the first row begins the query.
+    /// Starts the query and returns this iterator. Otherwise the first read starts it.
     ///
-    /// Raises `InvalidArgumentError` for a statement that the server refuses, with the place, and for one that is no `SELECT`;
-    /// `NotFoundError` for an unknown stream, `UnimplementedError` where the server has no queries, `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the message has the
+    /// position), `NotFoundError` for an unknown stream, `UnimplementedError` if the server does not support queries,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |statement| Ok(statement.begin()))
     }
 
-    /// Waits for the next row and gives it in a list with those that are there already; `None` after `close`. Cancelling it, or a
-    /// timeout around it, loses nothing.
+    /// Waits for at least one row and returns all available rows as a list, or `None` after `close`.
     ///
-    /// Raises, once: `FailedPreconditionError` or `NotFoundError` when the query has ended on the server, `UnavailableError` after a
-    /// minute without the cluster.
+    /// Cancel-safe: a cancellation or timeout loses no row.
+    ///
+    /// An error that ends the query is raised once: `FailedPreconditionError` or `NotFoundError` if it has ended on the
+    /// server, or `UnavailableError` after the cluster has been unreachable for a minute.
     fn next_batch(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let (py, this) = (slf.py(), slf.get());
         if !this.caller.is_blocking() {
@@ -151,7 +152,7 @@ impl RowsBase {
         self.pull(py, if iterating { |_| Err(PyStopAsyncIteration::new_err(())) } else { |py| Ok(py.None()) })
     }
 
-    /// Puts a batch where the iteration takes its rows from.
+    /// Buffers a batch for the iterator.
     fn _keep(&self, batch: Vec<Py<PyAny>>) {
         self.left().extend(batch);
     }
@@ -165,9 +166,9 @@ impl RowsBase {
         if left.is_empty() { Ok(None) } else { PyList::new(py, left).map(Some) }
     }
 
-    /// Ends the query and removes what the server has for it. May be called again, also after an error.
+    /// Ends the query and deletes its resources on the server. Can be called again, also after an error.
     ///
-    /// Raises when it could not be removed: the text names what is left on the server.
+    /// If the deletion fails, the error names what remains on the server.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let left = std::mem::take(&mut *self.left());
         drop(left);

@@ -1,5 +1,7 @@
-//! Handlers of the application under the core's `run`: the core says what is to be handled and what is done about failures; the
-//! code of `hstreamdb._handlers` calls the handlers, on the event loop or in threads of Python.
+//! Connects the core's `run` to Python handlers.
+//!
+//! The core schedules the work and applies the failure policy. `hstreamdb._handlers` calls the handlers, on the event
+//! loop or in Python threads.
 
 use crate::{
     batch::ReceivedBatch,
@@ -31,23 +33,23 @@ use std::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-/// What a handler is given.
+/// The argument of a handler.
 enum Work {
     Batch(hstreamdb::ReceivedBatch),
     Record(hstreamdb::ReceivedRecord),
 }
 
-/// What the core tells the side of Python. As many as there are handlers at a time, and the end.
+/// A message from the core to Python. The handler concurrency bounds their number.
 enum Message {
     Call(Work, CoreContext, Arc<Reply>),
-    /// The core does not wait for this call any more.
+    /// The core no longer waits for this call.
     Abandoned(Arc<Reply>),
     End(Result<()>),
 }
 
 type Outcome = std::result::Result<(), Raised>;
 
-/// The way back of one call.
+/// Returns the outcome of one handler call to the core.
 struct Reply {
     outcome: Mutex<Option<oneshot::Sender<Outcome>>>,
     abandoned: AtomicBool,
@@ -62,7 +64,7 @@ impl Reply {
     }
 }
 
-/// Tells Python when the core lets go of a call that has not ended.
+/// Notifies Python if the core drops an unfinished call.
 struct AbandonGuard {
     reply: Arc<Reply>,
     messages: mpsc::UnboundedSender<Message>,
@@ -88,18 +90,18 @@ async fn call(
     let mut waiting = AbandonGuard { reply: reply.clone(), messages, ended: false };
     if waiting.messages.send(Message::Call(work, context, reply)).is_err() {
         waiting.ended = true;
-        return Err("nobody runs handlers any more".into());
+        return Err("the handler loop has ended".into());
     }
     let outcome = outcome.await;
     waiting.ended = true;
     match outcome {
         Ok(Ok(())) => Ok(()),
         Ok(Err(raised)) => Err(raised.into()),
-        Err(_) => Err("the handler was given up".into()),
+        Err(_) => Err("the handler was abandoned".into()),
     }
 }
 
-/// What is done about failures that the application is not asked about, though it is asked about those of its handlers.
+/// The actions for failures that `on_failure` did not decide, such as unreadable batches.
 #[derive(Debug, Clone, Copy)]
 pub struct DefaultActions {
     on_error: FailureAction,
@@ -107,7 +109,7 @@ pub struct DefaultActions {
 }
 
 impl DefaultActions {
-    /// As the options say, which were checked.
+    /// Reads the actions from options that are already validated.
     pub fn new(options: Option<&Bound<'_, PyDict>>) -> PyResult<Self> {
         let action = |name: &str| -> PyResult<FailureAction> {
             let given = options.map(|options| options.get_item(name)).transpose()?.flatten();
@@ -125,7 +127,7 @@ impl DefaultActions {
     }
 }
 
-/// One run, as `hstreamdb._handlers` sees it.
+/// One run, driven by `hstreamdb._handlers`.
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct Run {
     messages: ForkGuard<Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Message>>>>,
@@ -135,7 +137,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Begins to run handlers of batches, or of records.
+    /// Starts a run over batches or records.
     pub fn start(
         py: Python<'_>,
         consumer: CoreConsumer,
@@ -185,7 +187,7 @@ impl Drop for Run {
 
 #[pymethods]
 impl Run {
-    /// The next call to be made, the same object again when it is given up, `None` at the end; raises what ended the run.
+    /// Returns the next call, an abandoned call, or `None` at the end. Raises the error that ended the run.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (messages, acker, caller) = (self.messages.clone(), self.acker.clone(), self.caller.clone());
         let run = self.cancel.clone();
@@ -211,7 +213,7 @@ impl Run {
         })
     }
 
-    /// Lets go of everything; handlers at work are given up.
+    /// Cancels the run and abandons running handlers.
     fn cancel(&self, py: Python<'_>) {
         gate::detach(py, || self.cancel.cancel());
     }
@@ -227,7 +229,7 @@ pub struct HandlerCall {
 
 #[pymethods]
 impl HandlerCall {
-    /// A number that calls have while they run.
+    /// Identifies the call while it runs.
     #[getter]
     fn number(&self) -> usize {
         Arc::as_ptr(&self.reply) as usize
@@ -244,13 +246,13 @@ impl HandlerCall {
         self.context.as_ref().map(|context| context.clone_ref(py))
     }
 
-    /// Whether the core does not wait for it any more.
+    /// Whether the core has stopped waiting for this call.
     #[getter]
     fn abandoned(&self) -> bool {
         self.reply.abandoned.load(Relaxed)
     }
 
-    /// Whether the handler may be called. If not, the consumer was stopped while the call waited, and the call is over.
+    /// Returns whether the handler may be called. If the consumer has stopped since, it completes the call instead.
     fn admit(&self) -> bool {
         let is_admitted = self.context.as_ref().is_some_and(|context| admit_handler(&context.get().inner));
         if !is_admitted {
@@ -263,7 +265,7 @@ impl HandlerCall {
         self.reply.give(Ok(()));
     }
 
-    /// It failed; `action` is what the application said about it.
+    /// Reports a failure. `action` is the result of `on_failure`.
     #[pyo3(signature = (exception, action = None))]
     fn fail(
         &self,
@@ -277,10 +279,10 @@ impl HandlerCall {
     }
 }
 
-/// What `on_failure` said: the name of an action, or seconds to wait before the next try.
+/// Converts the result of `on_failure`: an action name, or a retry delay in seconds.
 fn failure_action(value: &Bound<'_, PyAny>) -> PyResult<FailureAction> {
     const WANTED: &str =
-        "on_failure has to give \"skip\", \"acknowledge\", \"stop\" or seconds until the next try";
+        "on_failure must return \"skip\", \"acknowledge\", \"stop\" or a retry delay in seconds";
     if let Ok(text) = value.cast::<PyString>() {
         let name = text.to_cow()?;
         return FailureAction::from_name(&name)
@@ -292,7 +294,7 @@ fn failure_action(value: &Bound<'_, PyAny>) -> PyResult<FailureAction> {
     Ok(FailureAction::Retry(pause))
 }
 
-/// The handler that the caller runs in, as the core knows it: `stop` and `close` must not wait for their caller.
+/// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.
 pub fn calling_handler(py: Python<'_>) -> PyResult<Option<CoreContext>> {
     static CURRENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let current = CURRENT.import(py, "hstreamdb._handlers", "current_handler")?.call_method0("get")?;
@@ -310,30 +312,32 @@ pub async fn within<F: Future>(handler: Option<CoreContext>, call: F) -> F::Outp
     }
 }
 
-/// What a handler is told beside its batch or record.
+/// The optional second argument of a handler: the attempt number and the stop signal.
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct HandlerContext {
     inner: ForkGuard<CoreContext>,
-    /// Fires when the run is given up, of which the core tells nobody: Ctrl-C ends it without stopping the consumer.
+    /// Fires when the run is cancelled. The core does not signal this: Ctrl-C ends a run without stopping the consumer.
     run: ForkGuard<CancelToken>,
     caller: Caller,
 }
 
 #[pymethods]
 impl HandlerContext {
-    /// The how manyth try of this batch or record it is, from 1. Deliveries of the server are not counted.
+    /// The attempt number for this batch or record, starting at 1. Redeliveries by the server are not counted.
     #[getter]
     fn tries(&self) -> u32 {
         self.inner.tries()
     }
 
-    /// Whether the consumer was asked to stop, or the run is being given up, as Ctrl-C does: what can be left for the next consumer should be, by raising.
+    /// Whether the consumer is stopping or the run was cancelled, for example by Ctrl-C.
+    ///
+    /// A handler can then raise an exception to leave its records to the next consumer.
     #[getter]
     fn is_stopping(&self) -> bool {
         self.inner.is_stopping() || self.run.is_cancelled()
     }
 
-    /// Waits until `is_stopping`.
+    /// Waits until `is_stopping` is true.
     fn stopping<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (consumer, run) = (self.inner.cancel_token(), self.run.clone());
         self.caller.call_none(py, async move {

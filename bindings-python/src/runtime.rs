@@ -11,10 +11,9 @@ use std::{
     time::Duration,
 };
 
-/// Touched only with the interpreter attached and never across a detach: the interpreter lock is held by the
-/// thread that forks, so no other thread can be in here at that moment.
+/// Accessed only while holding the GIL. The forking thread holds the GIL, so this mutex is never locked during a fork.
 static RUNTIME: Mutex<Option<Arc<Runtime>>> = Mutex::new(None);
-/// How long leaving the interpreter waits for the runtime's threads.
+/// How long the exit waits for the runtime's threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn current() -> MutexGuard<'static, Option<Arc<Runtime>>> {
@@ -31,7 +30,7 @@ pub fn get(py: Python<'_>) -> PyResult<Arc<Runtime>> {
         if runtime.check_process().is_ok() {
             return Ok(runtime.clone());
         }
-        // We are a forked child: the threads of that runtime stayed in the parent, joining them would hang.
+        // In a forked child the runtime's threads do not exist, so joining them would hang.
         if let Some(inherited) = slot.take() {
             std::mem::forget(inherited);
         }
@@ -42,7 +41,7 @@ pub fn get(py: Python<'_>) -> PyResult<Arc<Runtime>> {
     Ok(runtime)
 }
 
-/// Fails in a forked child and while the interpreter is leaving; every call passes here first.
+/// Fails in a forked child and while the interpreter is exiting. Every call checks this first.
 pub fn check(py: Python<'_>, runtime: &Runtime) -> PyResult<()> {
     if gate::is_shut() {
         return Err(leaving(py));
@@ -55,7 +54,7 @@ fn leaving(py: Python<'_>) -> PyErr {
     errors::raise(py, &error)
 }
 
-/// Ends the runtime and its threads; nothing is called any more.
+/// Shuts down the runtime and its threads.
 pub fn stop(py: Python<'_>) {
     let runtime = current().take();
     if let Some(runtime) = runtime {

@@ -1,4 +1,4 @@
-"""Runs the tests of this folder, or of the modules named; the last line says how many were good."""
+"""Runs all tests in this folder, or the named modules. The last line has the counts."""
 
 import os
 import signal
@@ -26,7 +26,7 @@ class Timed(unittest.TextTestResult):
 
 
 def main():
-    # A shell lets its background jobs ignore Ctrl-C, and programs inherit that; some tests are about it.
+    # Background jobs of a shell inherit an ignored SIGINT, but some tests need it.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     sys.path.insert(0, HERE)
     names = sys.argv[1:]

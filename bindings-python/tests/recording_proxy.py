@@ -1,10 +1,10 @@
-"""Stands between client and server, holds answers back, and counts the calls of the client and those it gives up."""
+"""A proxy that delays responses and counts the calls that the client starts and cancels."""
 
 import socket
 import threading
 
 PREFACE = len(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-#: Every call begins with one; clients have no trailers.
+#: Every call starts with one HEADERS frame; clients send no trailers.
 HEADERS = 1
 RST_STREAM = 3
 

@@ -1,4 +1,4 @@
-"""A real server for all tests, and their base class."""
+"""The shared test server and the base class of the tests."""
 
 import asyncio
 import atexit
@@ -12,7 +12,7 @@ from hstreamdb.testing import Server
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 os.environ.setdefault("HSTREAM_SERVER_BINARY", os.path.join(ROOT, "target", "debug", "hstream-server"))
-#: No test waits longer for anything.
+#: The timeout for any wait in a test.
 TEST_SECONDS = 60
 
 _shared = None
@@ -28,7 +28,7 @@ def shared_server():
 
 
 def run(coroutine, seconds=TEST_SECONDS):
-    """Runs a coroutine on a loop of its own, bounded in time."""
+    """Runs a coroutine on a new event loop, with a timeout."""
 
     async def bounded():
         return await asyncio.wait_for(coroutine, seconds)

@@ -1,4 +1,4 @@
-"""Opens, appends and closes again and again, and says how resident memory grows.
+"""Repeatedly opens, appends and closes, and reports the growth of resident memory.
 
 python bindings-python/tests/soak.py --cycles 100000
 """
@@ -14,13 +14,13 @@ PRODUCERS = 500
 
 
 def own_bytes():
-    """Memory of this process that is in RAM, without files, whose pages come and go as the machine needs room."""
+    """Returns the resident memory of this process, without file-backed pages, which the system can evict."""
     with open("/proc/self/status") as status:
         return next(int(line.split()[1]) for line in status if line.startswith("RssAnon:")) * 1024
 
 
 def slope(samples):
-    """Bytes per cycle: the line through (cycle, bytes) with the least squares."""
+    """Returns the growth in bytes per cycle, as a least-squares fit."""
     count = len(samples)
     mean_x = sum(x for x, _ in samples) / count
     mean_y = sum(y for _, y in samples) / count
@@ -29,7 +29,7 @@ def slope(samples):
 
 
 def cycle(url, stream):
-    """Everything there is, once: a client, a producer, a consumer, a reader."""
+    """Uses a client, a producer, a consumer and a reader once."""
     with hstreamdb.sync.connect(url) as client:
         with client.producer(stream, batch_max_age_ms=0, on_batch=_nothing) as producer:
             producer.append(b"x" * 100, key="k")

@@ -1,4 +1,4 @@
-"""Calls that manage: what they take and give beside what the core's table of calls says."""
+"""Tests the Python-specific arguments and results of management calls."""
 
 import asyncio
 import datetime
@@ -54,7 +54,7 @@ class Connectors(unittest.TestCase):
         program = os.path.join(ROOT, "server-sim", "tests", "connectors", "fixtures", "source.py")
         if not os.path.exists(program):
             self.skipTest("not in a checkout")
-        # The program wants a newer Python than some of those that run this.
+        # The connector needs a newer Python than some of the tested interpreters.
         server = Server(args=["--io-connector", "source counter python3 -S -E %s" % program])
         self.addCleanup(server.stop)
         with hstreamdb.sync.connect(server.url) as client:
@@ -124,7 +124,7 @@ class Timeouts(unittest.TestCase):
                         await asyncio.wait_for(client.list_streams(timeout=0.2), 20)
                 finally:
                     server.resume()
-                # The client's own timeouts are as they were.
+                # The client's own timeouts are unchanged.
                 self.assertEqual(await client.list_streams(), [])
 
         run(on_a_loop())

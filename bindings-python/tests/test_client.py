@@ -1,4 +1,4 @@
-"""The client: resources, options, closing, errors."""
+"""Tests the client: resources, options, closing and errors."""
 
 import asyncio
 import inspect
@@ -103,7 +103,7 @@ class Options(ServerTestCase):
                     with self.assertRaises(hstreamdb.InvalidArgumentError) as caught:
                         make("x", no_such_option=1)
                     self.assertIn("no_such_option", str(caught.exception))
-                # The last one was a reader's, as it is written in Python.
+                # The last error lists the reader options in their Python spelling.
                 self.assertIn("from_, until", str(caught.exception))
                 with self.assertRaises(hstreamdb.InvalidArgumentError):
                     client.producer("x", batch_max_records="many")
@@ -249,7 +249,7 @@ class Closing(ServerTestCase):
                 async with client.producer(stream, batch_max_age_ms=2000) as producer:
                     futures = [producer.append(b"%d" % n) for n in range(10)]
                 await asyncio.gather(*futures)
-                # An error inside the block comes out of it.
+                # An error inside the block propagates.
                 with self.assertRaises(KeyError):
                     async with client.producer(stream):
                         raise KeyError

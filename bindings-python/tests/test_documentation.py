@@ -1,4 +1,4 @@
-"""What the documentation shows is run: docstrings, and the README of the package."""
+"""Runs the examples in the docstrings and in the package's README."""
 
 import asyncio
 import doctest
@@ -64,7 +64,7 @@ class Readme(ServerTestCase):
         with open(README, encoding="utf-8") as file:
             blocks = re.findall(r"^```python\n(.*?)^```", file.read(), re.M | re.S)
         self.assertGreaterEqual(len(blocks), 2)
-        # Names are taken once in a server; later programs use streams of earlier ones.
+        # Names must be unique on a server. Later programs use the streams of earlier ones.
         suffix = self.unique("")
         for block in blocks:
             for name in ("orders", "billing", "readings"):
@@ -76,7 +76,7 @@ class Readme(ServerTestCase):
                 if "app" in names:
                     self.ask(names["app"])
             except ModuleNotFoundError as missing:
-                # Web frameworks, which are not to be had for every version of Python.
+                # The web frameworks are not available for every Python version.
                 self.assertIn(missing.name, ("flask", "fastapi"))
             finally:
                 asyncio.set_event_loop(None)

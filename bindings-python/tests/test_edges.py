@@ -1,4 +1,4 @@
-"""Life at the edge: processes, loops, threads, signals, interpreters, and what is left behind."""
+"""Tests edge cases: processes, event loops, threads, signals, subinterpreters and leaks."""
 
 import asyncio
 import gc
@@ -37,7 +37,7 @@ async def close(client):
 
 class Scripts(ServerTestCase):
     def script(self, text, *arguments, file=False):
-        """Runs a program of its own; from a file where it has to be imported by its children."""
+        """Runs a program in a new process; from a file if its children have to import it."""
         text = textwrap.dedent(text)
         command = ["-c", text]
         if file:
@@ -340,7 +340,7 @@ class Loops(ServerTestCase):
             nowhere = client.producer(self.unique())
             with self.assertRaises(hstreamdb.NotFoundError):
                 await nowhere
-            with self.assertRaisesRegex(hstreamdb.ClosedError, "its opening failed"):
+            with self.assertRaisesRegex(hstreamdb.ClosedError, "failed to open"):
                 await nowhere
             await client.close()
 
@@ -393,7 +393,7 @@ class Loops(ServerTestCase):
         left.cancel()
         loop.run_until_complete(asyncio.wait([left]))
         loop.close()
-        # The loop is still there: what was on its way to it comes back with the first call on another one.
+        # The loop object still exists. Its queued results are returned by the first call on another loop.
 
         async def go_on():
             batch = await asyncio.wait_for(consumer.next_batch(), 20)
@@ -419,7 +419,7 @@ class Room(unittest.TestCase):
                 sent = producer.append(b"1")
                 waiting = [getattr(producer, name)([b"%d" % number]) for number in (2, 3, 4)]
                 self.assertEqual(producer.pending.records, 4)
-                # The last one is not given up.
+                # The last one is not cancelled.
                 for each in waiting[:2]:
                     each.cancel()
                 await until(lambda: producer.pending.records == 2)
@@ -440,14 +440,14 @@ class Room(unittest.TestCase):
 
 
 class Wire(unittest.TestCase):
-    """What a server sees of a call that the caller gives up."""
+    """Tests what the server sees when the caller cancels a call."""
 
     def setUp(self):
         self.server = Server()
         self.addCleanup(self.server.stop)
         self.proxy = RecordingProxy(self.server.port)
         self.addCleanup(self.proxy.close)
-        # No other call is to disturb.
+        # Disable background calls.
         self.options = {"silence_timeout_ms": 0, "node_check_interval_ms": 0, "discovery_interval_ms": 600000}
         self.options["host_mapping"] = {"127.0.0.1:%d" % self.server.port: "127.0.0.1:%d" % self.proxy.port}
 
@@ -483,7 +483,7 @@ class Wire(unittest.TestCase):
     async def is_reset(self, give_up):
         calls, resets = self.proxy.calls, self.proxy.resets
         while self.proxy.calls == calls:
-            # On a busy machine a call may be given up before it is sent.
+            # On a busy machine a call may be cancelled before it is sent.
             await give_up()
         await until(lambda: self.proxy.resets - resets >= self.proxy.calls - calls)
 
@@ -517,7 +517,7 @@ class Wire(unittest.TestCase):
 
 class Logs(unittest.TestCase):
     class Slow(logging.Handler):
-        """Holds the thread that hands log lines over."""
+        """Blocks the thread that forwards log lines."""
 
         def __init__(self):
             super().__init__()
@@ -568,7 +568,7 @@ class Leaks(ServerTestCase):
             client.create_stream(stream)
             client.create_subscription(stream, stream)
         grown = []
-        # Caches fill at first, and the allocator may take a piece at any time; a leak is there every time.
+        # Caches and the allocator can grow in any round; a leak grows in every round.
         while len(grown) < 4 and min(grown, default=4096) >= 4096:
             samples = []
             for number in range(160):
@@ -582,7 +582,7 @@ class Leaks(ServerTestCase):
 
     def assert_collected(self, references):
         deadline = time.monotonic() + 20
-        # What a thread of the client has in hand for a moment is let go of soon.
+        # A client thread may hold a reference briefly.
         while any(reference() is not None for reference in references):
             self.assertLess(time.monotonic(), deadline, references)
             gc.collect()
@@ -644,7 +644,7 @@ class Leaks(ServerTestCase):
                 await producer.wait_and_close()
                 reference = weakref.ref(producer)
                 del producer
-                # The loop has the last steps of its tasks in hand.
+                # The loop still references the last steps of its tasks.
                 await asyncio.sleep(0)
                 self.assert_collected([reference])
 

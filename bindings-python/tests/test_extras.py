@@ -1,4 +1,4 @@
-"""Optional extras: Arrow, pandas, progress. Skipped where their packages are not installed."""
+"""Tests the Arrow, pandas and progress extras. Each is skipped if its package is not installed."""
 
 import datetime
 import importlib
@@ -72,7 +72,7 @@ class Extras(ServerTestCase):
         self.assertEqual(records["value"][0], {"name": "a", "n": 1.5, "at": "2026-01-02T00:00:00"})
         self.assertEqual(records["value"][1], {"name": None, "n": None, "at": None})
         self.assertEqual(frames.rows_from_batches(self.batches())["n"].tolist()[0], 1.5)
-        # Times of a frame, and numbers of numpy, are places to read from.
+        # pandas timestamps and NumPy numbers work as start offsets.
         time = records["publish_time"][0]
         number = pd.Series([time.timestamp() * 1000]).astype("int64")[0]
         for place in (time, number):

@@ -1,4 +1,4 @@
-"""The generated files match the extension and the hand-written modules that export them."""
+"""Tests that the generated files match the extension and the hand-written modules that export them."""
 
 import inspect
 import os

@@ -1,4 +1,4 @@
-"""Handlers, callbacks and other functions of the application that the client calls."""
+"""Tests handlers, callbacks and providers."""
 
 import asyncio
 import threading
@@ -207,7 +207,7 @@ class Callbacks(ServerTestCase):
                     await producer.post([b"1", b"2", b"3"], keys="k", tag=7)
                     await producer.post([b"x" * (2 << 20)], tag=8)
                     with self.assertRaises(hstreamdb.InvalidArgumentError):
-                        # It tells of the one that was too large.
+                        # The flush reports the record that was too large.
                         await producer.flush_shard((await client.list_shards(stream))[0].id)
                 while len(reports) < 3:
                     await asyncio.sleep(0.001)

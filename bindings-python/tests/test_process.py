@@ -1,4 +1,4 @@
-"""Leaving the interpreter and forking: run in processes of their own."""
+"""Tests interpreter exit and forking, in separate processes."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""What programs ran into with the published client, point by point, and what they get now."""
+"""Regression tests for the bugs of the upstream client."""
 
 import asyncio
 import random
@@ -14,7 +14,7 @@ EARLIEST = hstreamdb.SpecialOffset.EARLIEST
 
 
 class Reports(hstreamdb.BufferedProducer.AppendCallback):
-    """Remembers everything it is told."""
+    """Records every callback."""
 
     def __init__(self):
         self.good, self.bad = [], []
@@ -111,7 +111,7 @@ class PublishedBugs(ServerTestCase):
             self.assertEqual(reports.bad, [])
             stored = [record.payload.rstrip(b".") for record in await read_all(client, stream)]
             self.assertEqual(len(stored), 8000)
-            # Each told once, and each task's in order.
+            # Each record is reported once, and each task's records are in order.
             self.assertEqual(sorted(each.rstrip(b".") for each in reports.stored), sorted(stored))
             for task in range(8):
                 mine = [each for each in stored if each.startswith(b"%d-" % task)]
@@ -257,13 +257,13 @@ class PublishedBugs(ServerTestCase):
         async def scenario(client):
             stream, reports = self.unique(), Reports()
             await client.create_stream(stream)
-            # A batch per record, and many more than a listener would queue.
+            # One batch per record, and far more batches than a listener's queue holds.
             producer = client.new_producer(append_callback=reports, size_trigger=1)
             for number in range(3000):
                 await producer.append(stream, b"%d" % (number % 10))
             deadline = time.monotonic() + 30
             while client.client.metrics()["append_records"] < 3000 and time.monotonic() < deadline:
-                # Nothing of Python runs meanwhile.
+                # Blocks the event loop.
                 time.sleep(0.05)
             await producer.wait_and_close()
             self.assertEqual(len(reports.stored), 3000)
@@ -286,7 +286,7 @@ class PublishedBugs(ServerTestCase):
             stream, reports = self.unique(), Reports()
             await client.create_stream(stream)
             producer = client.new_producer(append_callback=reports, retry_count=-1, compresstype="gzip")
-            # Does not get smaller: the server refuses it, not the client.
+            # Incompressible, so the server rejects it and not the client.
             chance = random.Random(7)
             noise = bytes(chance.getrandbits(8) for _ in range((1 << 20) + 4096))
             began = time.monotonic()
@@ -327,12 +327,12 @@ class PublishedBugs(ServerTestCase):
 
 
 class Shapes(ServerTestCase):
-    """What programs rely on besides."""
+    """Tests other upstream behaviour that programs rely on."""
 
     def test_a_client_connects_when_it_is_used(self):
         async def main():
             port = int(self.url.rsplit(":", 1)[1])
-            # From an environment variable a port is text.
+            # A port from an environment variable is a string.
             client = hstreamdb.HStreamDBClient("127.0.0.1", str(port))
             with self.assertRaises(hstreamdb.ClosedError):
                 print(client.client)

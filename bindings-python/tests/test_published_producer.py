@@ -1,4 +1,4 @@
-"""What the buffered producer of the published API takes, refuses and tells."""
+"""Tests what the buffered producer of the upstream API accepts, rejects and reports."""
 
 import asyncio
 import unittest
@@ -24,7 +24,7 @@ class Appending(ServerTestCase):
 
     def test_many_large_records_without_a_pause_are_all_taken(self):
         async def scenario(client, stream, producer, reports):
-            # Together more than flow control lets in at a time.
+            # In total more than the flow-control limit.
             for _ in range(450):
                 await producer.append(stream, b"x" * 250_000)
             await producer.wait_and_close()
@@ -62,12 +62,12 @@ class Appending(ServerTestCase):
                 while taken < 1000:
                     taken += 1
                     await asyncio.wait_for(producer.append(stream, b"%d" % (taken - 1)), 1)
-                    # The pause: from Python 3.12 on `wait_for` has none of its own.
+                    # Yield explicitly: from Python 3.12 on, `wait_for` does not.
                     await asyncio.sleep(0)
             self.assertLess(taken, 20)
             server.restart()
             await producer.wait_and_close()
-            # Also the one whose caller gave up waiting: it had its place.
+            # This includes the record whose caller timed out, because it was already queued.
             self.assertEqual(reports.stored, [b"%d" % number for number in range(taken)])
 
         self.published(scenario, server)

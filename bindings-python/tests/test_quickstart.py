@@ -1,4 +1,4 @@
-"""The programs that newcomers copy from the documentation run, also a second time."""
+"""Tests that the programs in the quick start run, twice in a row."""
 
 import asyncio
 import contextlib
@@ -12,7 +12,7 @@ from server_process import ROOT, ServerTestCase
 
 class Quickstart(ServerTestCase):
     def run_page(self, page):
-        """What the programs of a page print, one after another."""
+        """Runs the programs of a page in order and returns their output."""
         path = os.path.join(ROOT, page)
         if not os.path.exists(path):
             self.skipTest("not in a checkout")

@@ -1,4 +1,4 @@
-"""Readers that know where they are, polled readers, and batches column by column."""
+"""Tests reader positions, polled readers and column access to batches."""
 
 import asyncio
 import datetime
@@ -44,7 +44,7 @@ class Positions(ServerTestCase):
                 second = await client.append(stream, b"2")
                 async with client.single_shard_reader(stream) as reader:
                     at_first = reader.position
-                    # It has arrived, and the task that waited for it is gone.
+                    # The batch arrives after its task was cancelled.
                     lost = reader._pull(False)
                     await asyncio.wait([lost])
                     self.assertEqual(reader.position, at_first)
@@ -125,7 +125,7 @@ class Polled(ServerTestCase):
                 async with client.polled_reader(stream, ids[0].shard_id, reader_id=reader_id) as reader:
                     self.assertEqual(reader.reader_id, reader_id)
                     self.assertEqual([batch.ids[0] for batch in await reader.read(4)], ids[:4])
-                    # Lost on the way to a caller who is gone.
+                    # The batches arrive after their caller was cancelled.
                     lost = reader._pull(3)
                     await asyncio.wait([lost])
                     reader._put_back(lost.result())
@@ -206,7 +206,7 @@ class Resources(unittest.TestCase):
         subscription = hstreamdb.Subscription("sub", "s", 5, 10, offset="latest")
         self.assertEqual(tuple(subscription), ("sub", "s", 5, 10))
         self.assertEqual(pickle.loads(pickle.dumps(subscription)).offset, "latest")
-        # Copies that only know the tuple's part.
+        # Copies keep only the tuple's fields.
         self.assertEqual(stream._replace(name="other").as_dict()["name"], "other")
         self.assertIsNone(stream._replace(name="other").shard_count)
         self.assertIsNone(subscription._replace(max_unacks=1).offset)
@@ -251,7 +251,7 @@ class Managing(ServerTestCase):
                     self.assertIsInstance(result, hstreamdb.UnimplementedError, number)
                 with self.assertRaises(hstreamdb.InvalidArgumentError):
                     client.create_connector("c", "sideways", "mysql", "{}")
-                # The server has no program for it.
+                # The server has no executable for this connector.
                 for config in ("{}", {"größe": 1.25}):
                     with self.assertRaises(hstreamdb.UnimplementedError) as raised:
                         await client.create_connector("c", "source", "mysql", config)

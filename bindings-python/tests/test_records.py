@@ -1,4 +1,4 @@
-"""Records go in and come out again: producers, consumers, readers."""
+"""Tests round trips of records through producers, consumers and readers."""
 
 import asyncio
 import pickle
@@ -27,7 +27,7 @@ class Append(ServerTestCase):
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
                 await client.create_stream(stream)
-                # Room for few records only: most calls have to wait for their turn.
+                # A small buffer, so that most calls have to wait.
                 producer = client.producer(stream, flow_control_records=7, batch_max_records=3)
                 async with producer:
                     futures = [producer.append(b"%d" % n, key="k") for n in range(300)]
@@ -189,7 +189,7 @@ class Consume(ServerTestCase):
                         got += batch.payloads
                         batch.ack()
                         break
-                    # A variable of a notebook: the batch, a record of it, or what a handler was given.
+                    # Like a notebook variable that keeps the batch, one of its records, or a handler's argument.
                     kept.append([batch, batch.records[0]][number % 2])
                 self.assertEqual(got, [b"0", b"1", b"2"])
                 while await client.list_consumers(subscription):
@@ -218,7 +218,7 @@ class Consume(ServerTestCase):
 
 
 class Arrival(unittest.TestCase):
-    """The moment between a result and a cancellation, which no timing can hit for sure."""
+    """Tests cancellation just after a result, which timing alone cannot hit reliably."""
 
     def lost(self, settle):
         returned = []

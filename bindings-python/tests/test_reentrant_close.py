@@ -1,4 +1,4 @@
-"""Functions of the application that stop or close what calls them: none may wait for itself."""
+"""Tests that callbacks can stop or close their own consumer or client without a deadlock."""
 
 import asyncio
 import threading
@@ -29,7 +29,7 @@ class Leaving(ServerTestCase):
             self.client.append(self.stream, payload)
 
     def left(self, *payloads):
-        """No call has waited, and what was handled does not come again."""
+        """Checks that no call blocked and that handled records are not redelivered."""
         self.assertLess(time.monotonic() - self.began, AT_ONCE)
         rest = []
         with self.client.consumer(self.stream) as consumer:

@@ -1,4 +1,4 @@
-"""The API without asyncio: the same calls, waits that let others run and that Ctrl-C ends."""
+"""Tests the blocking API: the same calls as with asyncio, release of the GIL, and Ctrl-C."""
 
 import functools
 import inspect
@@ -158,7 +158,7 @@ class Threads(Sync):
         threads = [threading.Thread(target=self.swallow, args=(wait,), daemon=True) for wait in waits]
         for thread in threads:
             thread.start()
-        # If one of them kept the interpreter until it looks for signals, there were three turns in that time.
+        # If a wait held the GIL until its signal check, only three turns would fit in this time.
         deadline, turns = time.monotonic() + 20, 0
         while turns <= 30:
             self.assertLess(time.monotonic(), deadline)
@@ -270,7 +270,7 @@ class Interrupt(Sync):
                     with self.assertRaises(KeyboardInterrupt):
                         signal.setitimer(signal.ITIMER_REAL, 0.01)
                         consumer.next_batch()
-                    # The wait that was given up must not have taken it.
+                    # The interrupted wait must not have consumed the batch.
                     producer.append(b"%d" % number)
                     self.assertEqual(consumer.next_batch().payloads, [b"%d" % number])
 
@@ -282,7 +282,7 @@ class Interrupt(Sync):
         self.addCleanup(signal.signal, signal.SIGALRM, before)
         with self.client.stream_reader(stream) as reader:
             for number in range(5):
-                # The wait looks for signals every 100 ms; this batch ends it before.
+                # The wait checks for signals every 100 ms; this batch arrives earlier.
                 append = threading.Timer(0.03, self.client.append, (stream, b"%d" % number))
                 with self.assertRaises(KeyboardInterrupt):
                     append.start()
@@ -318,7 +318,7 @@ class PushQuery(Sync):
 
 
 class Parity(unittest.TestCase):
-    """What one API can do the other can: both are the same code, and their stubs say the same."""
+    """Tests that the asyncio and blocking APIs have the same methods and stubs."""
 
     PAIRS = ("Client", "Producer", "Consumer", "Reader", "PolledReader", "Rows", "Events")
 
@@ -374,7 +374,7 @@ class Parity(unittest.TestCase):
                     current[key] += " " + definition.strip()
         for methods in classes.values():
             for key, definition in methods.items():
-                # However long lines are broken.
+                # Ignore line breaks.
                 methods[key] = definition.replace("( ", "(").replace(", )", ")")
         return classes
 

@@ -1,4 +1,4 @@
-"""The servers that `hstreamdb.testing` starts for tests of users."""
+"""Tests the servers that `hstreamdb.testing` starts."""
 
 import os
 import re
@@ -21,7 +21,7 @@ def until(condition):
 
 
 def runs(pid):
-    """Whether a process is there; a zombie is not."""
+    """Returns whether a process exists and is not a zombie."""
     try:
         with open("/proc/%d/stat" % pid, encoding="utf-8") as stat:
             return stat.read().rpartition(")")[2].split()[0] != "Z"
@@ -67,7 +67,7 @@ class Testing(unittest.TestCase):
             Server(port=server.port)
 
     def test_nothing_is_left_of_a_test_that_was_killed(self):
-        # A paused server could not notice anything itself, and the process that was forked keeps all pipes open.
+        # The hardest case: a paused server cannot react, and the forked process keeps all pipes open.
         program = """
             import os, time
             from hstreamdb.testing import Server

@@ -1,4 +1,4 @@
-"""HStreamDB client for asyncio; :mod:`hstreamdb.sync` is the same for programs without.
+"""HStreamDB client for asyncio. :mod:`hstreamdb.sync` has the same API with blocking calls.
 
     import asyncio, hstreamdb
 
@@ -15,8 +15,8 @@
 
     asyncio.run(main())
 
-Every failure is an :class:`HStreamError`; the classes below it are in :mod:`hstreamdb.errors`. Log lines of the
-client go to the logger ``hstreamdb`` and those below it.
+Client errors are subclasses of :class:`HStreamError`, listed in :mod:`hstreamdb.errors`. The client logs to the logger
+``hstreamdb`` and its children.
 """
 
 import logging
@@ -58,14 +58,14 @@ from .resources import *  # noqa: F401,F403
 from .resources import __all__ as _resources
 from .types import Record, RecordHeader, TimeStamp
 
-# What to show is for the application to say.
+# The application configures the log output.
 logging.getLogger("hstreamdb").addHandler(logging.NullHandler())
 
-# Two classes are named like builtins of Python or asyncio; `import *` must not hide those.
+# These two classes would shadow the builtin and the asyncio class in `import *`.
 __all__ = [name for name in _errors if name not in ("TimeoutError", "CancelledError")]
 __all__ += _reports
 __all__ += _resources
-# The published API, by which programs written for `hstreamdb` 0.5.0 keep running.
+# The upstream API, for programs written for `hstreamdb` 0.5.0.
 __all__ += [
     "BufferedProducer",
     "HStreamDBClient",

@@ -1,19 +1,19 @@
-"""The last step of a batch on its way to the caller."""
+"""Cancel-safe coroutines that return batches and rows to the caller."""
 
 from typing import Any
 
 
 async def arrive(handle: Any, wanted: Any) -> Any:
-    """What the handle receives next.
+    """Returns the handle's next result.
 
-    From Python 3.12 on, a timeout may reach a task whose future has its result already; that result would be lost with
-    the future. Here it goes back to the handle, for the next call.
+    From Python 3.12 on, a timeout can cancel a task whose future already has a result. This coroutine then returns the
+    result to the handle, for the next call.
     """
     future = handle._pull(wanted)
     try:
         value = await future
     except BaseException as reason:
-        # Either the future failed, which is for the caller, or the caller was cancelled, or left for good.
+        # The future failed, or the caller was cancelled or closed.
         if not future.cancel() and not future.cancelled():
             error = future.exception()
             if error is None:
@@ -21,7 +21,7 @@ async def arrive(handle: Any, wanted: Any) -> Any:
             elif error is not reason:
                 handle._put_back(error)
         raise
-    # Nothing is awaited from here on: the caller has it.
+    # There is no await after this point, so the caller receives the value.
     handle._took(value)
     return value
 
@@ -31,7 +31,7 @@ arrive.__qualname__ = "next_batch"
 
 
 async def next_row(rows: Any) -> Any:
-    """The next row of a push query. Rows arrive in batches, so most are there."""
+    """Returns the next row of a push query. Rows arrive in batches, so most calls do not wait."""
     row = rows._next()
     while row is None:
         rows._keep(await arrive(rows, True))
@@ -40,7 +40,7 @@ async def next_row(rows: Any) -> Any:
 
 
 async def next_rows(rows: Any) -> Any:
-    """What is left of a batch of rows, or the next one."""
+    """Returns the rest of the current batch of rows, or the next batch."""
     return rows._rest() or await arrive(rows, False)
 
 

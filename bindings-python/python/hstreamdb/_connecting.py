@@ -1,4 +1,4 @@
-"""`connect`, and what it gives until the client is there."""
+"""The `connect` function and the awaitable that it returns."""
 
 from typing import TYPE_CHECKING, Any, Generator, Optional
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 class Connecting:
-    """A client on its way: `await` it, or open it with `async with`, which closes the client at its end."""
+    """A pending connection. Await it, or use `async with` to close the client at the end of the block."""
 
     def __init__(self, future: Any) -> None:
         self._future = future
@@ -31,7 +31,7 @@ class Connecting:
             if name.startswith("_"):
                 raise AttributeError(name)
             if hasattr(Client, name):
-                raise AttributeError("%s: the client is not there yet; write `await hstreamdb.connect(...)`" % name)
+                raise AttributeError("%s: the client is not connected yet; write `await hstreamdb.connect(...)`" % name)
             return getattr(self._future, name)
 
 
@@ -42,15 +42,15 @@ def connect(
     name_resolver: "Optional[NameResolver]" = None,
     **options: "Option",
 ) -> Connecting:
-    """Connects to a cluster: `hstream://host:6570,host2`, or `hstreams://` for TLS. One address that answers suffices.
+    """Connects to a cluster: `hstream://host:6570,host2`, or `hstreams://` for TLS. One reachable address is enough.
 
-    `client = await connect(...)`, or `async with connect(...) as client`, which closes the client at its end.
+    Use `client = await connect(...)`, or `async with connect(...) as client` to close the client after the block.
 
-    Options are those of scope `client` in `option_table()`; besides, `token_provider` is a function, plain or a
-    coroutine function, that gives a token or a tuple of a token and for how many seconds it is good, and
-    `name_resolver` one that gives the addresses of a host.
+    Takes the options of scope `client` in `option_table()` and two callbacks, each a plain or coroutine function.
+    `token_provider` returns a token, or a tuple of a token and its lifetime in seconds. `name_resolver` returns the
+    addresses of a host.
 
-    Raises `InvalidArgumentError` for a malformed URL and for unknown or wrong options, with the known ones; within
-    `connect_timeout_ms` `UnauthenticatedError`, or `UnavailableError` with what each address failed with.
+    Raises `InvalidArgumentError` for a malformed URL or an unknown or invalid option. If it cannot connect within
+    `connect_timeout_ms`, it raises `UnauthenticatedError`, or `UnavailableError` with the failure of each address.
     """
     return Connecting(_native.connect(url, token_provider=token_provider, name_resolver=name_resolver, **options))

@@ -1,7 +1,7 @@
-"""Runs handlers of the application: on the event loop, or in threads.
+"""Runs the application's handlers on the event loop or in threads.
 
-The core decides what is handled next and what is done about failures; here handlers are only called. The methods
-`run` and `run_records` of consumers are the functions at the end.
+The core schedules the work and applies the failure policy; this module only calls the handlers. It also adds the
+methods `run` and `run_records` to the consumer classes.
 """
 
 import asyncio
@@ -17,17 +17,17 @@ from .reports import HandlerFailure
 Handler = Callable[..., Any]
 OnFailure = Optional[Callable[[HandlerFailure], Union[str, float]]]
 
-#: The handler that runs here. The core asks for it when a consumer is stopped or a client is closed.
+#: The handler running in this context. Stopping a consumer or closing a client must not wait for it.
 current_handler: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar(
     "hstreamdb_handler", default=None
 )
 
 
 class Stopping:
-    """What `Consumer.stop` gives in a handler.
+    """The awaitable that `Consumer.stop` returns inside a handler.
 
-    Stopping ends after the handler, so the task that called `stop` gets the report there is at once; a task that awaits
-    this later, or for itself, gets the final one.
+    The stop completes only after the handler returns. The task that called `stop` therefore gets the current report
+    immediately. Any other task gets the final report.
     """
 
     def __init__(self, at_the_end: "asyncio.Future[Any]", at_once: "asyncio.Future[Any]") -> None:
@@ -40,14 +40,14 @@ class Stopping:
 
 
 def _failed(call: Any, error: BaseException, on_failure: OnFailure) -> None:
-    """Tells the core that a handler raised, with what the application says about it."""
+    """Reports a handler's exception to the core, with the action that `on_failure` chose."""
     try:
         action = None
         if on_failure is not None:
             action = on_failure(HandlerFailure(call.work, error, call.context.tries))
         call.fail(error, action)
     except Exception as problem:
-        # A decision that fails is one to stop, with both exceptions to be seen.
+        # If `on_failure` itself fails, stop and show both exceptions.
         problem.__context__ = error
         call.fail(problem, "stop")
 
@@ -55,7 +55,7 @@ def _failed(call: Any, error: BaseException, on_failure: OnFailure) -> None:
 async def _handle(call: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
     if not call.admit():
         return
-    # Of this task only.
+    # Affects only this task.
     current_handler.set(call.context)
     try:
         result = handler(call.work, call.context) if with_context else handler(call.work)
@@ -89,7 +89,7 @@ async def _run(run: Any, handler: Handler, on_failure: OnFailure, with_context: 
             task = loop.create_task(_handle(call, handler, on_failure, with_context))
             number = call.number
             tasks[number] = task
-            # What it raises is no business of this loop: the core has been told.
+            # Discards the task's exception, which the core already has.
             task.add_done_callback(functools.partial(_seen, tasks, number))
     finally:
         run.cancel()
@@ -152,18 +152,20 @@ def _run_in_threads(run: Any, handler: Handler, on_failure: OnFailure, with_cont
             run.cancel()
 
 
-_DOC = """Gives every %(what)s to `handler`, a coroutine function or a plain one, and acknowledges it when that
-    returns. Ends when the consumer does.
+_DOC = """Calls `handler` for every %(what)s and acknowledges the %(what)s when the handler returns.
 
-    Options are those of scope `handler`: `concurrency` (1), `ordered` (true), `retries` (0), `on_error` (`"skip"`:
-    left unacknowledged, to come again), `on_unreadable`, `stop_timeout_ms`, and so on. With `with_context` the
-    handler gets a `HandlerContext` as its second argument. `on_failure` is asked about every failure of the handler,
-    with a `HandlerFailure`, and says `"skip"`, `"acknowledge"`, `"stop"` or after how many seconds to try again.
+Runs until the consumer ends. `handler` is a coroutine function or a plain function.
 
-    With `hstreamdb.sync` handlers run in the calling thread, or in as many threads as `concurrency` says.
+Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true), `retries` (0), `on_error`
+(`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and `stop_timeout_ms`. With `with_context`, the handler
+receives a `HandlerContext` as its second argument. `on_failure` receives a `HandlerFailure` each time the handler
+raises. It returns `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
 
-    Raises what ended the consumer; `ClosedError` with the handler's exception as its cause when a failure stopped it.
-    """
+With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in `concurrency` threads.
+
+Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError` caused by the
+handler's exception.
+"""
 
 
 def _methods(consumer_class: Any, records: bool, blocking: bool) -> None:

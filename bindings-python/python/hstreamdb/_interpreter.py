@@ -1,4 +1,4 @@
-"""Refuses interpreters that this package cannot serve, before it is half loaded."""
+"""Rejects an import in a subinterpreter before the rest of the package loads."""
 
 from typing import Any
 
@@ -11,6 +11,6 @@ for _name in ("_interpreters", "_xxsubinterpreters"):
     if _current != _main:
         raise ImportError(
             "hstreamdb works in the main interpreter only: its threads serve one interpreter of a process. "
-            "Use a process of its own (multiprocessing, spawn) instead of a subinterpreter"
+            "Use a separate process (multiprocessing, spawn) instead of a subinterpreter"
         )
     break

@@ -40,7 +40,7 @@ Attributes = Union[None, Mapping[str, str], Iterable[Tuple[str, str]]]
 ManyAttributes = Union[Attributes, Iterable[Attributes]]
 #: A record id is a `RecordId` or any tuple of its three numbers.
 Id = Union[RecordId, Tuple[int, int, int]]
-#: A time is a `datetime` (or a `date`: its beginning), ISO 8601 text or milliseconds since 1970.
+#: A time is a `datetime`, a `date` (midnight), ISO 8601 text or milliseconds since 1970.
 Offset = Union[str, float, date, Id]
 Option = Union[
     None,
@@ -147,7 +147,7 @@ class HandlerContext:
     @property
     def is_stopping(self) -> bool: ...
     def stopping(self) -> Any:
-        """An awaitable; with `hstreamdb.sync` it waits."""
+        """Returns an awaitable that completes when the consumer begins to stop. With `hstreamdb.sync` it blocks."""
 
 @final
 class Receipt:
@@ -536,17 +536,17 @@ class HStreamError(Exception):
     #: Error code of the server.
     code: Optional[int]
     message: Optional[str]
-    #: What the server sent beside the message: plain JSON.
+    #: Additional data from the server, as parsed JSON.
     extra: Any
-    #: `host:port` of the node it happened at.
+    #: `host:port` of the node where the error occurred.
     node: Optional[str]
-    #: Tries altogether; 0 where nothing was tried.
+    #: Total number of attempts; 0 if none was made.
     tries: int
     retryable: bool
     may_have_been_applied: bool
-    #: Of `append_many`: ids of what was stored all the same.
+    #: For `append_many`: the id of each stored record, and None for each failed one.
     ids: Optional[List[Optional[RecordId]]]
-    #: Of `append_many`: every failed range as (start, end, error).
+    #: For `append_many`: every failed range as (start, end, error).
     errors: Optional[List[Tuple[int, int, "HStreamError"]]]
 
 class UnavailableError(HStreamError): ...

@@ -1,4 +1,4 @@
-"""How functions of the application that the core asks are run."""
+"""Runs the application's `token_provider` and `name_resolver`."""
 
 import asyncio
 import inspect
@@ -7,9 +7,9 @@ from typing import Any, Callable, List
 
 
 def run(function: Callable[..., Any], arguments: List[str], loop: Any, answer: Any) -> None:
-    """Calls `function` and gives its result to `answer`, without making the caller wait.
+    """Calls `function` in the background and passes its result to `answer`.
 
-    A coroutine function runs on `loop` while that runs; everything else in a thread of its own.
+    A coroutine function runs on `loop` if that is running. Otherwise the function runs in a new thread.
     """
     if loop is not None and inspect.iscoroutinefunction(function) and loop.is_running():
         asyncio.run_coroutine_threadsafe(_answer(function, arguments, answer), loop)

@@ -1,6 +1,6 @@
-"""Batches to and from Apache Arrow: `pip install 'hstreamdb[arrow]'`.
+"""Conversion between batches and Apache Arrow tables. Requires `pip install 'hstreamdb[arrow]'`.
 
-Whole columns cross, never a record at a time.
+Data moves to and from the core in whole batches, never one record at a time.
 """
 
 from typing import Any, Dict, Iterable, List, Optional, Union
@@ -29,9 +29,9 @@ SCHEMA = pa.schema(
 
 
 def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pa.Table":
-    """A table with a row per record: where it is stored, when, key, kind and payload, as `SCHEMA` says.
+    """Returns a table with one row per record: id, publish time, key, kind and payload. See `SCHEMA`.
 
-    Raises `CodecError` for a batch that cannot be decoded.
+    Raises `CodecError` if a batch cannot be decoded.
     """
     parts = []
     for batch in _each(batches):
@@ -52,12 +52,12 @@ def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pa.
 def rows_from_batches(
     batches: Union[ReceivedBatch, Iterable[ReceivedBatch]], schema: Optional["pa.Schema"] = None
 ) -> "pa.Table":
-    """A table of what structured records hold, a column for each of their members. Raw records are left out.
+    """Returns a table of the structured records, with one column per field. Raw records are skipped.
 
-    The types are found from the values unless `schema` says them; whole numbers come as integers. A member that a
-    record does not have is null.
+    Without `schema`, the types are inferred from the values, and whole numbers become integers. Missing fields are
+    null.
 
-    Raises `CodecError` for a batch that cannot be decoded.
+    Raises `CodecError` if a batch cannot be decoded.
     """
     rows: List[Dict[str, Any]] = []
     for batch in _each(batches):
@@ -69,14 +69,14 @@ def rows_from_batches(
 
 
 def append(producer: Union[Producer, SyncProducer], table: Any, *, key: Optional[str] = None) -> Any:
-    """Appends every row of a table or record batch as a structured record, with `producer.append_many`, whose
-    result this gives.
+    """Appends each row of a table or record batch as a structured record.
 
-    `key` names the column that is the partition key; it stays in the record. A whole number is the same key in a
-    column of floats. Numbers become floats, times and decimals text.
+    Returns the result of `producer.append_many`. `key` names the partition key column, which stays in the record. A
+    whole number gives the same key in an integer and a float column. Numbers become floats; times and decimals become
+    strings.
 
-    Raises as `append_many`, `KeyError` for an unknown column, `ValueError` for columns of the same name, `TypeError`
-    with field and row for a value that a record cannot hold. Nothing is appended then.
+    Raises the errors of `append_many`. Before appending anything, it raises `KeyError` for an unknown column,
+    `ValueError` for duplicate column names, and `TypeError` with the field and row for an unsupported value.
     """
     names = names_of(table.schema.names)
     if key is not None and key not in names:

@@ -27,15 +27,15 @@ _TEXT_TYPES: Tuple[type, ...] = (
 
 
 class _Unsupported(Exception):
-    """A value without a JSON form. `path` grows while the exception leaves the containers around the value."""
+    """A value without a JSON form. Each enclosing container prepends its part to `path`."""
 
     path = ""
 
 
 def values_of(name: str, cells: Iterable[Any], *, nan_is_missing: bool) -> List[Any]:
-    """The cells of the column `name` as values that JSON has.
+    """Converts the cells of the column `name` to JSON values.
 
-    Raises `TypeError`, with the field and the row, for a cell that has no such form.
+    Raises `TypeError`, with the field and the row, if a cell cannot be converted.
     """
     values: List[Any] = []
     try:
@@ -57,9 +57,9 @@ def _convert(value: Any, nan_is_missing: bool) -> Any:
         return [_nested("[%d]", index, item, nan_is_missing) for index, item in enumerate(value)]
     if isinstance(value, (bytes, bytearray, memoryview)):
         raise _Unsupported(
-            "bytes have no place in a structured record; encode them as text, or append them as raw records"
+            "bytes cannot be stored in a structured record; encode them as text, or append them as raw records"
         )
-    # Their values exist only if they are imported.
+    # A value can have one of their types only if the module is already imported.
     numpy, pandas = sys.modules.get("numpy"), sys.modules.get("pandas")
     if pandas is not None:
         if value is pandas.NA or value is pandas.NaT:
@@ -84,10 +84,10 @@ def _nested(step: str, key: Any, value: Any, nan_is_missing: bool) -> Any:
 
 
 def _from_numpy(numpy: Any, value: Any) -> Any:
-    """A list for an array, and a value of Python for a scalar."""
+    """Converts a NumPy array to a list, and a NumPy scalar to a Python value."""
     kind = value.dtype.kind
     if kind in "mM":
-        # tolist() makes integers of times with nanoseconds.
+        # tolist() would turn nanosecond times into integers.
         if value.ndim > 0:
             return list(value)
         return None if value is numpy.ma.masked or numpy.isnat(value) else str(value)

@@ -1,4 +1,4 @@
-"""One exception class per kind of failure, all below :class:`HStreamError`."""
+"""Exception classes: one subclass of :class:`HStreamError` per error kind."""
 
 from ._native import (
     AlreadyExistsError,

@@ -1,4 +1,4 @@
-"""Batches to and from pandas: `pip install 'hstreamdb[pandas]'`."""
+"""Conversion between batches and pandas data frames. Requires `pip install 'hstreamdb[pandas]'`."""
 
 from typing import Any, Dict, Iterable, List, Optional, Union
 
@@ -14,10 +14,12 @@ __all__ = ["append", "from_batches", "rows_from_batches"]
 
 
 def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pd.DataFrame":
-    """A frame with a row per record: `id` (a `RecordId`), `publish_time`, `key`, `kind` and `value`, which is
-    bytes, or the dict of a structured record.
+    """Returns a frame with one row per record.
 
-    Raises `CodecError` for a batch that cannot be decoded.
+    The columns are `id` (a `RecordId`), `publish_time`, `key`, `kind` and `value` (bytes, or the dict of a structured
+    record).
+
+    Raises `CodecError` if a batch cannot be decoded.
     """
     ids: List[RecordId] = []
     times: List[int] = []
@@ -42,23 +44,23 @@ def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pd.
 
 
 def rows_from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pd.DataFrame":
-    """A frame of what structured records hold, a column for each of their members. Raw records are left out.
+    """Returns a frame of the structured records, with one column per field. Raw records are skipped.
 
-    Raises `CodecError` for a batch that cannot be decoded.
+    Raises `CodecError` if a batch cannot be decoded.
     """
     rows = [value for batch in _each(batches) for value in batch.values() if isinstance(value, dict)]
     return pd.DataFrame.from_records(rows)
 
 
 def append(producer: Union[Producer, SyncProducer], frame: "pd.DataFrame", *, key: Optional[str] = None) -> Any:
-    """Appends every row of a frame as a structured record, with `producer.append_many`, whose result this gives.
+    """Appends each row of a frame as a structured record and returns the result of `producer.append_many`.
 
-    `key` names the column that is the partition key; it stays in the record. A whole number is the same key in a
-    column of floats, which pandas makes of integers with gaps. Missing values and NaN are null, numbers become floats,
-    arrays lists, and times, decimals and UUIDs text. The index is left out.
+    `key` names the partition key column, which stays in the record. A whole number gives the same key in an integer and
+    a float column; pandas stores integers with missing values as floats. Missing values and NaN become null, numbers
+    become floats, and arrays become lists. Times, decimals and UUIDs become strings. The index is omitted.
 
-    Raises as `append_many`, `KeyError` for an unknown column, `ValueError` for columns of the same name, `TypeError`
-    with field and row for a value that a record cannot hold. Nothing is appended then.
+    Raises the errors of `append_many`. Before appending anything, it raises `KeyError` for an unknown column,
+    `ValueError` for duplicate column names, and `TypeError` with the field and row for an unsupported value.
     """
     names = names_of(frame.columns)
     columns = {

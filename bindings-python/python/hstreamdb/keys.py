@@ -1,4 +1,4 @@
-"""Partition keys of values in tables."""
+"""Derives partition keys from table cells."""
 
 from typing import Any
 
@@ -6,9 +6,9 @@ from ._native import _number_key
 
 
 def key_of(column: str, value: Any) -> str:
-    """The text of a cell that a record can hold. Equal numbers have one text, whether they are integers or floats.
+    """Returns the partition key for a cell. Equal integers and floats give the same key.
 
-    Raises `TypeError` for an array, whose text is shortened, and for a set, whose text differs between processes.
+    Raises `TypeError` for an array, whose `str()` is abbreviated, and for a set, whose order differs between processes.
     """
     if isinstance(value, (set, frozenset)) or getattr(value, "ndim", 0) > 0:
         raise TypeError('field "%s": a partition key cannot be a %s' % (column, type(value).__name__))

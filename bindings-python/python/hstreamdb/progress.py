@@ -1,4 +1,4 @@
-"""Progress while records pass: for loops that show a bar.
+"""Progress bars for loops over batches.
 
 >>> from hstreamdb import progress
 >>> class Bar:  # or tqdm.tqdm(unit="records"), or anything else that has update()
@@ -26,11 +26,11 @@ def batches(source: Iterable[T], bar: Any = ...) -> Iterator[T]: ...
 @overload
 def batches(source: AsyncIterable[T], bar: Any = ...) -> AsyncIterator[T]: ...
 def batches(source: Union[Iterable[T], AsyncIterable[T]], bar: Any = None) -> Union[Iterator[T], AsyncIterator[T]]:
-    """The batches of a consumer or reader of either API, for `for` or `async for`; `bar.update` is told how many
-    records each holds when the next one is asked for, that is, when it is done.
+    """Wraps a consumer or reader, blocking or asyncio, and reports the progress of a `for` or `async for` loop.
 
-    Without a `bar` one of tqdm is shown (`pip install 'hstreamdb[progress]'`) and closed at the end. What the
-    source raises comes out.
+    Calls `bar.update` with the number of records in a batch when the loop requests the next batch. Without `bar`, it
+    shows a tqdm bar (`pip install 'hstreamdb[progress]'`) and closes it at the end. Exceptions from the source
+    propagate.
     """
     if isinstance(source, AsyncIterable):
         return _asynchronous(source, bar)
@@ -38,7 +38,7 @@ def batches(source: Union[Iterable[T], AsyncIterable[T]], bar: Any = None) -> Un
 
 
 class _Shown:
-    """Our own bar, or one that the program made."""
+    """The caller's progress bar, or a tqdm bar that this object owns."""
 
     def __init__(self, bar: Any) -> None:
         self._own = bar is None

@@ -1,4 +1,4 @@
-"""Identity and position of stored records."""
+"""The `RecordId` type."""
 
 from typing import NamedTuple
 
@@ -6,7 +6,7 @@ from ._native import _parse_record_id
 
 
 class RecordId(NamedTuple):
-    """Identity and position of a stored record: a tuple of three numbers, ordered within a shard.
+    """The id of a stored record: a tuple of three integers, ordered by position within a shard.
 
     >>> id = RecordId(1, 2, 9)
     >>> str(id)
@@ -23,7 +23,7 @@ class RecordId(NamedTuple):
 
     @staticmethod
     def parse(text: str) -> "RecordId":
-        """The id of its text form `<shard>-<batch>-<index>`.
+        """Parses an id of the form `<shard>-<batch>-<index>`.
 
         Raises `InvalidArgumentError` for malformed text.
         """
@@ -33,5 +33,5 @@ class RecordId(NamedTuple):
         return "%d-%d-%d" % self
 
 
-# Documentation and pickles name the place that programs import it from.
+# Documentation and pickles use the public import path.
 RecordId.__module__ = "hstreamdb"

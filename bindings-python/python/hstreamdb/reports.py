@@ -1,4 +1,4 @@
-"""What producers and consumers tell about themselves."""
+"""Reports, events and statistics of producers and consumers."""
 
 from typing import List, NamedTuple, Optional, Tuple, Union
 
@@ -8,42 +8,42 @@ from .record_id import RecordId
 
 
 class UnresolvedShard(NamedTuple):
-    """Records of one shard that the close of a producer gave up."""
+    """The records of one shard that were still unresolved when a producer closed."""
 
     shard_id: int
-    #: Records that were on their way: look before appending them again.
+    #: Records that were in flight. Check whether they are stored before appending them again.
     may_be_stored: int
-    #: Records that are certainly not stored: append them again.
+    #: Records that are not stored. It is safe to append them again.
     not_stored: int
-    #: Why the shard took nothing, if a try had failed.
+    #: The error of a failed attempt on this shard, if any.
     cause: Optional[HStreamError]
 
 
 class CloseReport(NamedTuple):
-    """What became of the records of a producer that was closed."""
+    """The outcome of a producer's records, returned by `close`."""
 
     #: Records stored.
     acknowledged: int
-    #: Records that failed; their futures say why.
+    #: Records that failed. Their futures have the errors.
     failed: int
-    #: Records given up because the time was up: the sum over `shards`.
+    #: Records abandoned at the timeout: the sum over `shards`.
     unresolved: int
     shards: List[UnresolvedShard]
 
 
 class StopReport(NamedTuple):
-    """How a consumer stopped."""
+    """The result of stopping a consumer."""
 
-    #: Acks that the server is not known to have seen; these records may be delivered again.
+    #: Acks that the server may not have received. These records may be redelivered.
     unsent_acks: int
-    #: Whether the server confirmed the end in time.
+    #: Whether the server confirmed the stop in time.
     clean: bool
-    #: Handlers that were not finished in time; their records may be delivered again.
+    #: Handlers that did not finish in time. Their records may be redelivered.
     unfinished_handlers: int
 
 
 class Pending(NamedTuple):
-    """What a producer holds that is neither stored nor failed yet."""
+    """The records of a producer that are not yet stored or failed."""
 
     records: int
     #: Payload bytes.
@@ -51,58 +51,58 @@ class Pending(NamedTuple):
 
 
 class BatchReport(NamedTuple):
-    """What became of a batch of a producer, for `on_batch`."""
+    """The outcome of one batch of a producer, passed to `on_batch`."""
 
     stream: str
     shard_id: int
     records: int
-    #: Length of their encoded form, compressed if it was sent.
+    #: Encoded size of the records; after compression if the batch was sent.
     bytes: int
     #: Time since the batch's first record was accepted.
     seconds: float
-    #: One per record; None when it failed.
+    #: One id per record; None if the batch failed.
     ids: Optional[Tuple[RecordId, ...]]
     error: Optional[HStreamError]
-    #: Where the records came from, in order: tag of the call, first position in it, and the one behind the last.
+    #: The calls that the records came from, in order: (tag, start index, exclusive end index).
     parts: List[Tuple[int, int, int]]
 
 
 class ConsumerStats(NamedTuple):
     """Counters of a consumer."""
 
-    #: Batches received and not taken yet, and the bytes they take.
+    #: Batches received but not yet returned to the application, and their size.
     buffered_batches: int
     buffered_bytes: int
-    #: Acks waiting to be sent, sent and not known to be safe, and dropped from memory for lack of room; records.
+    #: Acks, in records: waiting to be sent, sent but not confirmed, and dropped because the buffer was full.
     unsent_acks: int
     unconfirmed_acks: int
     forgotten_acks: int
-    #: Records that came again, and those of them that had been acknowledged.
+    #: Redelivered records, and how many of them had already been acknowledged.
     redelivered_records: int
     redelivered_acked_records: int
-    #: Batches that cannot be decoded, counted when their content is asked for.
+    #: Batches that cannot be decoded, counted when their content is accessed.
     unreadable_batches: int
-    #: Handlers at work, and tries of handlers that failed.
+    #: Running handlers, and failed handler attempts.
     running_handlers: int
     handler_failures: int
-    #: Sessions lost and tries failed.
+    #: Lost sessions and failed connection attempts.
     reconnects: int
-    #: Records that waited here for longer than the ack timeout and were left to be delivered again.
+    #: Records that stayed in the buffer beyond the ack timeout and were left for redelivery.
     overdue_records: int
 
 
 class ConsumerEvent(NamedTuple):
-    """Something happened to a consumer, for `on_event`. What does not belong to its kind is None."""
+    """A consumer event, passed to `on_event`. Fields that do not apply to its kind are None."""
 
     #: "connected", "reconnecting", "renamed", "redelivered", "unreadable", "subscription_replaced" or "closed".
     kind: str
-    #: The name it is attached under.
+    #: The name under which the consumer is attached.
     name: Optional[str]
-    #: The node it is attached to.
+    #: The node to which the consumer is attached.
     node: Optional[str]
-    #: Pause before the next try, in seconds.
+    #: Delay before the next attempt, in seconds.
     delay: Optional[float]
-    #: Records it is about, and how many of them had been acknowledged.
+    #: The number of affected records, and how many of them had been acknowledged.
     records: Optional[int]
     acked: Optional[int]
     #: The first record of a batch that cannot be decoded.
@@ -112,12 +112,12 @@ class ConsumerEvent(NamedTuple):
 
 
 class HandlerFailure(NamedTuple):
-    """A handler raised, for `on_failure`."""
+    """An exception raised by a handler, passed to `on_failure`."""
 
-    #: What it was given: a batch, or a record.
+    #: The batch or record that the handler received.
     work: Union[ReceivedBatch, ReceivedRecord]
     error: BaseException
-    #: How often it was tried.
+    #: Number of attempts so far.
     tries: int
 
 

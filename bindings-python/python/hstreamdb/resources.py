@@ -1,4 +1,4 @@
-"""What the cluster describes: streams, subscriptions, queries, connectors, nodes, statistics."""
+"""Descriptions of cluster resources: streams, subscriptions, queries, connectors, nodes and statistics."""
 
 from typing import Any, Dict, NamedTuple, Optional
 
@@ -60,7 +60,7 @@ def _everything(described: Any) -> Dict[str, Any]:
 
 
 class Stream(_Stream):
-    """A stream: a tuple of its name and replication factor, with what is known besides as attributes.
+    """A stream: a tuple of name and replication factor, with further details as attributes.
 
     >>> stream = Stream("orders", 1, backlog_duration_secs=60, shard_count=4)
     >>> name, replication_factor = stream
@@ -68,10 +68,10 @@ class Stream(_Stream):
     4
     """
 
-    #: Retention in seconds; 0 keeps records without limit. None if the object was made without it.
+    #: Retention in seconds; 0 means unlimited. None if it was not passed to the constructor.
     backlog_duration_secs: Optional[int] = None
     shard_count: Optional[int] = None
-    #: Milliseconds since 1970, if the server says it.
+    #: Creation time in milliseconds since 1970, if the server reports it.
     created_ms: Optional[int] = None
 
     def __new__(
@@ -89,16 +89,19 @@ class Stream(_Stream):
         return stream
 
     def as_dict(self) -> Dict[str, Any]:
-        """All of it; `_asdict()` is the tuple's part."""
+        """Returns all fields. `_asdict()` returns only those of the tuple."""
         return _everything(self)
 
 
 class Subscription(_Subscription):
-    """A subscription: a tuple of id, stream, ack timeout (seconds), limit of open records, and more as attributes."""
+    """A subscription: a tuple of id, stream, ack timeout in seconds and limit of unacknowledged records.
 
-    #: Where it started: "earliest" or "latest".
+    Further details are attributes.
+    """
+
+    #: The start position: "earliest" or "latest".
     offset: Optional[str] = None
-    #: Milliseconds since 1970, if the server says it.
+    #: Creation time in milliseconds since 1970, if the server reports it.
     created_ms: Optional[int] = None
 
     def __new__(
@@ -116,12 +119,12 @@ class Subscription(_Subscription):
         return subscription
 
     def as_dict(self) -> Dict[str, Any]:
-        """All of it; `_asdict()` is the tuple's part."""
+        """Returns all fields. `_asdict()` returns only those of the tuple."""
         return _everything(self)
 
 
 class Shard(NamedTuple):
-    """A shard: the keys whose hash is from `start` to `end`, both included."""
+    """A shard. It holds the keys whose hash is between `start` and `end`, inclusive."""
 
     id: int
     stream_name: str
@@ -131,27 +134,27 @@ class Shard(NamedTuple):
 
 
 class ReadGap(NamedTuple):
-    """Records of a shard that a reader passed over because they are not there any more."""
+    """Records of a shard that a reader skipped because they are no longer available."""
 
     shard_id: int
     #: "trimmed", "lost", "forbidden" or "unknown".
     kind: str
-    #: The first and the last batch that are missing, if they are known.
+    #: The first and last missing batch, if known.
     first_batch: Optional[int]
     last_batch: Optional[int]
 
 
 class ClientEvent(NamedTuple):
-    """Something happened in the client's view of the cluster. What does not belong to its kind is None."""
+    """A membership or connection event of a client. Fields that do not apply to its kind are None."""
 
     #: "node_added", "node_removed", "node_state_changed", "node_suspect", "node_trusted", "connected", "disconnected",
     #: "discovery_failed" or "closed".
     kind: str
     node: Optional[Node]
-    #: `host:port` of the node it is about.
+    #: `host:port` of the affected node.
     address: Optional[str]
-    #: The state before, of "node_state_changed".
+    #: The previous state, for "node_state_changed".
     before: Optional[str]
-    #: Connections to the node that are open now.
+    #: Number of open connections to the node.
     connections: Optional[int]
     error: Optional[HStreamError]

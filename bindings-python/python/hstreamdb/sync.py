@@ -1,4 +1,4 @@
-"""HStreamDB client for programs without asyncio: the classes and methods of :mod:`hstreamdb`, which wait here.
+"""Blocking HStreamDB client, with the same classes and methods as :mod:`hstreamdb`.
 
 >>> import hstreamdb.sync
 >>> with hstreamdb.sync.connect(url) as client:
@@ -13,7 +13,7 @@
 ...             break
 [b'1', b'2', b'3']
 
-Every wait lets other threads of Python run, and Ctrl-C ends it. Handles may be shared by threads.
+Blocking calls release the GIL, and Ctrl-C interrupts them. Threads can share all handles.
 """
 
 from typing import Any
@@ -44,5 +44,5 @@ __all__ = [
 
 
 def connect(url: str, **options: Any) -> SyncClient:
-    """Connects to a cluster, as :func:`hstreamdb.connect` does, and waits for it."""
+    """Connects to a cluster and blocks until connected. Arguments as for :func:`hstreamdb.connect`."""
     return _connect_sync(url, **options)

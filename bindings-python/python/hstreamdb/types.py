@@ -1,6 +1,6 @@
-"""The named tuples of the published API, and conversions from the wire's messages.
+"""The named tuples of the upstream API, and conversions from protocol messages.
 
-The conversions take any object with the fields of such a message, protobuf's among them; nothing of protobuf is needed.
+The conversions accept any object with the right fields, including protobuf messages. They do not need protobuf.
 """
 
 from typing import Any, Dict, NamedTuple, Optional, Union
@@ -28,18 +28,18 @@ __all__ = [
 
 
 class TimeStamp(NamedTuple):
-    """A moment since 1970."""
+    """A time since the Unix epoch."""
 
     seconds: int
     nanos: int
 
 
 class RecordHeader(NamedTuple):
-    """What a record has beside its content."""
+    """The metadata of a record."""
 
-    #: When it was appended, by the server's clock.
+    #: Time of the append, set by the server.
     publish_time: TimeStamp
-    #: None for a record without one.
+    #: None if the record has no key.
     key: Optional[str]
     attributes: Dict[str, str]
 
@@ -49,32 +49,32 @@ class Record(NamedTuple):
 
     id: RecordId
     header: RecordHeader
-    #: A dict where one was appended.
+    #: A dict for a structured record, otherwise bytes.
     payload: Union[bytes, Dict[str, Any]]
 
 
 def record_id_from(record_id: Any) -> RecordId:
-    """The id of a message with `shardId`, `batchId` and `batchIndex`."""
+    """Converts a message with `shardId`, `batchId` and `batchIndex` to a `RecordId`."""
     return RecordId(record_id.shardId, record_id.batchId, record_id.batchIndex)
 
 
 def record_id_to(record_id: RecordId) -> RecordIdMessage:
-    """The id as a message of the shape of protobuf's, to be assigned from."""
+    """Converts a `RecordId` to a message with the fields of the protobuf message."""
     shard_id, batch_id, batch_index = record_id
     return RecordIdMessage(shardId=shard_id, batchId=batch_id, batchIndex=batch_index)
 
 
 def shard_type_from(shard: Any) -> Shard:
-    """The shard of a message with `shardId`, `streamName`, the ends of the key range as text, and `epoch`."""
+    """Converts a message with `shardId`, `streamName`, the hash range as strings and `epoch` to a `Shard`."""
     start, end = int(shard.startHashRangeKey), int(shard.endHashRangeKey)
     return Shard(shard.shardId, shard.streamName, start, end, shard.epoch)
 
 
 def stream_type_from(stream: Any) -> Stream:
-    """The stream of a message with `streamName` and `replicationFactor`."""
+    """Converts a message with `streamName` and `replicationFactor` to a `Stream`."""
     return Stream(stream.streamName, stream.replicationFactor)
 
 
 def subscription_type_from(sub: Any) -> Subscription:
-    """The subscription of a message with `subscriptionId`, `streamName`, `ackTimeoutSeconds`, `maxUnackedRecords`."""
+    """Converts a message with `subscriptionId`, `streamName`, `ackTimeoutSeconds` and `maxUnackedRecords`."""
     return Subscription(sub.subscriptionId, sub.streamName, sub.ackTimeoutSeconds, sub.maxUnackedRecords)

@@ -1,4 +1,4 @@
-"""Helpers of the published API that need nothing of protobuf."""
+"""The helpers of the upstream API that do not need protobuf."""
 
 import hashlib
 from typing import Any, Iterable, Optional, Tuple
@@ -8,14 +8,14 @@ from .resources import Shard
 
 __all__ = ["encode_payload", "find_shard_id"]
 
-#: The marks that records carry on the wire.
+#: The payload kind flags of the wire protocol.
 JSON, RAW = 0, 1
 
 
 def encode_payload(payload: Any) -> Tuple[bytes, int]:
-    """The bytes of a payload as they are sent, and the mark of their kind: 0 for a dict, 1 for bytes and text.
+    """Returns the encoded payload and its kind: 0 for a dict, 1 for bytes and str.
 
-    A tuple of both is given back as it is.
+    An (encoded, kind) tuple is returned unchanged.
     """
     if isinstance(payload, bytes):
         return payload, RAW
@@ -30,7 +30,7 @@ def encode_payload(payload: Any) -> Tuple[bytes, int]:
 
 
 def find_shard_id(shards: Iterable[Shard], key: Optional[str] = None) -> int:
-    """The id of the shard that takes a key; `KeyError` when none does."""
+    """Returns the id of the shard whose hash range contains the key. Raises `KeyError` if there is none."""
     place = int.from_bytes(hashlib.md5((key or "").encode("utf-8")).digest(), "big")
     for shard in shards:
         if shard.start <= place <= shard.end:

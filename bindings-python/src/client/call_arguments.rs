@@ -1,5 +1,6 @@
-//! Arguments of calls that manage, as values of the core. Texts and numbers are converted where the signature says their types;
-//! here are those that Python has in several forms.
+//! Converts the arguments of management calls that have several forms in Python.
+//!
+//! PyO3 converts strings and numbers according to the signature.
 
 use crate::{arguments, gate, record_id};
 use hstreamdb::bindings::Value;
@@ -10,7 +11,7 @@ use pyo3::{
     types::{IntoPyDict as _, PyDict, PyFloat, PyString},
 };
 
-/// The arguments of these names, for `ClientBase::call`.
+/// Builds the list of named arguments for `ClientBase::call`.
 macro_rules! named_values {
     ($($name:ident),*) => {
         vec![$((stringify!($name).to_owned(), hstreamdb::bindings::Value::from($name))),*]
@@ -51,7 +52,7 @@ forms! {
     Seconds => seconds;
     /// `"host:port"`, or a `Node`.
     Node => node;
-    /// JSON text, or what `json.dumps` takes.
+    /// JSON text, or any value that `json.dumps` accepts.
     Json => json;
     /// Keyword arguments.
     Options => options;
@@ -66,7 +67,7 @@ fn offset(value: &Bound<'_, PyAny>) -> PyResult<Value> {
     if let Some(text) = arguments::iso_text(value)? {
         return Ok(text.into());
     }
-    // Numbers as text: the core tells milliseconds from what can only be seconds.
+    // Pass numbers as text, so that the core detects timestamps that are in seconds instead of milliseconds.
     let is_number = value.hasattr("__index__")? || value.is_instance_of::<PyFloat>();
     let text: String = if is_number { value.str()?.extract()? } else { value.extract()? };
     Ok(text.into())

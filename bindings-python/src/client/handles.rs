@@ -1,4 +1,4 @@
-//! What is made from a client: producers, consumers, readers. They are opened where Python can wait.
+//! Client methods that create producers, consumers, readers and push queries. The handles open later.
 
 use super::ClientBase;
 use crate::{
@@ -23,11 +23,13 @@ impl ClientBase {
 
 #[pymethods]
 impl ClientBase {
-    /// A producer for a stream. Options are those of scope `producer` in `option_table()`: `batch_max_records`,
-    /// `batch_max_age_ms`, `compression`, `flow_control_bytes`, … `on_batch` is called with a `BatchReport` for every batch: on the
-    /// event loop, or in a thread for callbacks with `hstreamdb.sync`.
+    /// Creates a producer for a stream.
     ///
-    /// Raises `InvalidArgumentError` for an unknown option, with the known ones.
+    /// Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`, `batch_max_age_ms`,
+    /// `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the
+    /// event loop, or on a callback thread with `hstreamdb.sync`.
+    ///
+    /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
     #[pyo3(signature = (stream, *, on_batch = None, **options))]
     fn producer(
         &self,
@@ -40,11 +42,13 @@ impl ClientBase {
         ProducerBase::make(py, builder, &self.caller, stream, on_batch)
     }
 
-    /// A consumer of a subscription. Options are those of scope `consumer` in `option_table()`: `name`, `ack_max_records`,
-    /// `prefetch_bytes`, … `on_event` is called with a `ConsumerEvent` for everything that happens to it: on the event loop, or in
-    /// a thread for callbacks with `hstreamdb.sync`.
+    /// Creates a consumer for a subscription.
     ///
-    /// Raises `InvalidArgumentError` for an unknown option, with the known ones.
+    /// Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
+    /// `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread
+    /// with `hstreamdb.sync`.
+    ///
+    /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
     #[pyo3(signature = (subscription, *, on_event = None, **options))]
     fn consumer(
         &self,
@@ -57,10 +61,13 @@ impl ClientBase {
         ConsumerBase::make(py, builder, &self.caller, subscription, on_event)
     }
 
-    /// A reader of one shard. Options are those of scope `reader` in `option_table()`: `from_` (`"earliest"`, `"latest"`, a
-    /// `RecordId`, a `datetime` or milliseconds since 1970, or the `StreamPosition` of an earlier reader), `until`, `max_batches`, …
+    /// Creates a reader for one shard.
     ///
-    /// Raises `InvalidArgumentError` for an unknown option, with the known ones; so for all readers.
+    /// Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`. `from_` is
+    /// `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the `StreamPosition` of an
+    /// earlier reader.
+    ///
+    /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
     #[pyo3(signature = (stream, shard_id, **options))]
     fn shard_reader(
         &self,
@@ -72,7 +79,8 @@ impl ClientBase {
         self.reader(py, stream, self.core.shard_reader(stream, shard_id), options)
     }
 
-    /// A reader of all shards of a stream, in order within each shard; options as for `shard_reader`.
+    /// Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
+    /// `shard_reader`.
     #[pyo3(signature = (stream, **options))]
     fn stream_reader(
         &self,
@@ -83,7 +91,7 @@ impl ClientBase {
         self.reader(py, stream, self.core.stream_reader(stream), options)
     }
 
-    /// A reader of a stream that has one shard only: the stream's name is enough. Options as for `shard_reader`.
+    /// Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`.
     #[pyo3(signature = (stream, **options))]
     fn single_shard_reader(
         &self,
@@ -94,8 +102,8 @@ impl ClientBase {
         self.reader(py, stream, self.core.single_shard_reader(stream), options)
     }
 
-    /// A reader of the records of one key; it ends at what is the newest record when it is opened. Options as for
-    /// `shard_reader`.
+    /// Creates a reader for the records of one key. It ends at the record that was newest when it opened. Options and
+    /// errors as for `shard_reader`.
     #[pyo3(signature = (stream, key, **options))]
     fn key_reader(
         &self,
@@ -107,8 +115,9 @@ impl ClientBase {
         self.reader(py, stream, self.core.key_reader(stream, key), options)
     }
 
-    /// A reader of one shard that the server keeps and that is polled; options: `from_`, `timeout_ms` (how long a read waits),
-    /// `reader_id`.
+    /// Creates a reader for one shard that polls a server-side reader.
+    ///
+    /// Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
     #[pyo3(signature = (stream, shard_id, **options))]
     fn polled_reader(
         &self,
@@ -122,11 +131,13 @@ impl ClientBase {
         PolledReaderBase::make(py, builder, &self.caller, stream, shard_id)
     }
 
-    /// Runs a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`, and gives its rows as they come, to
-    /// iterate over. It sees what is appended once it has begun; `WITH (START = EARLIEST)` behind the statement adds what is there.
+    /// Creates a push query and returns an iterator over its rows.
     ///
-    /// The query begins with `with`, `open` or the first row, and ends when the rows are closed or forgotten. `execute_query` is for other
-    /// statements.
+    /// `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The query sees
+    /// records appended after it starts. Add `WITH (START = EARLIEST)` to the statement to include existing records.
+    ///
+    /// The query starts with `with`, `open` or the first read. It ends when the iterator is closed or
+    /// garbage-collected. Use `execute_query` for other statements.
     fn query(&self, py: Python<'_>, sql: &str) -> PyResult<Py<PyAny>> {
         RowsBase::make(py, &self.core, &self.caller, sql)
     }

@@ -1,4 +1,4 @@
-//! The client: connecting, closing, what it knows without asking. What it can do is below `client/`.
+//! The client classes: connecting, closing and local state. The submodules add the other methods.
 
 mod call_arguments;
 mod calls;
@@ -20,28 +20,31 @@ use std::time::Duration;
 /// How long leaving the `with` block waits for producers and consumers.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What clients of both kinds are made of.
+/// Base class of `Client` and `SyncClient`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Client")]
 pub struct ClientBase {
     core: ForkGuard<hstreamdb::Client>,
     caller: Caller,
-    /// What the core asks until the client is closed: `token_provider` and `name_resolver`.
+    /// `token_provider` and `name_resolver`, which the core calls until the client is closed.
     providers: Vec<Callback>,
 }
 
-/// A connected client, made by `hstreamdb.connect`; `async with` closes it. One per process is enough: tasks, threads and event
-/// loops may share it.
+/// A connected client, returned by `hstreamdb.connect`. `async with` closes it.
 ///
-/// Calls that manage take `timeout`: they end within that many seconds altogether; by default the client's own timeouts count.
-/// After `OutcomeUnknownError` a change may have been made; the client has not repeated it.
+/// One client per process is enough: tasks, threads and event loops can share it.
+///
+/// Management calls take `timeout`, a limit in seconds for the whole call. By default the client's timeouts apply.
+/// After `OutcomeUnknownError` the change may have been applied; the client has not retried it.
 #[pyclass(frozen, extends = ClientBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Client;
 
-/// A connected client, made by `hstreamdb.sync.connect`; `with` closes it. One per process is enough: threads may share it.
+/// A connected client, returned by `hstreamdb.sync.connect`. `with` closes it.
 ///
-/// Calls that manage take `timeout`: they end within that many seconds altogether; by default the client's own timeouts count.
-/// After `OutcomeUnknownError` a change may have been made; the client has not repeated it.
+/// One client per process is enough: threads can share it.
+///
+/// Management calls take `timeout`, a limit in seconds for the whole call. By default the client's timeouts apply.
+/// After `OutcomeUnknownError` the change may have been applied; the client has not retried it.
 #[pyclass(frozen, extends = ClientBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncClient;
@@ -57,7 +60,7 @@ fn builder(
         .map_err(|error| errors::raise(py, &error))?;
     let mut providers = Vec::new();
     let Some(options) = options else { return Ok((builder, providers)) };
-    // What is asked later is no value for the table of options.
+    // Callbacks are not in the option table.
     let plain = options.copy()?;
     for (name, set) in [
         ("token_provider", providers::token_provider as fn(_, _, &Bound<'_, PyAny>) -> _),
@@ -93,7 +96,7 @@ fn connect_as<'py>(
     })
 }
 
-/// The future below `hstreamdb.connect`, whose arguments it takes.
+/// Implements `hstreamdb.connect` and returns a future.
 #[pyfunction]
 #[pyo3(signature = (url, **options))]
 pub fn connect<'py>(
@@ -104,7 +107,7 @@ pub fn connect<'py>(
     connect_as(py, url, options, false)
 }
 
-/// `connect` of `hstreamdb.sync`.
+/// Implements `hstreamdb.sync.connect`.
 #[pyfunction]
 #[pyo3(signature = (url, **options))]
 pub fn _connect_sync<'py>(
@@ -121,14 +124,14 @@ impl ClientBase {
         let handler = run::calling_handler(py)?;
         self.caller.check(py)?;
         self.caller.check_loop(py)?;
-        // Begun here and not in the task: no handler is called after this method has returned.
+        // Start here, not in the task, so that no handler is called after this method returns.
         let closing = gate::detach(py, || core.close(timeout));
         let close = async move {
             let closed = run::within(handler, closing).await;
             Ok((closed, core.is_closed()))
         };
         self.caller.call(py, close, move |py, (closed, is_closed)| {
-            // They may be methods of the object that has the client, which the core would keep alive.
+            // They may be methods of the client's owner, which the core would keep alive.
             if is_closed {
                 providers.iter().for_each(Callback::clear);
             }
@@ -136,7 +139,7 @@ impl ClientBase {
         })
     }
 
-    /// Runs a call of the core's table. What is wrong with its arguments is raised here, before anything is awaited.
+    /// Runs a call from the core's table. Invalid arguments raise here, before anything is awaited.
     fn call<'py>(
         &self,
         py: Python<'py>,
@@ -150,7 +153,7 @@ impl ClientBase {
         self.caller.call(py, call.map_err(|error| arguments::refusal(py, &error))?, result)
     }
 
-    /// Calls that need no other node.
+    /// Returns the core client for a local call. Fails after a fork and at exit.
     fn check(&self, py: Python<'_>) -> PyResult<&hstreamdb::Client> {
         self.caller.check(py)?;
         Ok(&self.core)
@@ -159,22 +162,23 @@ impl ClientBase {
 
 #[pymethods]
 impl ClientBase {
-    /// The nodes as the cluster named them last: a list of `Node`. Refreshed in the background; never waits.
+    /// The cluster's nodes as last reported, as a list of `Node`. Refreshed in the background; never blocks.
     #[getter]
     fn nodes(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let core = self.check(py)?;
         resources::python(py, gate::detach(py, || core.nodes()).into())
     }
 
-    /// Membership and connection events from now on, to iterate over.
+    /// Returns an iterator over future membership and connection events.
     fn events(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let core = self.check(py)?;
         let (events, closed) = gate::detach(py, || (core.events(), core.is_closed()));
         EventsBase::make(py, events, closed, &self.caller)
     }
 
-    /// Counters and gauges by name over everything made from this client; durations as a tuple of count, and total and longest in
-    /// seconds.
+    /// Returns the metrics of this client and all its handles, by name.
+    ///
+    /// Counters and gauges are numbers. Durations are tuples of count, total seconds and maximum seconds.
     fn metrics<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let core = self.check(py)?;
         let snapshot = gate::detach(py, || core.metrics());
@@ -197,12 +201,14 @@ impl ClientBase {
         self.core.is_closed()
     }
 
-    /// Closes in order: producers flush, consumers hand back their acks, then calls under way end as `ClosedError` and the
-    /// connections go. Takes at most `timeout` seconds (30; `None`: without limit). May be called again. In a handler it returns at
-    /// once, and the client closes when the handler has ended.
+    /// Closes the client gracefully. Idempotent.
     ///
-    /// Raises `TimeoutError` when something did not finish in time, or the first error of what had to be flushed. The client is
-    /// closed all the same.
+    /// Producers flush and consumers send their acks. Remaining calls then fail with `ClosedError`, and the connections
+    /// close. Takes at most `timeout` seconds (default 30; `None`: unlimited). Inside a handler it returns immediately,
+    /// and the client closes after the handler returns.
+    ///
+    /// Raises `TimeoutError` if something did not finish in time, or the first error of a flush. The client is closed
+    /// in both cases.
     #[pyo3(signature = (timeout = Some(30.0)))]
     fn close<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.close_within(py, arguments::time_limit(timeout)?)

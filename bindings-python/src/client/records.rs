@@ -1,4 +1,4 @@
-//! Appending now and then, without a producer of one's own.
+//! Client methods that append without a producer.
 
 use super::ClientBase;
 use crate::{
@@ -16,12 +16,13 @@ use pyo3::{
 
 #[pymethods]
 impl ClientBase {
-    /// Appends one record and gives its id once it is stored. For a record now and then; a `producer` has options, and does not
-    /// make each record wait for the one before.
+    /// Appends one record and returns its id once it is stored.
+    ///
+    /// Use it for occasional records. A `producer` has more options and pipelines its appends.
     ///
     /// Options: `compression`, `compression_level`.
     ///
-    /// Raises `NotFoundError` for an unknown stream, and as `Producer.append`.
+    /// Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
     #[pyo3(signature = (stream, payload, key = None, attributes = None, **options))]
     fn append<'py>(
         &self,
@@ -39,10 +40,12 @@ impl ClientBase {
         self.caller.call(py, append, |py, outcome: AppendOutcome| only_id(py, outcome))
     }
 
-    /// Appends many records in order and gives the list of their ids once all are stored; arguments as for
-    /// `Producer.append_many`. Those of one shard are one batch, if it holds them. Options: `compression`, `compression_level`.
+    /// Appends records in order and returns their ids once all are stored.
     ///
-    /// Raises as `append`; the error of the first record that failed carries `ids` and `errors`.
+    /// Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
+    /// `compression`, `compression_level`.
+    ///
+    /// Raises the errors of `append`. The error of the first failed record has the attributes `ids` and `errors`.
     #[pyo3(signature = (stream, payloads, keys = None, attributes = None, **options))]
     fn append_many<'py>(
         &self,

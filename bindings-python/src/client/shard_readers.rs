@@ -1,4 +1,4 @@
-//! Reading by the id of a reader that the server keeps.
+//! Polls a server-side reader by its id.
 
 use super::ClientBase;
 use crate::{arguments, batch::ReceivedBatch};
@@ -6,13 +6,16 @@ use pyo3::{IntoPyObjectExt, prelude::*, types::PyList};
 
 #[pymethods]
 impl ClientBase {
-    /// One poll of a reader that the server keeps, of any program: a list of up to `max_batches` batches, empty when nothing
-    /// came within the reader's own wait, which is at most `wait` seconds.
+    /// Polls a server-side reader once and returns up to `max_batches` batches.
     ///
-    /// The poll moves the reader, so it is not repeated once it may have reached it: after an error that says
-    /// `may_have_been_applied`, and after a cancellation, batches may have been passed over. A `polled_reader` loses none.
+    /// The reader can belong to any program. The list is empty if nothing arrives within the reader's own timeout.
+    /// `wait` is an upper bound for that timeout, in seconds.
     ///
-    /// Raises `NotFoundError`, `FailedPreconditionError` for a gap in the log, `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// A poll advances the reader, so the client does not retry one that may have reached the server. Batches can be
+    /// skipped after a cancellation or an error with `may_have_been_applied`. A `polled_reader` never skips batches.
+    ///
+    /// Raises `NotFoundError`, `FailedPreconditionError` for a gap in the log, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
     #[pyo3(signature = (reader_id, max_batches = 1, *, wait = 0.0))]
     fn read_shard_reader<'py>(
         &self,

@@ -1,1 +1,1 @@
-"""The published API: clients, producers and consumers for asyncio, as in `hstreamdb` 0.5.0."""
+"""The upstream API: asyncio clients, producers and consumers compatible with `hstreamdb` 0.5.0."""

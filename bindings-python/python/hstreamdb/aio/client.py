@@ -1,4 +1,4 @@
-"""The client of the published API, over a client of the new one."""
+"""The client of the upstream API, implemented on `hstreamdb.Client`."""
 
 import asyncio
 import logging
@@ -33,12 +33,12 @@ __all__ = ["HStreamDBClient", "insecure_client", "secure_client"]
 
 logger = logging.getLogger(__name__)
 
-#: Milliseconds that a reader of another program may be set to wait, as far as we know.
+#: Assumed upper limit for the timeout of a reader that another program created, in milliseconds.
 _LONGEST_READ = 60_000
 
 
 class CreatedReader(NamedTuple):
-    """What `create_reader` gives: the fields of the server's answer."""
+    """The result of `create_reader`, with the fields of the server's response."""
 
     streamName: str
     shardId: int
@@ -49,19 +49,19 @@ class CreatedReader(NamedTuple):
 
 
 class ScopedReader:
-    """What `with_reader` gives."""
+    """The reader that `with_reader` provides."""
 
     def __init__(self, reader: PolledReader) -> None:
         self._reader = reader
 
     @published
     async def read(self, max_records: int) -> Iterator[Record]:
-        """What follows, of at most so many batches; nothing when none came within the reader's timeout."""
+        """Returns the records of the next `max_records` batches at most, or none after the reader's timeout."""
         return _records(await self._reader.read(max_records))
 
 
 class _Scope:
-    """The block of a `with_reader`."""
+    """The context manager that `with_reader` returns."""
 
     def __init__(self, open: Callable[[], Awaitable[PolledReader]]) -> None:
         self._open = open
@@ -80,9 +80,9 @@ class _Scope:
 
 
 class HStreamDBClient:
-    """A client, which connects when it is used; `async with` closes it.
+    """A client of the upstream API. It connects on first use, and `async with` closes it.
 
-    The client of the new API below it is `client`.
+    The `client` property is the underlying `hstreamdb.Client`.
     """
 
     def __init__(
@@ -90,13 +90,13 @@ class HStreamDBClient:
     ) -> None:
         if credentials is not None:
             raise TypeError(
-                "credentials of grpcio cannot be looked into: use secure_client with the same certificates in PEM"
+                "grpcio credentials are opaque and cannot be used: use secure_client with the same certificates in PEM"
             )
         self._start(_url("hstream", host, port), {})
 
     @classmethod
     def over(cls, client: Client) -> "HStreamDBClient":
-        """The published API over a client of the new one, which may have been connected with any options."""
+        """Wraps an existing `hstreamdb.Client`, which can have any options, in the upstream API."""
         made = cls.__new__(cls)
         made._start("", {})
         made._client = client
@@ -114,14 +114,14 @@ class HStreamDBClient:
         self._client: Optional[Client] = None
         self._connecting: Optional["asyncio.Future[Client]"] = None
         self._is_closed = False
-        #: How long reads of the readers that were created here wait.
+        #: Timeout of each reader that this client created, in milliseconds.
         self._reader_waits: Dict[str, int] = {}
 
     @property
     def client(self) -> Client:
-        """The client of the new API, over the same connections.
+        """The underlying `hstreamdb.Client`, which shares this client's connections.
 
-        Raises `ClosedError` before there is one.
+        Raises `ClosedError` if the client has not connected yet.
         """
         if self._client is None:
             raise ClosedError("the client is not connected yet: await init_cluster_info() first")
@@ -136,7 +136,7 @@ class HStreamDBClient:
             connecting: "asyncio.Future[Client]" = asyncio.ensure_future(connect(self._url, **self._options))
             connecting.add_done_callback(self._has_connected)
             self._connecting = connecting
-        # Others may wait for the same connection.
+        # Other tasks may be waiting for the same connection.
         return await asyncio.shield(self._connecting)
 
     def _has_connected(self, connecting: "asyncio.Future[Client]") -> None:
@@ -146,12 +146,12 @@ class HStreamDBClient:
 
     @published
     async def init_cluster_info(self) -> None:
-        """Connects, if that has not happened yet."""
+        """Connects, unless already connected."""
         await self._connected()
 
     @published
     async def close(self) -> None:
-        """Closes the client with its producers and consumers, after what is in flight. May be called again."""
+        """Closes the client and its producers and consumers once in-flight work is done. Idempotent."""
         self._is_closed = True
         if self._connecting is not None:
             await asyncio.wait([self._connecting])
@@ -162,25 +162,25 @@ class HStreamDBClient:
     async def create_stream(
         self, name: str, replication_factor: int = 1, backlog: int = 0, shard_count: int = 1
     ) -> None:
-        """Creates a stream. `backlog`: seconds for which records are kept; 0 keeps them without limit."""
+        """Creates a stream. `backlog` is the retention in seconds; 0 means unlimited."""
         if replication_factor < 1:
             raise invalid(203, "InvalidReplicaFactor")
         if shard_count < 1:
             raise invalid(205, "InvalidShardCount")
         client = await self._connected()
-        # 1 is also what those pass who have not chosen.
+        # 1 is also the default, so it is treated as unspecified.
         copies = {} if replication_factor == 1 else {"replication_factor": replication_factor}
         await client.create_stream(name, backlog_duration_secs=backlog, shard_count=shard_count, **copies)
 
     @published
     async def delete_stream(self, name: str, ignore_non_exist: bool = False, force: bool = False) -> None:
-        """Deletes a stream; with `force` also one that has subscriptions."""
+        """Deletes a stream. `force` deletes it even if it has subscriptions."""
         client = await self._connected()
         await client.delete_stream(name, ignore_missing=ignore_non_exist, force=force)
 
     @published
     async def list_streams(self) -> Iterator[Stream]:
-        """All streams."""
+        """Lists all streams."""
         client = await self._connected()
         return iter(await client.list_streams())
 
@@ -193,15 +193,15 @@ class HStreamDBClient:
         compresstype: Optional[str] = None,
         compresslevel: int = 9,
     ) -> Iterator[RecordId]:
-        """Appends bytes, texts and dicts as one batch, and gives their ids.
+        """Appends bytes, strings and dicts as one batch and returns their ids.
 
-        `compresstype`: None or `"gzip"`; `compresslevel`: 0 to 9.
+        `compresstype` is None or `"gzip"`. `compresslevel` is 0 to 9.
         """
         options = compression_of(compresstype, compresslevel)
-        # Programs are used to hear of an outage at once.
+        # Programs written for the upstream client expect an outage to fail quickly.
         options["retry_max_attempts"] = QUICK_TRIES
         client = self._client or await self._connected()
-        # A single text or bytes is refused below: it would be taken apart.
+        # A single str or bytes must not be split into items; `append_many` rejects it.
         if not isinstance(payloads, (list, str, bytes)):
             payloads = list(payloads)
         if not payloads:
@@ -209,7 +209,7 @@ class HStreamDBClient:
         try:
             appending = client.append_many(name, cast(Any, payloads), key, **options)
         except TypeError:
-            # As for a producer's payload.
+            # Raises the same error as `BufferedProducer.append` does.
             for payload in payloads:
                 encode_payload(payload)
             raise
@@ -226,13 +226,14 @@ class HStreamDBClient:
         compresstype: Optional[str] = None,
         compresslevel: int = 9,
     ) -> BufferedProducer:
-        """A producer that collects records.
+        """Creates a producer that batches records.
 
-        A batch is sent before its payloads exceed `size_trigger` bytes (0: as large as servers take), when its first
-        record is `time_trigger` seconds old (0: at no age), and when it is flushed. A batch that failed is sent again
-        `retry_count` times (below 0: without limit) after pauses of 1, 2, 4, … seconds up to `retry_max_delay`, unless
-        it was refused for good; with 0 it is tried a few times within about two seconds. `workers` makes no
-        difference any more.
+        A batch is sent before its payloads exceed `size_trigger` bytes (0: the servers' limit), when its first record
+        is `time_trigger` seconds old (0: no time limit), or when it is flushed.
+
+        A failed batch is retried `retry_count` times (negative: unlimited) unless the error is permanent. The back-off
+        is 1, 2, 4, … seconds, up to `retry_max_delay`. With `retry_count` 0, the producer makes a few attempts within
+        about two seconds. `workers` has no effect.
         """
         return BufferedProducer(
             self._connected,
@@ -248,7 +249,7 @@ class HStreamDBClient:
 
     @published
     async def list_shards(self, stream_name: str) -> List[Shard]:
-        """The shards of a stream."""
+        """Lists the shards of a stream."""
         client = await self._connected()
         return list(await client.list_shards(stream_name))
 
@@ -261,7 +262,7 @@ class HStreamDBClient:
         max_unacks: int = 10000,
         offset: Union[int, str] = SpecialOffset.LATEST,
     ) -> None:
-        """Creates a subscription. `ack_timeout`: seconds; `offset`: `SpecialOffset.EARLIEST` or `.LATEST`."""
+        """Creates a subscription. `ack_timeout` is in seconds. `offset` is `SpecialOffset.EARLIEST` or `.LATEST`."""
         client = await self._connected()
         await client.create_subscription(
             subscription_id,
@@ -273,24 +274,24 @@ class HStreamDBClient:
 
     @published
     async def list_subscriptions(self) -> Iterator[Subscription]:
-        """All subscriptions."""
+        """Lists all subscriptions."""
         client = await self._connected()
         return iter(await client.list_subscriptions())
 
     @published
     async def does_subscription_exist(self, subscription_id: str) -> bool:
-        """Whether there is such a subscription."""
+        """Returns whether the subscription exists."""
         client = await self._connected()
         return await client.subscription_exists(subscription_id)
 
     @published
     async def delete_subscription(self, subscription_id: str, force: bool = False) -> None:
-        """Deletes a subscription; with `force` also one that has consumers."""
+        """Deletes a subscription. `force` deletes it even if it has consumers."""
         client = await self._connected()
         await client.delete_subscription(subscription_id, force=force)
 
     def new_consumer(self, name: str, subscription_id: str, processing_func: ProcessingFunc) -> Consumer:
-        """A consumer, which `start` runs: every batch goes to `processing_func(ack, stop, records)`."""
+        """Creates a consumer. Its `start` method calls `processing_func(ack, stop, records)` for every batch."""
         return Consumer(name, subscription_id, self._connected, processing_func)
 
     def with_reader(
@@ -302,7 +303,7 @@ class HStreamDBClient:
         shard_id: Optional[int] = None,
         stream_key: Optional[str] = None,
     ) -> AsyncContextManager[ScopedReader]:
-        """A reader for an `async with` block, at the end of which it is deleted; arguments as for `create_reader`."""
+        """Creates a reader for an `async with` block and deletes it afterwards. Arguments as for `create_reader`."""
 
         async def open() -> PolledReader:
             shard = await self._shard(stream_name, shard_id, stream_key)
@@ -323,10 +324,10 @@ class HStreamDBClient:
         shard_id: Optional[int] = None,
         stream_key: Optional[str] = None,
     ) -> CreatedReader:
-        """Creates a reader, which stays on the server until it is deleted.
+        """Creates a reader that stays on the server until it is deleted.
 
-        It reads the shard `shard_id`, or the one that `stream_key` belongs to. `timeout`: milliseconds that a read
-        waits when nothing is there.
+        It reads the shard `shard_id`, or the shard of `stream_key`. `timeout` is how long a read waits for records, in
+        milliseconds.
         """
         shard = await self._shard(stream_name, shard_id, stream_key)
         client = await self._connected()
@@ -338,7 +339,7 @@ class HStreamDBClient:
 
     @published
     async def read_reader(self, reader_id: str, max_records: int) -> Iterator[Record]:
-        """What follows, of at most so many batches; nothing when none came within the reader's timeout."""
+        """Returns the records of the next `max_records` batches at most, or none after the reader's timeout."""
         client = await self._connected()
         wait = self._reader_waits.get(reader_id, _LONGEST_READ) / 1000
         return _records(await client.read_shard_reader(reader_id, max_records, wait=wait))
@@ -369,9 +370,9 @@ class HStreamDBClient:
 async def insecure_client(
     host: str = "127.0.0.1", port: Union[int, str] = 6570, url: Optional[str] = None
 ) -> HStreamDBClient:
-    """A client in the clear. `url`, such as `hstream://host:6570`, counts instead of host and port.
+    """Connects without TLS. `url`, such as `hstream://host:6570`, overrides `host` and `port`.
 
-    Raises `KeyError` for a URL of another scheme.
+    Raises `KeyError` if the URL has another scheme.
     """
     return await _connect("hstream", host, port, url, {})
 
@@ -385,12 +386,12 @@ async def secure_client(
     private_key: Optional[Any] = None,
     certificate_chain: Optional[Any] = None,
 ) -> HStreamDBClient:
-    """A client over TLS, to every node. `url`, such as `hstreams://host:6570`, counts instead of host and port.
+    """Connects to every node over TLS. `url`, such as `hstreams://host:6570`, overrides `host` and `port`.
 
-    Certificates and key are bytes in PEM, or with `is_creds_file` the paths of such files. Without `root_certificates`
-    those of the system are trusted; key and chain are for servers that want to know the client.
+    The certificates and the key are PEM bytes, or file paths if `is_creds_file` is true. Without `root_certificates`,
+    the system's root certificates are trusted. The key and the chain are for mutual TLS.
 
-    Raises `KeyError` for a URL of another scheme.
+    Raises `KeyError` if the URL has another scheme.
     """
     kind = "path" if is_creds_file else "pem"
     given = {
@@ -409,7 +410,7 @@ async def _connect(
     if url:
         parsed = urlparse(url)
         if parsed.scheme != scheme:
-            raise KeyError("the url %r is no %s:// url" % (url, scheme))
+            raise KeyError("the url %r does not start with %s://" % (url, scheme))
     client = HStreamDBClient._of(url or _url(scheme, host, port), options)
     await client.init_cluster_info()
     return client

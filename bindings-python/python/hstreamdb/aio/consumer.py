@@ -1,4 +1,4 @@
-"""Consumers as the published client has them: a function that is given every batch."""
+"""The consumer of the upstream API, which calls a function for every batch."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ from .errors import published
 
 logger = logging.getLogger(__name__)
 
-#: Given what acknowledges, what stops, and the records of one batch.
+#: Receives an ack function, a stop function and the records of one batch.
 ProcessingFunc = Callable[
     [
         Callable[[Iterable[RecordId]], Awaitable[None]],
@@ -25,7 +25,7 @@ ProcessingFunc = Callable[
 
 
 class Consumer:
-    """Gives the batches of a subscription to a function, one by one; made by `HStreamDBClient.new_consumer`."""
+    """Passes the batches of a subscription to a function, one at a time. See `HStreamDBClient.new_consumer`."""
 
     ResponseTy = Any
 
@@ -44,21 +44,21 @@ class Consumer:
         self._processing = False
         self._stopped = False
 
-    # `isinstance(consumer, hstreamdb.Consumer)` is true, though that name is the new API's.
+    # Keeps `isinstance(consumer, hstreamdb.Consumer)` true, although that name now belongs to the new API.
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore[reportIncompatibleMethodOverride]
         return NewConsumer
 
     @published
     async def start(self) -> None:
-        """Receives until the function asks to stop; a lost connection is made again.
+        """Consumes until the processing function calls `stop`. Reconnects automatically.
 
-        Returns when everything acknowledged has been handed in. Cancelling ends it in the same way. An exception of the
-        function ends it, too, and comes out here.
+        Returns once all acks have been sent. Cancellation stops the consumer in the same way. An exception from the
+        processing function also stops it and is raised here.
         """
         self._stopped = False
         client = await self._connected()
-        # Other consumers would not expect that one takes another name.
+        # The upstream consumer never changes its name.
         consumer = client.consumer(self._subscription, name=self._name, name_taken="fail")
         try:
             async with consumer:
@@ -77,8 +77,8 @@ class Consumer:
             try:
                 records = records_of(batch)
             except CodecError as error:
-                # Left alone it would come again without end.
-                logger.error("passed over a batch: %s", error)
+                # Without an ack the batch would be redelivered indefinitely.
+                logger.error("skipped a batch that cannot be decoded: %s", error)
                 batch.ack()
                 continue
             self._processing = True
@@ -90,24 +90,24 @@ class Consumer:
     async def _ack(self, record_ids: Iterable[RecordId]) -> None:
         consumer = self._consumer
         if consumer is None:
-            logger.warning("the consumer %s has ended: what is acknowledged now comes again", self._name)
+            logger.warning("the consumer %s has ended: these records will be redelivered", self._name)
             return
         try:
             consumer.ack(list(record_ids))
         except ClosedError:
-            logger.warning("the consumer %s has ended: what is acknowledged now comes again", self._name)
+            logger.warning("the consumer %s has ended: these records will be redelivered", self._name)
 
     async def _stop(self) -> None:
         self._stopped = True
-        # Within the function, what it acknowledges afterwards still counts.
+        # While the processing function runs, its later acks must still be sent.
         if self._consumer is not None and not self._processing:
             await self._consumer.stop()
 
 
 def records_of(batch: ReceivedBatch) -> List[Record]:
-    """The records of a batch as named tuples.
+    """Returns the records of a batch as named tuples.
 
-    Raises `CodecError` for one that cannot be decoded.
+    Raises `CodecError` if the batch cannot be decoded.
     """
     milliseconds = batch.publish_time_ms
     time = TimeStamp(milliseconds // 1000, milliseconds % 1000 * 1_000_000)

@@ -1,8 +1,7 @@
-"""Errors of the published API: those of this package, which are also what programs written for the published one catch.
+"""Makes this package's errors catchable by programs written for the upstream client.
 
-That one let the exceptions of grpcio through. Where a program has imported grpcio, an error is an
-`grpc.aio.AioRpcError` besides, with `code()` and `details()`. Nothing here imports grpcio: a program
-that catches its classes has done so.
+The upstream client raised grpcio's exceptions. If the program has imported grpcio, each error is therefore also a
+`grpc.aio.AioRpcError`, with `code()` and `details()`. This module never imports grpcio itself.
 """
 
 import functools
@@ -14,14 +13,14 @@ from ..errors import HStreamError, InvalidArgumentError, UnavailableError
 
 _Call = TypeVar("_Call", bound=Callable[..., Awaitable[Any]])
 
-#: Names of gRPC's states by number.
+#: gRPC status names, indexed by number.
 _STATUS = (
     "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
     "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
     "UNAUTHENTICATED"
 ).split()
 
-#: The state of errors that no server sent.
+#: The gRPC status of errors that originate in the client.
 _STATUS_OF_KIND = {
     "unavailable": "UNAVAILABLE",
     "routing": "UNAVAILABLE",
@@ -41,14 +40,14 @@ _STATUS_OF_KIND = {
 
 
 def status_name(error: HStreamError) -> str:
-    """gRPC's name of the state that an error stands for."""
+    """Returns the name of the gRPC status that corresponds to an error."""
     if error.status is not None and 0 < error.status < len(_STATUS):
         return _STATUS[error.status]
     return _STATUS_OF_KIND.get(error.kind or "", "UNKNOWN")
 
 
 def details(error: HStreamError) -> str:
-    """The text that the server sent: the JSON object of an error with a code, plain text otherwise."""
+    """Returns the server's error text: a JSON object if the error has a code, otherwise plain text."""
     code = vars(error).get("_server_code", error.code)
     if code is None:
         return error.message or str(error)
@@ -57,7 +56,7 @@ def details(error: HStreamError) -> str:
 
 
 class _Code(int):
-    """The code of the server as a number, and gRPC's `code()` when it is called."""
+    """The server's error code. It is also callable, like grpcio's `code()`."""
 
     status: Any
 
@@ -66,25 +65,25 @@ class _Code(int):
 
 
 class _Published:
-    """What errors of grpcio answer, on an error of ours."""
+    """Mixin with the methods of grpcio's errors."""
 
     status_code: Any
 
-    # A method of its own and not an attribute: it is not known before it is asked for.
+    # A method, as in grpcio. The text is built on demand.
     def details(self) -> str:
-        """The text that the server sent."""
+        """Returns the server's error text."""
         return details(cast(HStreamError, self))
 
     def initial_metadata(self) -> Tuple[Any, ...]:
-        """Nothing: the headers of the answer are not kept."""
+        """Returns an empty tuple: response headers are not kept."""
         return ()
 
     def trailing_metadata(self) -> Tuple[Any, ...]:
-        """Nothing: the trailers of the answer are not kept."""
+        """Returns an empty tuple: response trailers are not kept."""
         return ()
 
     def debug_error_string(self) -> str:
-        """The error in one line."""
+        """Returns the error as one line."""
         return str(self)
 
     def __str__(self) -> str:
@@ -95,7 +94,7 @@ class _Published:
 
 
 def _reduce(error: Any) -> Any:
-    """For pickle, which finds no class made here by its name."""
+    """Supports pickle, which cannot find dynamically created classes by name."""
     return _restore, (error._made_from, error.args, _state(error))
 
 
@@ -112,7 +111,7 @@ def _restore(kind: Type[HStreamError], args: Tuple[Any, ...], state: Dict[str, A
     return as_published(error)
 
 
-#: The classes made so far: few, one for each kind of error.
+#: Cache of the created classes, one per error kind.
 _classes: Dict[Any, Type[HStreamError]] = {}
 
 
@@ -133,9 +132,9 @@ def _class(kind: Type[HStreamError], rpc_error: Any) -> Type[HStreamError]:
 
 
 def as_published(error: HStreamError) -> HStreamError:
-    """The same error as programs written for the published client catch it.
+    """Converts an error to a class that programs written for the upstream client catch.
 
-    `UnavailableError` is a `RuntimeError`, too: that is what calls ended with when no node was left.
+    `UnavailableError` also becomes a `RuntimeError`, which the upstream client raised when no node was reachable.
     """
     grpc = sys.modules.get("grpc")
     rpc_error = getattr(getattr(grpc, "aio", None), "AioRpcError", None)
@@ -154,14 +153,14 @@ def as_published(error: HStreamError) -> HStreamError:
 
 
 def invalid(code: int, message: str) -> HStreamError:
-    """An argument that a server would refuse with that code and message."""
+    """Returns the error with which a server would reject an argument."""
     error = InvalidArgumentError(message)
     vars(error).update(status=3, code=code, message=message)
     return error
 
 
 def published(call: _Call) -> _Call:
-    """Lets a coroutine function of the published API raise what programs written for it catch."""
+    """Decorates a coroutine function of the upstream API so that its errors pass through `as_published`."""
 
     @functools.wraps(call)
     async def calling(*args: Any, **options: Any) -> Any:

@@ -1,6 +1,6 @@
-"""Messages with the shape of the published client's, which were protobuf's: fields are assigned, one of several is set.
+"""Replacements for the protobuf messages of the upstream client, without a dependency on protobuf.
 
-Only what programs build and look at, without protobuf.
+They cover only the messages that programs build or inspect, including field assignment and oneof groups.
 """
 
 from typing import Any, Dict, List, Optional, Tuple
@@ -9,35 +9,35 @@ from ..record_id import RecordId
 
 
 class _Enum:
-    """Values of an enumeration by their names."""
+    """An enum with the interface of protobuf's enum wrappers."""
 
     def __init__(self, name: str, **numbers: int) -> None:
         self._name = name
         self._numbers = numbers
 
     def Value(self, name: str) -> int:
-        """The number of a name."""
+        """Returns the number for a name."""
         if name not in self._numbers:
             raise ValueError("%s has no value %r; it has %s" % (self._name, name, ", ".join(self._numbers)))
         return self._numbers[name]
 
     def Name(self, number: int) -> str:
-        """The name of a number."""
+        """Returns the name for a number."""
         for name, each in self._numbers.items():
             if each == number:
                 return name
         raise ValueError("%s has no name for %r; it has %s" % (self._name, number, ", ".join(self._numbers)))
 
     def keys(self) -> List[str]:
-        """All names."""
+        """Returns all names."""
         return list(self._numbers)
 
     def values(self) -> List[int]:
-        """All numbers."""
+        """Returns all numbers."""
         return list(self._numbers.values())
 
     def items(self) -> List[Tuple[str, int]]:
-        """All names with their numbers."""
+        """Returns all (name, number) pairs."""
         return list(self._numbers.items())
 
     def __repr__(self) -> str:
@@ -45,11 +45,11 @@ class _Enum:
 
 
 class SpecialOffsetEnum(_Enum):
-    """The two ends of a stream."""
+    """The start and the end of a stream."""
 
-    #: The oldest record there is.
+    #: The oldest available record.
     EARLIEST = 0
-    #: Behind the newest.
+    #: After the newest record.
     LATEST = 1
 
 
@@ -58,13 +58,13 @@ SpecialOffset = SpecialOffsetEnum("SpecialOffset", EARLIEST=0, LATEST=1)
 
 
 class _Message:
-    """Fields with defaults, of which some may be messages and some exclude each other."""
+    """A message with default values, nested messages and an optional oneof group."""
 
-    #: Name of each field, with its default or the class of its message.
+    #: Maps each field name to its default value or its message class.
     _FIELDS: Dict[str, Any] = {}
-    #: Bits of those fields that are whole numbers; negative ones are signed.
+    #: Bit width of each integer field; negative for signed fields.
     _BITS: Dict[str, int] = {}
-    #: Name of the group of which one field is set.
+    #: Name of the oneof group.
     _ONE_OF: Optional[str] = None
 
     _values: Dict[str, Any]
@@ -88,7 +88,7 @@ class _Message:
         return self._FIELDS[name]
 
     def _assign(self, value: Any) -> None:
-        """Takes over the fields of a dict, of such a message, or of the message of protobuf of that name."""
+        """Copies the fields from a dict, a message of this class, or the equivalent protobuf message."""
         self.SetInParent()
         for name in self._FIELDS:
             if isinstance(value, dict):
@@ -98,7 +98,7 @@ class _Message:
                 setattr(self, name, getattr(value, name))
 
     def _message(self, name: str) -> "_Message":
-        """The message in a field; its own assignments make it the one that is set."""
+        """Returns a nested message. Assigning to one of its fields marks it as set in this message."""
         if name not in self._values:
             message: _Message = self._FIELDS[name]()
             object.__setattr__(message, "_parent", (self, name))
@@ -131,7 +131,7 @@ class _Message:
         if isinstance(default, bool):
             return bool(value)
         if not isinstance(value, int):
-            raise TypeError("%s: a whole number is expected, %r was given" % (where, value))
+            raise TypeError("%s: expected an integer, got %r" % (where, value))
         bits = self._BITS[name]
         low, high = (-(1 << -bits - 1), 1 << -bits - 1) if bits < 0 else (0, 1 << bits)
         if not low <= value < high:
@@ -139,20 +139,20 @@ class _Message:
         return int(value)
 
     def SetInParent(self) -> None:
-        """Makes this message the one that is set in the message around it."""
+        """Marks this message as set in its parent."""
         if self._parent is not None:
             parent, name = self._parent
             if parent._values.get(name) is not self:
                 parent._set(name, self)
 
     def WhichOneof(self, group: str) -> Optional[str]:
-        """The field that is set, or None."""
+        """Returns the name of the field that is set in the oneof group, or None."""
         if group != self._ONE_OF:
             raise ValueError("%s has no group %r" % (type(self).__name__, group))
         return next(iter(self._values), None)
 
     def HasField(self, name: str) -> bool:
-        """Whether the field is set."""
+        """Returns whether the field is set."""
         if name == self._ONE_OF:
             return bool(self._values)
         if name not in self._FIELDS:
@@ -160,7 +160,7 @@ class _Message:
         return name in self._values
 
     def ClearField(self, name: str) -> None:
-        """Sets the field, or the group of that name, back."""
+        """Clears a field or a oneof group."""
         if name == self._ONE_OF:
             self._values.clear()
         elif name not in self._FIELDS:
@@ -168,17 +168,17 @@ class _Message:
         self._values.pop(name, None)
 
     def Clear(self) -> None:
-        """Sets everything back."""
+        """Clears all fields."""
         self._values.clear()
 
     def CopyFrom(self, other: "_Message") -> None:
-        """Becomes like another message of this kind."""
+        """Replaces the content with that of another message of the same class."""
         if other is not self:
             self.Clear()
             self.MergeFrom(other)
 
     def MergeFrom(self, other: "_Message") -> None:
-        """Takes over what is set in another message of this kind."""
+        """Copies the fields that are set in another message of the same class."""
         if not isinstance(other, type(self)):
             raise TypeError("expected a %s, got %r" % (type(self).__name__, other))
         for name, value in list(other._values.items()):
@@ -192,12 +192,12 @@ class _Message:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, _Message) or type(other) is not type(self):
             return NotImplemented
-        # Outside of a group a field with its default is as good as one that is not set.
+        # Outside a oneof group, an unset field equals a field with the default value.
         if self._ONE_OF is None:
             return all(getattr(self, name) == getattr(other, name) for name in self._FIELDS)
         return self._values == other._values
 
-    # Like lists, messages change.
+    # Messages are mutable.
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
@@ -206,7 +206,7 @@ class _Message:
 
 
 class RecordIdMessage(_Message):
-    """A record id inside of an offset."""
+    """The record id in a `ShardOffset`."""
 
     _FIELDS = {"shardId": 0, "batchId": 0, "batchIndex": 0}
     _BITS = {"shardId": 64, "batchId": 64, "batchIndex": 32}
@@ -217,7 +217,7 @@ class RecordIdMessage(_Message):
 
 
 class TimestampOffset(_Message):
-    """A time inside of an offset: milliseconds since 1970."""
+    """The timestamp in a `ShardOffset`, in milliseconds since 1970."""
 
     _FIELDS = {"timestampInMs": 0, "strictAccuracy": False}
     _BITS = {"timestampInMs": -64}
@@ -227,8 +227,10 @@ class TimestampOffset(_Message):
 
 
 class ShardOffset(_Message):
-    """A place in a shard. One of the three is set: `offset.specialOffset = SpecialOffset.EARLIEST`,
-    `offset.recordOffset.batchId = 1`, `offset.timestampOffset.timestampInMs = 1`.
+    """A position in a shard.
+
+    Set one of the three fields: `offset.specialOffset = SpecialOffset.EARLIEST`, `offset.recordOffset.batchId = 1` or
+    `offset.timestampOffset.timestampInMs = 1`.
     """
 
     _FIELDS = {"specialOffset": 0, "recordOffset": RecordIdMessage, "timestampOffset": TimestampOffset}
@@ -246,7 +248,7 @@ class ShardOffset(_Message):
 
 
 def start_of(offset: Any) -> "str | int | RecordId | None":
-    """What the new API calls that place; None when nothing is set. Takes protobuf's own message, too."""
+    """Converts a `ShardOffset`, ours or protobuf's, to a `from_` value. Returns None if no field is set."""
     which = offset.WhichOneof("offset")
     if which == "specialOffset":
         return {0: "earliest", 1: "latest"}.get(offset.specialOffset)

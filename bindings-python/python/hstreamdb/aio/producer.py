@@ -1,4 +1,4 @@
-"""The buffered producer of the published client: records of any stream, callbacks for batches."""
+"""The buffered producer of the upstream API, which appends to any stream and reports batches to callbacks."""
 
 import abc
 import asyncio
@@ -19,39 +19,39 @@ __all__ = ["AppendPayload", "BufferedProducer", "PayloadTooBig", "PayloadsFull"]
 
 logger = logging.getLogger(__name__)
 
-#: Records that cross into the core together when they come without a pause.
+#: Maximum number of consecutive records passed to the core in one call.
 _CHUNK = 500
-#: Milliseconds: no time at all, for producers that send by size or when told.
+#: Ten years in milliseconds, which disables a time limit.
 _NEVER = 10 * 365 * 86_400_000
-#: Encoded bytes that servers take in one batch.
+#: The servers' limit for the encoded size of a batch, in bytes.
 _LARGEST_BATCH = 1_048_576
-#: Tries of a batch when the program asks for no retries: those that cost nothing but a moment.
+#: Attempts per batch if the program asks for no retries. Together they take about two seconds.
 QUICK_TRIES = 5
 
 
 class PayloadsFull(Exception):
-    """Not raised any more: without room, `append` waits."""
+    """Never raised: `append` waits while the buffer is full."""
 
 
 class PayloadTooBig(Exception):
-    """A payload that is larger than `size_trigger`."""
+    """Raised for a payload that is larger than `size_trigger`."""
 
 
 class AppendPayload:
-    """A payload with its key, as callbacks are given it."""
+    """A payload and its key, as passed to callbacks."""
 
     __slots__ = ("payload", "key", "record_id", "_sent")
 
     def __init__(self, payload: Union[bytes, str, Dict[Any, Any]], key: Optional[str] = None) -> None:
-        #: As it was appended.
+        #: The payload as it was appended.
         self.payload = payload
         self.key = key
-        #: Where it is stored; None until then.
+        #: The id of the stored record; None until it is stored.
         self.record_id: Optional[RecordId] = None
         self._sent = payload if type(payload) is bytes else _encoded(payload)
 
     def __len__(self) -> int:
-        """Bytes of the payload as it is sent, before compression."""
+        """Returns the encoded size in bytes, before compression."""
         return len(self._sent)
 
 
@@ -61,23 +61,23 @@ def _encoded(payload: Any) -> Union[bytes, HRecord]:
 
 
 class _Chunk:
-    """Records that cross into the core together, column by column: objects would cost more than all the rest."""
+    """Records passed to the core in one call. Stored as columns, because an object per record is too slow."""
 
     __slots__ = ("payloads", "keys", "others", "size", "left")
 
     def __init__(self) -> None:
-        #: As they are sent.
+        #: The encoded payloads.
         self.payloads: List[Union[bytes, HRecord]] = []
         self.keys: List[Optional[str]] = []
-        #: Those that were appended as something else than bytes, by place.
+        #: The original payloads that were not bytes, by index.
         self.others: Dict[int, Any] = {}
-        #: Bytes of the payloads.
+        #: Total payload size in bytes.
         self.size = 0
-        #: How many the core has not told of yet.
+        #: Number of records that the core has not reported yet.
         self.left = 0
 
     def records(self, start: int, end: int, ids: Optional[Sequence[RecordId]]) -> List[AppendPayload]:
-        """Some of them for a callback."""
+        """Builds the `AppendPayload` objects of a range of records, for a callback."""
         made = []
         new = AppendPayload.__new__
         columns: Any = zip(self.payloads[start:end], self.keys[start:end], ids or repeat(None))
@@ -95,21 +95,21 @@ class _Chunk:
 
 
 class BufferedProducer:
-    """Collects records of any stream into batches and appends them; made by `HStreamDBClient.new_producer`."""
+    """Batches records and appends them to any stream. Created by `HStreamDBClient.new_producer`."""
 
     StreamKeyId = int
     GroupKeyTy = Tuple[str, int]
 
     class AppendCallback(abc.ABC):
-        """Told what became of every batch, on the event loop."""
+        """Receives the outcome of every batch, on the event loop."""
 
         @abc.abstractmethod
         def on_success(self, stream_name: str, payloads: List[AppendPayload], stream_keyid: int) -> Any:
-            """These are stored, in this order; `stream_keyid` is their shard. Each has its `record_id` now."""
+            """Called with stored payloads, in order, each with its `record_id`. `stream_keyid` is the shard id."""
 
         @abc.abstractmethod
         def on_fail(self, stream_name: str, payloads: List[AppendPayload], stream_keyid: int, e: Exception) -> Any:
-            """These are not stored, or that is unknown, as `e.may_have_been_applied` tells."""
+            """Called with payloads that failed. `e.may_have_been_applied` is true if they may be stored anyway."""
 
     def __init__(
         self,
@@ -138,9 +138,9 @@ class BufferedProducer:
     async def append(
         self, stream_name: str, payload: Union[bytes, str, Dict[Any, Any]], key: Optional[str] = None
     ) -> None:
-        """Takes a record, which is sent with the next batch of its shard. Waits while there is no room.
+        """Adds a record to the next batch of its shard. Waits while the buffer is full.
 
-        Raises `PayloadTooBig` for one that is larger than `size_trigger`.
+        Raises `PayloadTooBig` if the payload is larger than `size_trigger`.
         """
         lane = self._lanes.get(stream_name)
         if lane is None or self._closing is not None:
@@ -165,40 +165,44 @@ class BufferedProducer:
             return
         if count == 1:
             lane.hand_over_soon()
-        # What came before still waits for room: so does the caller, with this one in its place behind it.
+        # Back-pressure: wait until the previous chunk is accepted. This record is already queued behind it.
         if lane.is_full():
             await lane.accepted()
 
     @published
     async def flush(self, stream_name: str, shard_id: int) -> None:
-        """Sends what waits for a shard, after what was flushed before. `ValueError` for a stream without records."""
+        """Sends the buffered records of a shard, after earlier flushes.
+
+        Raises `ValueError` if nothing was appended to the stream.
+        """
         await self._lane(stream_name).flush(lambda producer: producer.flush_shard(shard_id))
 
     @published
     async def flush_by_key(self, stream_name: str, key: Optional[str] = None) -> None:
-        """Sends what waits for the shard of a key, after what was flushed before. `ValueError` for a stream without
-        records.
+        """Sends the buffered records of the key's shard, after earlier flushes.
+
+        Raises `ValueError` if nothing was appended to the stream.
         """
         await self._lane(stream_name).flush(lambda producer: producer.flush_key(key or ""))
 
     @published
     async def flushall(self) -> None:
-        """Sends everything that waits."""
+        """Sends all buffered records."""
         for lane in list(self._lanes.values()):
             await lane.flush(lambda producer: producer.flush())
 
     async def close(self) -> None:
-        """Takes no more and sends what was taken; `wait` waits for it."""
+        """Stops accepting records and sends the buffered ones. Use `wait` to wait for the outcome."""
         if self._closing is None:
             self._closing = asyncio.ensure_future(self._close())
             self._closed.set()
-            # What was taken is on its way when this returns.
+            # Lets the close task start, so that the records are submitted when this returns.
             await asyncio.sleep(0)
 
     async def wait(self) -> None:
-        """Waits for `close` and for everything to be stored or reported.
+        """Waits until `close` has been called and every record is stored or reported as failed.
 
-        Raises the first failure when there is no callback to tell it.
+        Without a callback, it raises the first failure.
         """
         await self._closed.wait()
         if self._closing is not None:
@@ -207,13 +211,13 @@ class BufferedProducer:
             raise self._failure
 
     async def wait_and_close(self) -> None:
-        """`close`, then `wait`."""
+        """Calls `close`, then `wait`."""
         await self.close()
         await self.wait()
 
     async def _close(self) -> None:
         if self._opening:
-            # Who waits for these is told that it is too late; they are to be closed like the others.
+            # The appends that wait for these producers fail, but the producers still have to be closed.
             await asyncio.wait(list(self._opening.values()))
         lanes = list(self._lanes.values())
         for lane in lanes:
@@ -228,7 +232,7 @@ class BufferedProducer:
 
     @published
     async def _open(self, stream_name: str) -> "_Lane":
-        """Opens the producer of a stream, once for all who append to it at the same time."""
+        """Opens the producer of a stream. Concurrent callers share one attempt."""
         if self._closing is not None:
             raise ClosedError("the producer was closed")
         opening = self._opening.get(stream_name)
@@ -261,7 +265,7 @@ class BufferedProducer:
 
 
 class _Lane:
-    """One stream: the records on their way into the core, and those of which it has not told yet."""
+    """The records of one stream that are not yet submitted to the core or not yet reported by it."""
 
     producer: NewProducer
 
@@ -272,17 +276,17 @@ class _Lane:
     ) -> None:
         self._stream = stream
         self._tell = tell
-        #: Not handed over yet.
+        #: Records not yet submitted.
         self.chunk = _Chunk()
         self._scheduled = False
         self._accepted: Optional["asyncio.Future[None]"] = None
         self._flushing: Optional["asyncio.Future[None]"] = None
         self._tag = 0
-        #: Chunks of which the core has not told everything yet, by their tags.
+        #: Chunks with unreported records, by tag.
         self._open: Dict[int, _Chunk] = {}
 
     def hand_over_soon(self) -> None:
-        """After the code that runs now, which may append more."""
+        """Schedules `hand_over`, so that the running task can append more records first."""
         if not self._scheduled:
             self._scheduled = True
             asyncio.get_event_loop().call_soon(self._soon)
@@ -292,7 +296,7 @@ class _Lane:
         self.hand_over()
 
     def hand_over(self) -> None:
-        """Gives what was collected to the core."""
+        """Submits the current chunk to the core."""
         chunk = self.chunk
         chunk.left = len(chunk.payloads)
         if not chunk.left:
@@ -308,7 +312,7 @@ class _Lane:
             self._refuse(tag, error)
             return
         except ValueError as error:
-            # A key that has no UTF-8, for instance. The others are not to suffer for it.
+            # For example a key that is not valid UTF-8. It must not fail the other records.
             self._one_by_one(tag, error)
             return
         self._accepted = asyncio.ensure_future(posted)
@@ -340,21 +344,21 @@ class _Lane:
             self._tell(self._stream, chunk.records(0, len(chunk.payloads), None), 0, told)
 
     def is_full(self) -> bool:
-        """Whether what was handed over last still waits for room."""
+        """Returns whether the last submitted chunk is still waiting for buffer space."""
         return self._accepted is not None and not self._accepted.done()
 
     async def accepted(self) -> None:
-        """Waits for room for what was handed over last."""
+        """Waits until the core accepts the last submitted chunk."""
         accepted = self._accepted
         if accepted is None or accepted.done():
-            # There is room. The event loop is to have its turn all the same: it tells what became of earlier ones.
+            # Yield anyway, so that the event loop can deliver the reports of earlier batches.
             await asyncio.sleep(0)
         else:
-            # A caller who gives up does not take the records of others back.
+            # Cancelling this caller must not withdraw the records of other callers.
             await asyncio.wait([accepted])
 
     def told(self, report: BatchReport) -> None:
-        """Finds the records of a batch again, and passes on what became of them."""
+        """Maps a batch report back to its payloads and calls the callback."""
         payloads: List[AppendPayload] = []
         ids, at = report.ids, 0
         for tag, start, end in report.parts:
@@ -370,7 +374,7 @@ class _Lane:
         self._tell(self._stream, payloads, report.shard_id, None if error is None else as_published(error))
 
     async def flush(self, flush: Callable[[NewProducer], Awaitable[None]]) -> None:
-        """Hands over and starts a flush, after the one before; its failures are told like others."""
+        """Submits the current chunk and starts a flush after the previous one. Failures go to the callback."""
         self.hand_over()
         before = self._flushing
         if before is not None and not before.done():
@@ -380,7 +384,7 @@ class _Lane:
         self._flushing = flushing
 
     async def close(self) -> None:
-        """Waits until everything is stored or told."""
+        """Waits until every record is stored or reported as failed."""
         waiting: Set["asyncio.Future[None]"] = {
             future for future in (self._accepted, self._flushing) if future and not future.done()
         }
@@ -397,12 +401,12 @@ def _options(
     compresstype: Optional[str],
     compresslevel: int,
 ) -> Dict[str, Any]:
-    """What the published arguments are for the new API."""
+    """Translates the arguments of the upstream API to producer options."""
     options: Dict[str, Any] = {
         "batch_max_records": 2**31 - 1,
         "batch_max_bytes": min(size_trigger, _LARGEST_BATCH) if size_trigger > 0 else _LARGEST_BATCH,
         "batch_max_age_ms": max(1, round(time_trigger * 1000)) if time_trigger > 0 else _NEVER,
-        # Counted from when a batch is begun, and without a trigger that may be long ago: tries are the limit instead.
+        # This timeout starts with the batch, which can stay open indefinitely. The attempt count is the limit instead.
         "delivery_timeout_ms": _NEVER,
         "retry_max_attempts": QUICK_TRIES,
     }
@@ -415,7 +419,7 @@ def _options(
 
 
 def compression_of(compresstype: Optional[str], compresslevel: int) -> Dict[str, Any]:
-    """The options of that compression; `KeyError` for one that readers of the published client do not know."""
+    """Returns the compression options. Raises `KeyError` for a codec that upstream readers do not support."""
     if not compresstype:
         return {}
     if compresstype != "gzip":

@@ -1,13 +1,13 @@
-"""A server for your tests.
+"""Runs an HStreamDB server for your tests.
 
 >>> import hstreamdb.sync, hstreamdb.testing
 >>> with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url) as client:
 ...     client.create_stream("orders").name
 'orders'
 
-Each server listens on a free port, keeps its data in a temporary folder and ends with the process that started it,
-however that ends. With pytest, the line ``pytest_plugins = ["hstreamdb.testing.fixtures"]`` in ``conftest.py`` gives
-tests one server for the whole run as ``hstreamdb_server``.
+Each server listens on a free port and keeps its data in a temporary folder. It exits with the process that started it,
+even after a crash. With pytest, add ``pytest_plugins = ["hstreamdb.testing.fixtures"]`` to ``conftest.py`` to get the
+session-scoped fixture ``hstreamdb_server``.
 """
 
 import importlib
@@ -19,7 +19,7 @@ from typing import IO, Any, Dict, Iterable, List, Optional, Type, Union
 
 __all__ = ["Server", "ServerError"]
 
-#: Longer than the server allows itself for anything.
+#: Longer than any of the server's own timeouts.
 _ENDS_WITHIN_SECONDS = 10
 _ADVICE = (
     "there is no hstream-server: install the package hstreamdb-server, which `make python` writes, name a program with "
@@ -30,29 +30,28 @@ _Path = Union[str, "os.PathLike[str]"]
 
 
 class ServerError(Exception):
-    """A server could not be started or could not do what it was told; the message contains the end of its log."""
+    """The server failed to start or to execute a command. The message includes the end of its log."""
 
 
 class Server:
-    """A server process that serves when the constructor returns.
+    """A server process, ready for clients when the constructor returns.
 
-    ``port`` is a free one unless given. ``data_dir`` stays when the server ends; without it, the data are in a
-    temporary folder, which is removed then. ``args`` are further flags of ``hstream-server``. ``binary`` is the
-    program, by default the one that ``HSTREAM_SERVER_BINARY`` names, the one of the package ``hstreamdb-server``, or
-    ``hstream-server`` on the ``PATH``.
+    ``port`` defaults to a free port. ``data_dir`` is kept when the server stops; the default is a temporary folder,
+    which is removed. ``args`` are additional flags for ``hstream-server``. ``binary`` is the executable. It defaults to
+    ``HSTREAM_SERVER_BINARY``, then the package ``hstreamdb-server``, then ``hstream-server`` on the ``PATH``.
 
-    What is written survives :meth:`kill`, but no power loss: the server waits for no disk.
+    Stored data survives :meth:`kill` but not a power loss, because the server does not sync to disk.
     """
 
-    #: For :func:`hstreamdb.connect`; stays the same when the server is restarted.
+    #: The URL for :func:`hstreamdb.connect`. It stays the same across restarts.
     url: str
     #: Port of ``url``.
     port: int
-    #: For REST calls, metrics and the console; empty if ``args`` turn them off.
+    #: The URL of the REST API, metrics and console; empty if ``args`` disable them.
     http_url: str
-    #: Number of the server's process.
+    #: The server's process id.
     pid: int
-    #: Where its data are.
+    #: The server's data folder.
     data_dir: str
 
     def __init__(
@@ -62,7 +61,7 @@ class Server:
         if data_dir is not None:
             command += ["--data-dir", os.fspath(data_dir)]
         try:
-            # What the loader or an unknown flag says on stderr becomes part of the error.
+            # Errors on stderr, from the loader or about an unknown flag, become part of the exception.
             self._process = subprocess.Popen(
                 command + list(args), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
             )
@@ -79,23 +78,23 @@ class Server:
             raise
 
     def kill(self) -> None:
-        """Ends the server at once (SIGKILL), as a crash does; connections are refused until :meth:`restart`."""
+        """Kills the server with SIGKILL to simulate a crash. Connections are refused until :meth:`restart`."""
         self._tell("kill")
 
     def pause(self) -> None:
-        """Stops the server's threads (SIGSTOP): connections stay open, and nothing is answered until :meth:`resume`."""
+        """Freezes the server with SIGSTOP. Connections stay open, but it does not respond until :meth:`resume`."""
         self._tell("pause")
 
     def resume(self) -> None:
-        """Lets a paused server go on."""
+        """Resumes a paused server."""
         self._tell("resume")
 
     def restart(self) -> None:
-        """Starts the server again on the same port and data; one that runs is stopped in order first."""
+        """Restarts the server with the same port and data. A running server is first stopped gracefully."""
         self._learn(self._tell("restart"))
 
     def stop(self) -> None:
-        """Ends the server and removes its temporary folder. Does nothing the second time."""
+        """Stops the server and removes its temporary folder. Idempotent."""
         if self._process.returncode is None:
             try:
                 self._tell("stop")
@@ -104,7 +103,7 @@ class Server:
 
     @property
     def log(self) -> str:
-        """What the server has logged since it was first started; empty after :meth:`stop`."""
+        """The server's log since its first start; empty after :meth:`stop`."""
         try:
             with open(self._log, encoding="utf-8", errors="replace") as log:
                 return log.read()
@@ -141,7 +140,7 @@ class Server:
         return self._answer()
 
     def _answer(self) -> Dict[str, str]:
-        """Lines of names and values up to the line `ok`. Whatever comes before another end is an error."""
+        """Reads `name value` lines up to the line `ok`. If the response ends otherwise, raises its text."""
         said: List[str] = []
         for line in self._output:
             text = line.decode("utf-8", "replace").rstrip("\n")
@@ -158,7 +157,7 @@ class Server:
                 pipe.close()
             except OSError:
                 pass
-        # It ends when its stdin is closed.
+        # The supervisor exits when its stdin is closed.
         try:
             self._process.wait(_ENDS_WITHIN_SECONDS)
         except subprocess.TimeoutExpired:

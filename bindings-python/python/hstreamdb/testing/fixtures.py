@@ -11,9 +11,9 @@ __all__ = ["hstreamdb_server"]
 
 @pytest.fixture(scope="session")
 def hstreamdb_server() -> Iterator[Server]:
-    """One server for all tests of a run, or of a worker of pytest-xdist.
+    """A server shared by all tests of a session, or of a pytest-xdist worker.
 
-    Tests that kill or pause a server start one of their own with :class:`hstreamdb.testing.Server`.
+    Tests that kill or pause the server should start their own :class:`hstreamdb.testing.Server`.
     """
     with Server() as server:
         yield server
