@@ -1,5 +1,5 @@
-// Builds the package in this checkout: the native half with cargo, its file next to package.json, TypeScript to dist/.
-// --release optimises it. A development build shares compiled dependencies with the other packages of the repository.
+// Builds the package in this checkout: the native library next to package.json, and the TypeScript into dist/.
+// --release optimises it. A development build shares compiled dependencies with the repository's other packages.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { renameSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -14,14 +14,14 @@ const require = createRequire(import.meta.url)
 const library = path.join(here, `hstreamdb.${process.platform}-${process.arch}.node`)
 buildLibrary(library, 'build', process.argv.includes('--release') ? ['--release'] : ['--features=workspace-hack'])
 
-// The version stands in Cargo.toml of the workspace; package.json and its lock file follow.
+// The version comes from the workspace's Cargo.toml. package.json and its lock file follow it.
 const version = require(library).coreVersion()
 if (require('./package.json').version !== version) {
   const options = { cwd: here, stdio: 'inherit', shell: process.platform === 'win32' }
   execFileSync('npm', ['version', version, '--no-git-tag-version', '--loglevel=error'], options)
 }
 
-// Into a new folder: the output of a source that is gone must not be published.
+// Start with an empty folder, so that the output of a deleted source is not published.
 const dist = path.join(here, 'dist')
 const output = path.join(here, 'node_modules', '.dist')
 rmSync(output, { recursive: true, force: true })

@@ -1,4 +1,4 @@
-// Builds the native half with cargo.
+// Builds the native library with cargo.
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, renameSync } from 'node:fs'
 import path from 'node:path'
@@ -22,7 +22,7 @@ export function buildLibrary(file, command, args = [], env = process.env) {
     .find(({ target }) => target.name === 'hstreamdb_node')
     .filenames.find((name) => /\.(so|dylib|dll)$/.test(name))
   mkdirSync(path.dirname(file), { recursive: true })
-  // By rename: a process that has the old file mapped keeps it.
+  // Copy and rename, so that a process that has mapped the old file keeps it.
   copyFileSync(built, `${file}.new`)
   renameSync(`${file}.new`, file)
 }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs, builds and tests the Node package. Last line: "node: N passed, N failed"; non-zero when something failed.
-# HSTREAM_TEST_ALL=1 also builds the library as it is published, and programs with webpack and Next.js.
+# HSTREAM_TEST_ALL=1 also builds the release library and the webpack and Next.js programs.
 set -u
 cd "$(dirname "$0")" || exit 1
 
@@ -10,7 +10,7 @@ fail() {
     exit 1
 }
 
-# npm writes the second file when it has installed what the first one names.
+# npm writes the second file after it has installed the packages in the first.
 if [ -n "$(find package-lock.json -newer node_modules/.package-lock.json 2>&1)" ]; then
     npm ci --no-audit --no-fund --loglevel=error || fail "npm ci failed"
 fi

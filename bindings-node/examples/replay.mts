@@ -1,6 +1,6 @@
 /**
- * Reads the events that came since its last run, without a subscription. Where it was is kept in the file that the first argument
- * names.
+ * Reads the events appended since its last run, without a subscription. It stores its position in the file given as the
+ * first argument.
  */
 import { readFile, writeFile } from 'node:fs/promises'
 

@@ -1,6 +1,6 @@
 /**
- * A web service that stores events: `POST /customers/ID/events` with a JSON object. It answers when the event is on the
- * server's disk.
+ * A web service that stores events: `POST /customers/ID/events` with a JSON object. It responds once the event is on
+ * the server's disk.
  */
 import express from 'express'
 import { AlreadyExistsError, connect, HStreamError } from 'hstreamdb'
@@ -14,12 +14,12 @@ const producer = await client.producer('events', { compression: 'gzip' })
 const app = express()
 app.post('/customers/:id/events', express.json(), async (request, response) => {
   try {
-    // Events of one customer keep their order, because they have one key.
+    // The events of one customer stay in order because they have the same key.
     const id = await producer.append(request.body, { key: request.params.id, signal: AbortSignal.timeout(10_000) })
     response.status(201).json({ id })
   } catch (error) {
     if (!(error instanceof HStreamError)) throw error
-    // Sent again, the event may be there twice.
+    // A retry could store the event twice.
     const status = error.kind === 'invalid_argument' ? 400 : 503
     response.status(status).json({ error: error.message, mayBeStored: error.mayHaveBeenApplied })
   }
@@ -30,6 +30,6 @@ const listener = app.listen(Number(process.env.PORT ?? 8080), () => {
   console.log(`listening on port ${typeof address === 'object' ? address?.port : address}`)
 })
 process.once('SIGTERM', () => {
-  // Requests under way are answered first; closing the client sends what they have appended.
+  // Finish the requests in progress first. Closing the client then flushes their records.
   listener.close(() => void client.close())
 })

@@ -1,5 +1,5 @@
 /**
- * Handles every event of the service once, several customers at a time. Start it as often as you like: the workers share the
+ * Handles the service's events, several customers at a time. You can start any number of workers; they share the
  * subscription.
  */
 import { AlreadyExistsError, connect } from 'hstreamdb'
@@ -16,8 +16,8 @@ const consumer = await client.consumer('invoices')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))
 process.once('SIGTERM', () => void consumer.stop())
 
-// Ends when the consumer is stopped. An event is acknowledged when its handler has returned; one that fails is tried five
-// times more and then left for later.
+// Runs until the consumer is stopped. An event is acknowledged when its handler returns. A failed event is retried five
+// times and then left for redelivery.
 await consumer.runRecords(
   async (record, { tries }) => {
     const { amount } = record.json() as Event

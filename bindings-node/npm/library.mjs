@@ -1,4 +1,4 @@
-// Builds the native library of one platform as it is published, to npm/PLATFORM/hstreamdb.node:
+// Builds the release library for one platform, as npm/PLATFORM/hstreamdb.node:
 // node npm/library.mjs linux-x64-gnu
 //
 // Rust needs the platform's target (rustup target add). Libraries for Linux are linked by zig and run on glibc 2.17 and later.
@@ -25,7 +25,7 @@ const options = ['--locked', '--release', '--target']
 if (platform.os === 'linux') {
   const zig = execFileSync(path.join(here, '..', '..', 'dev', 'zig.sh'), { encoding: 'utf8' }).trim()
   const env = { ...process.env, PATH: `${zig}:${process.env.PATH}` }
-  // Rust links musl into everything unless told otherwise, and such a library cannot be loaded.
+  // Rust links musl statically by default, and such a library cannot be loaded.
   if (platform.libc === 'musl') env.RUSTFLAGS = `${env.RUSTFLAGS ?? ''} -C target-feature=-crt-static`
   const version = platform.libc === 'glibc' ? `.${OLDEST_GLIBC}` : ''
   buildLibrary(file, 'zigbuild', [...options, platform.target + version], env)

@@ -1,5 +1,5 @@
-// Writes what is published on npm: the package hstreamdb, and one package with the native library for each platform whose library
-// npm/library.mjs has built. node npm/pack.mjs [FOLDER]; default: dist/ of the repository.
+// Packs the npm packages: hstreamdb, and one package per platform whose library npm/library.mjs has built.
+// Usage: node npm/pack.mjs [FOLDER]. The default folder is the repository's dist/.
 import { execFileSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -15,7 +15,7 @@ const {
   devDependencies: _dev,
   ...source
 } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'))
-/** The others are built by the release workflow and have run nowhere yet. */
+/** The release workflow builds the other platforms, but they are untested. */
 const TESTED = new Set(['linux-x64-gnu'])
 
 /** package.json of each platform's package. */
@@ -38,9 +38,9 @@ export const platformManifests = Object.fromEntries(
 )
 
 /**
- * Packs the client, whose compiled code is in the folder `code`, and the given libraries, as { platform: file }, into `folder`. The
- * client names just these platforms, as `npm ci` fails where the registry lacks a package. Returns { manifest, tarball } of each package,
- * the client's first.
+ * Packs the client, from the compiled `code` folder, and the `libraries` ({ platform: file }) into `folder`. The client
+ * depends only on these platforms, because `npm ci` fails if the registry lacks a package. Returns { manifest, tarball
+ * } for each package, the client first.
  */
 export function pack(folder, libraries, code = path.join(root, 'dist')) {
   const manifests = Object.keys(libraries).map((name) => platformManifests[name])
@@ -59,12 +59,18 @@ export function pack(folder, libraries, code = path.join(root, 'dist')) {
   return [packOne(folder, client, files), ...native]
 }
 
-/** The file that `npm pack --json` has written: the answer is a list up to npm 11, and an object by the package's name from npm 12 on. */
+/**
+ * Returns the file that `npm pack --json` wrote. Its output is a list up to npm 11, and an object by package name from
+ * npm 12 on.
+ */
 export function packedFile(answer) {
   return Object.values(JSON.parse(answer))[0].filename
 }
 
-/** Packs one package: `copies` are files and folders by their name in it, `texts` are written. Returns { manifest, tarball }. */
+/**
+ * Packs one package. `copies` maps its paths to files and folders, and `texts` to contents. Returns { manifest, tarball
+ * }.
+ */
 export function packOne(folder, manifest, copies, texts = {}) {
   const stage = mkdtempSync(path.join(tmpdir(), 'hstreamdb-pack-'))
   try {
@@ -73,7 +79,7 @@ export function packOne(folder, manifest, copies, texts = {}) {
     const written = { 'package.json': `${JSON.stringify(manifest, null, 2)}\n`, ...texts }
     for (const [name, text] of Object.entries(written)) writeFileSync(path.join(stage, name), text)
     mkdirSync(folder, { recursive: true })
-    // A shell, as npm is a script on Windows.
+    // npm is a script on Windows, so it needs a shell.
     const output = execFileSync('npm', ['pack', '--json', '--pack-destination', path.resolve(folder)], {
       cwd: stage,
       encoding: 'utf8',

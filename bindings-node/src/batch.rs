@@ -1,4 +1,4 @@
-//! How a batch crosses from the core to JavaScript: as one piece of memory, in one call and with one copy.
+//! Passes a received batch to JavaScript as one buffer, in one call and with one copy.
 
 use std::ops::Range;
 use std::ptr;
@@ -11,8 +11,8 @@ use napi_derive::napi;
 
 use crate::errors::{invalid_argument, to_json};
 
-/// Numbers that become an array in memory of the JavaScript engine. For memory of ours the engine would have to call back when it
-/// has collected the array, which costs more than to copy a few numbers.
+/// Numbers that are copied into an engine-owned typed array. An external array would need a finaliser, which costs more
+/// than copying a few numbers.
 pub struct Numbers<N>(Vec<N>);
 
 impl<N> From<Vec<N>> for Numbers<N> {
@@ -24,7 +24,7 @@ impl<N> From<Vec<N>> for Numbers<N> {
 impl ToNapiValue for Numbers<u32> {
     unsafe fn to_napi_value(env: sys::napi_env, numbers: Self) -> Result<sys::napi_value> {
         let array = Uint32ArraySlice::copy_from(&Env::from_raw(env), numbers.0)?;
-        // SAFETY: the caller gives the environment of this thread.
+        // SAFETY: the caller passes this thread's environment.
         unsafe { ToNapiValue::to_napi_value(env, array) }
     }
 }
@@ -32,19 +32,19 @@ impl ToNapiValue for Numbers<u32> {
 impl ToNapiValue for Numbers<u64> {
     unsafe fn to_napi_value(env: sys::napi_env, numbers: Self) -> Result<sys::napi_value> {
         let array = BigUint64ArraySlice::copy_from(&Env::from_raw(env), numbers.0)?;
-        // SAFETY: the caller gives the environment of this thread.
+        // SAFETY: the caller passes this thread's environment.
         unsafe { ToNapiValue::to_napi_value(env, array) }
     }
 }
 
-/// Bytes that become one Buffer. They are copied when they cross, straight into memory of the JavaScript engine: it collects early when
-/// young Buffers take much of its own memory, but lets ours pile up until it has to look through everything.
+/// Bytes that are copied into an engine-owned Buffer. The engine collects young Buffers early under memory pressure,
+/// but lets external ones accumulate until a full collection.
 pub struct Content(Bytes);
 
 impl ToNapiValue for Content {
     unsafe fn to_napi_value(env: sys::napi_env, Content(bytes): Self) -> Result<sys::napi_value> {
         let mut buffer = ptr::null_mut();
-        // SAFETY: the caller gives the environment of this thread; the bytes are read before the call returns.
+        // SAFETY: the caller passes this thread's environment. The bytes are copied before the call returns.
         check_status!(unsafe {
             sys::napi_create_buffer_copy(
                 env,
@@ -58,7 +58,7 @@ impl ToNapiValue for Content {
     }
 }
 
-/// Texts one after the other, and where each ends.
+/// Concatenated strings and the end offset of each.
 #[napi(object, object_from_js = false)]
 pub struct ReceivedColumn {
     pub bytes: Content,
@@ -76,12 +76,12 @@ impl ReceivedColumn {
     }
 }
 
-/// The client's receive limit is far below 4 GiB; a saturated place can only shorten a payload that cannot exist.
+/// Converts an offset. It cannot saturate in practice, because the client's receive limit is far below 4 GiB.
 fn offset(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
-/// A received batch: its content in one piece, and where the parts of the records begin and end in it.
+/// A received batch: its content as one buffer, and the offsets of the records in it.
 #[napi(object, object_from_js = false)]
 pub struct Batch {
     /// Shard id, batch id and index of every record, one after the other.
@@ -90,21 +90,21 @@ pub struct Batch {
     pub publish_time_ms: f64,
     pub is_redelivered: bool,
     pub content: Content,
-    /// Begin and end of every payload.
+    /// Start and end offset of every payload.
     pub payloads: Numbers<u32>,
-    /// Begin and end of every key; absent when no record has one.
+    /// Start and end offset of every key; absent if no record has one.
     pub keys: Option<Numbers<u32>>,
     /// JSON: for every record a list of `[name, value]`; absent when no record has any.
     pub attributes: Option<String>,
-    /// The JSON text of every HRecord and nothing for raw records; absent when there are raw records only.
+    /// The JSON text of every HRecord, empty for raw records; absent if all records are raw.
     pub json: Option<ReceivedColumn>,
-    /// Why the batch cannot be decoded, as JSON; only its ids are of use then.
+    /// The decoding error as JSON. If it is set, only the ids are valid.
     pub error: Option<String>,
 }
 
 impl Batch {
-    /// Decodes; runs on a runtime thread so that JavaScript does not wait for decompression. A batch that cannot be
-    /// decoded keeps its ids, so that it can be acknowledged.
+    /// Decodes a batch. Runs on a runtime thread, so that decompression does not block JavaScript. A batch that cannot
+    /// be decoded keeps its ids, so that it can be acknowledged.
     pub fn decode(batch: &ReceivedBatch) -> Batch {
         let decoded = Parts::of_batch(batch).and_then(|parts| Ok((parts, json_of(batch)?)));
         let is_redelivered = batch.is_redelivered();
@@ -153,7 +153,7 @@ impl Batch {
     }
 }
 
-/// The records of a batch in one piece of memory.
+/// The records of a batch in one buffer.
 #[derive(Default)]
 struct Parts {
     bytes: Bytes,
@@ -176,7 +176,7 @@ impl Parts {
                 attributes: None,
             }
         } else {
-            // A reader of a key, for example, gives few records of each batch.
+            // Most of the content is unused, for example with a key reader.
             let part = |range| bytes.get(range).unwrap_or_default();
             Parts::packed(records.iter().map(|record| (part(record.payload()), part(record.key()))))
         };
@@ -187,7 +187,7 @@ impl Parts {
         Ok(Parts { attributes: attributes.flatten(), ..parts })
     }
 
-    /// Copies payloads and keys together.
+    /// Copies the payloads and keys into a new buffer.
     fn packed<'a>(records: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Parts {
         let (mut bytes, mut payloads, mut keys, mut has_keys) = (Vec::new(), Vec::new(), Vec::new(), false);
         for (payload, key) in records {
@@ -202,9 +202,9 @@ impl Parts {
     }
 }
 
-/// A batch crosses as it is if payloads and keys are at least this part of it,
+/// A batch is passed without repacking if its size is at most this multiple of its payloads and keys,
 const MOSTLY_USED: usize = 2;
-/// or if it has no more bytes than these beside them.
+/// plus this many bytes.
 const ALWAYS_WHOLE: usize = 4096;
 
 fn offsets(ranges: impl Iterator<Item = Range<usize>>) -> Vec<u32> {

@@ -1,4 +1,4 @@
-//! Functions of the application that the core asks: for tokens, for addresses, and to handle batches.
+//! Calls from the core to application callbacks: token provider, name resolver and handlers.
 
 use std::time::Duration;
 use std::{io, net::IpAddr};
@@ -13,31 +13,31 @@ use crate::batch::Batch;
 use crate::errors::Thrown;
 use crate::port::Port;
 
-/// What is asked.
+/// A request to an application callback.
 #[napi(object, object_from_js = false)]
 pub struct Question {
-    /// Where the answer goes.
+    /// Receives the callback's result.
     pub reply: NativeReply,
-    /// A host.
+    /// The host to resolve.
     pub text: Option<String>,
-    /// What is to be handled, and the how manyth try it is.
+    /// The batch to handle. `tries` is the attempt number.
     pub batch: Option<Batch>,
     pub tries: Option<u32>,
 }
 
-/// Takes one answer. Without one, the asking fails when this is collected.
+/// Receives one result. If it is garbage-collected without one, the request fails.
 #[napi]
 pub struct NativeReply(Option<oneshot::Sender<Result<String, Thrown>>>);
 
 #[napi]
 impl NativeReply {
-    /// The answer as JSON text.
+    /// Returns the result as JSON text.
     #[napi]
     pub fn give(&mut self, answer: String) {
         self.send(Ok(answer));
     }
 
-    /// The function has thrown. `action` is what to do about it: a word, or the milliseconds until the next try.
+    /// Reports an exception. `action` is an action name, or a retry delay in milliseconds.
     #[napi]
     pub fn fail(&mut self, message: String, exception: Unknown<'_>, action: Option<Either<f64, String>>) {
         let exception = Some(napi::Error::from_unknown_without_coercion(exception));
@@ -52,13 +52,13 @@ impl NativeReply {
 
     fn send(&mut self, answer: Result<String, Thrown>) {
         if let Some(sender) = self.0.take() {
-            // The core may not wait for it any more.
+            // The core may have stopped waiting.
             let _ = sender.send(answer);
         }
     }
 }
 
-/// A function of the application, by the number that TypeScript knows it by.
+/// An application callback, identified by its receiver id in TypeScript.
 #[derive(Clone)]
 pub struct Callback {
     port: Port,
@@ -70,7 +70,7 @@ impl Callback {
         Callback { port: port.clone(), to }
     }
 
-    /// Asks and waits for the answer. `question` fills in what is asked.
+    /// Calls the callback and waits for its result. `question` fills in the request.
     pub async fn ask(
         &self,
         question: impl FnOnce(Question) -> Question + Send + 'static,
@@ -79,12 +79,10 @@ impl Callback {
         self.port.notify(self.to, move || {
             question(Question { reply: NativeReply(Some(sender)), text: None, batch: None, tries: None })
         });
-        answer.await.unwrap_or_else(|_| {
-            Err(Thrown::without_exception("the function of the application gave no answer"))
-        })
+        answer.await.unwrap_or_else(|_| Err(Thrown::without_exception("the callback returned no result")))
     }
 
-    /// As a provider of tokens.
+    /// Calls the callback as a token provider.
     pub async fn token(self) -> hstreamdb::Result<AuthToken> {
         let failed = |thrown: Thrown| {
             Error::new(ErrorKind::Unauthenticated, "ask for a token")
@@ -94,7 +92,7 @@ impl Callback {
         let answer = self.ask(|question| question).await.map_err(failed)?;
         let answer: Json = serde_json::from_str(&answer).unwrap_or_default();
         let Some(token) = answer["token"].as_str() else {
-            let message = "the tokenProvider gives a string, or an object with token and validForMs";
+            let message = "the tokenProvider must return a string, or an object with token and validForMs";
             return Err(failed(Thrown::without_exception(message)));
         };
         let valid_for = answer["validForMs"].as_f64().map(|ms| Duration::try_from_secs_f64(ms / 1000.0));
@@ -104,15 +102,16 @@ impl Callback {
         })
     }
 
-    /// As a resolver of names.
+    /// Calls the callback as a name resolver.
     pub async fn addresses(self, host: String) -> io::Result<Vec<IpAddr>> {
         let question = |question| Question { text: Some(host), ..question };
         let answer = self.ask(question).await.map_err(io::Error::other)?;
         let texts: Vec<String> = serde_json::from_str(&answer)
-            .map_err(|_| io::Error::other("the nameResolver gives a list of addresses"))?;
+            .map_err(|_| io::Error::other("the nameResolver must return a list of addresses"))?;
         let address = |text: String| {
-            text.parse()
-                .map_err(|_| io::Error::other(format!("the nameResolver gave {text:?}, which is no address")))
+            text.parse().map_err(|_| {
+                io::Error::other(format!("the nameResolver returned {text:?}, which is not an IP address"))
+            })
         };
         texts.into_iter().map(address).collect()
     }

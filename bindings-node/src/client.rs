@@ -1,4 +1,4 @@
-//! The client: connecting, calls of the core's table, and the handles made from it.
+//! The native client: connecting, management calls, and creating producers, consumers and readers.
 
 use std::time::Duration;
 
@@ -27,14 +27,14 @@ pub struct NativeClient {
     port: Port,
 }
 
-/// Functions of the application, by the numbers that TypeScript knows them by.
+/// The receiver ids of the application's callbacks.
 #[napi(object, object_to_js = false)]
 pub struct Functions {
     pub token_provider: Option<f64>,
     pub name_resolver: Option<f64>,
 }
 
-/// Connects and answers with a `NativeClient`.
+/// Connects and responds with a `NativeClient`.
 #[napi]
 pub fn connect(
     env: &Env,
@@ -64,7 +64,7 @@ pub fn connect(
     })
 }
 
-/// How `client.append` ended.
+/// The outcome of `client.append`.
 #[napi(object, object_from_js = false)]
 pub struct Written {
     pub invalid: Vec<InvalidRecord>,
@@ -73,7 +73,7 @@ pub struct Written {
 
 #[napi]
 impl NativeClient {
-    /// Runs a call of the core's table; the answer is text.
+    /// Runs a call from the core's table and responds with JSON text.
     #[napi]
     pub fn call(
         &self,
@@ -105,7 +105,7 @@ impl NativeClient {
         self.inner.is_closed()
     }
 
-    /// Tells `to` every event from now on, as text.
+    /// Sends every future event to `to`, as text.
     #[napi]
     pub fn events(&self, to: f64) -> Result<()> {
         let (mut events, port) = (self.inner.events(), self.port.clone());
@@ -134,7 +134,7 @@ impl NativeClient {
         counters.chain(gauges).chain(durations).collect()
     }
 
-    /// Appends without a producer of one's own.
+    /// Appends without a producer.
     #[napi]
     pub fn append(
         &self,
@@ -153,7 +153,7 @@ impl NativeClient {
         self.port.run(env, to, limits, append, |outcome| Written { invalid, appended: outcome.into() })
     }
 
-    /// `observer` is told about batches, as text, once that is wanted.
+    /// Opens a producer. `observer` receives batch reports as text once they are enabled.
     #[napi]
     pub fn producer(
         &self,
@@ -172,7 +172,7 @@ impl NativeClient {
         })
     }
 
-    /// `listener` is told every event, as text.
+    /// Starts a consumer. `listener` receives every event as text.
     #[napi]
     pub fn consumer(
         &self,
@@ -197,7 +197,7 @@ impl NativeClient {
         })
     }
 
-    /// A reader of one shard, of all, of the only one or of a key.
+    /// Opens a reader for a shard, a stream, a single-shard stream or a key.
     #[napi]
     pub fn reader(
         &self,
@@ -249,7 +249,7 @@ impl NativeClient {
         self.port.run(env, to, limits, start, |query| NativeRows::new(query, port))
     }
 
-    /// One poll of a reader that the server keeps.
+    /// Polls a server-side reader once.
     #[napi]
     pub fn read_shard_reader(
         &self,
@@ -260,8 +260,9 @@ impl NativeClient {
         max_batches: u32,
         wait_ms: f64,
     ) -> Result<()> {
-        let wait = Duration::try_from_secs_f64(wait_ms / 1000.0)
-            .map_err(|_| invalid_argument(format!("waitMs: {wait_ms} is no number of milliseconds")))?;
+        let wait = Duration::try_from_secs_f64(wait_ms / 1000.0).map_err(|_| {
+            invalid_argument(format!("waitMs: {wait_ms} is not a valid number of milliseconds"))
+        })?;
         let client = self.inner.clone();
         let read = async move {
             let batches = client.read_shard_reader(&reader_id, max_batches, wait).await?;
@@ -270,7 +271,7 @@ impl NativeClient {
         self.port.run(env, to, limits, read, |batches| batches)
     }
 
-    /// Idempotent; closes what was made from this client.
+    /// Closes the client and its handles. Idempotent.
     #[napi]
     pub fn close(&self, env: &Env, to: f64, timeout_ms: u32) -> Result<()> {
         let close = self.inner.close(Duration::from_millis(u64::from(timeout_ms)));
@@ -278,7 +279,7 @@ impl NativeClient {
     }
 }
 
-/// What a reader reads; without any of these, all shards.
+/// The target of a reader. The default is all shards.
 #[napi(object, object_to_js = false)]
 pub struct ReadTarget {
     pub shard: Option<BigInt>,
@@ -308,7 +309,7 @@ fn event_text(happened: ClientEvent) -> String {
         }
         ClientEvent::DiscoveryFailed(error) => event("discovery_failed", [("error", Value::Error(error))]),
         ClientEvent::Closed => event("closed", []),
-        // Of a later version of the core.
+        // An event added in a later version of the core.
         _ => event("other", []),
     }
 }

@@ -1,4 +1,4 @@
-//! A consumer of a subscription: pull of batches, handlers, and acks into the core's ledger.
+//! The native consumer: receiving batches, running handlers and acknowledging.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,29 +28,29 @@ pub struct NativeAcker(Acker);
 
 #[napi]
 impl NativeAcker {
-    /// Into the ledger; never waits.
+    /// Queues the acks in the core. Never blocks.
     #[napi]
     pub fn ack(&self, ids: BigUint64Array) -> Result<()> {
         self.0.ack(&unflatten(&ids)?).map_err(|error| to_napi(&error))
     }
 }
 
-/// What was left when a consumer stopped.
+/// The result of stopping a consumer.
 #[napi(object, object_from_js = false)]
 pub struct StopResult {
     pub unsent_acks: f64,
     pub clean: bool,
 }
 
-/// How batches are handled.
+/// The settings of a handler run.
 #[napi(object, object_to_js = false)]
 pub struct Handling {
-    /// Who is asked to handle every batch, and told nothing once when the consumer is to stop.
+    /// The receiver id of the handler. It gets every batch, and `null` once when the consumer begins to stop.
     pub handler: f64,
     pub options: String,
     /// Single records instead of batches.
     pub records: bool,
-    /// Exceptions come with what is to be done about them.
+    /// Whether exceptions come with an action from `onFailure`.
     pub decides: bool,
 }
 
@@ -88,7 +88,7 @@ impl NativeConsumer {
         .to_string()
     }
 
-    /// The next batch; nothing once the consumer is stopped.
+    /// Responds with the next batch, or `null` once the consumer is stopped.
     #[napi]
     pub fn next_batch(&self, env: &Env, to: f64, limits: Option<&Limits>) -> Result<()> {
         let consumer = self.inner.clone();
@@ -96,7 +96,7 @@ impl NativeConsumer {
         self.port.run(env, to, limits, next, |batch| batch)
     }
 
-    /// Has every batch handled; ends with the consumer.
+    /// Runs the handler on every batch until the consumer ends.
     #[napi]
     pub fn run(&self, env: &Env, to: f64, limits: Option<&Limits>, by: Handling) -> Result<()> {
         let Handling { handler, options, records, decides } = by;
@@ -149,7 +149,7 @@ impl NativeConsumer {
     }
 }
 
-/// What is done about a failure came with the exception; other failures than those of handlers are left to the options.
+/// Uses the action that came with a handler's exception. The options decide all other failures.
 fn decided_by_handlers(options: RunOptions) -> RunOptions {
     let settings = options.clone();
     options.on_failure(move |failure| {
@@ -164,7 +164,7 @@ struct Handlers {
     asked: Callback,
     port: Port,
     to: f64,
-    /// The end of the run is being told to them.
+    /// Whether the task that signals the stop has been spawned.
     is_watched: Arc<AtomicBool>,
 }
 
@@ -182,7 +182,8 @@ impl Handlers {
             self.watch(&context);
         }
         let (batch, tries) = (decode(), context.tries());
-        // Runs on the thread of JavaScript, right before the handler. A question without a batch is only answered.
+        // Runs on the JavaScript thread just before the handler. Without a batch, TypeScript replies without calling
+        // it.
         let question = move |question| Question {
             batch: admit_handler(&context).then_some(batch),
             tries: Some(tries),

@@ -1,4 +1,4 @@
-//! Core errors as JSON text; the TypeScript side rebuilds the error class from it.
+//! Serialises core errors as JSON, from which TypeScript rebuilds the error class.
 
 use std::error::Error as StdError;
 use std::{fmt, io};
@@ -6,7 +6,7 @@ use std::{fmt, io};
 use hstreamdb::{Error, ErrorKind, FailureAction};
 use napi_derive::napi;
 
-/// What every error of the core looks like on its way to JavaScript.
+/// Serialises an error for JavaScript.
 pub fn to_json(error: &Error) -> String {
     let extra = error.extra_json().and_then(|text| serde_json::from_str::<serde_json::Value>(&text).ok());
     serde_json::json!({
@@ -30,7 +30,7 @@ pub fn to_napi(error: &Error) -> napi::Error {
     napi::Error::new(napi::Status::GenericFailure, to_json(error))
 }
 
-/// An argument that the core never saw.
+/// Returns the error for an argument that is rejected before it reaches the core.
 pub fn invalid_argument(message: impl Into<String>) -> napi::Error {
     let message = message.into();
     let json = serde_json::json!({
@@ -43,26 +43,26 @@ pub fn invalid_argument(message: impl Into<String>) -> napi::Error {
     napi::Error::new(napi::Status::InvalidArg, json.to_string())
 }
 
-/// What a function of the application has thrown, as the source of the core's error.
+/// An exception from an application callback, as the source of a core error.
 #[derive(Debug)]
 pub struct Thrown {
     pub message: String,
     pub exception: Option<napi::Error>,
-    /// What the application wants to be done about it.
+    /// The action that `onFailure` chose.
     pub action: Option<FailureAction>,
 }
 
 impl Thrown {
-    /// A function that did not do its part.
+    /// A callback failure without an exception, such as an invalid result.
     pub fn without_exception(message: &str) -> Thrown {
         Thrown { message: message.to_owned(), exception: None, action: None }
     }
 
-    /// What is at the bottom of an error.
+    /// Finds the application exception among the sources of an error.
     pub fn of(error: &Error) -> Option<&Thrown> {
         let mut source = error.source();
         while let Some(reason) = source {
-            // An error of input and output does not count what it was made of as its source.
+            // `io::Error::source` skips the error that it wraps.
             let within = reason.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
             let thrown = within.and_then(|within| within.downcast_ref());
             if let Some(thrown) = thrown.or_else(|| reason.downcast_ref()) {
@@ -73,7 +73,7 @@ impl Thrown {
         None
     }
 
-    /// The exception itself, to be given back.
+    /// Returns the JavaScript exception, for use as a `cause`.
     pub fn exception(&self) -> Option<napi::Error> {
         self.exception.as_ref().and_then(|exception| exception.try_clone().ok())
     }

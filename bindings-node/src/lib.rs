@@ -1,9 +1,9 @@
-//! Native half of the Node package `hstreamdb`.
+//! The native module of the Node package `hstreamdb`.
 //!
-//! Only converts: arguments in, results out, errors into JSON. Retries, batching, routing and acks live in the
-//! core client. The public surface is the TypeScript beside this crate (`ts/`); nothing here is public API.
+//! It only converts arguments, results and errors. Retries, batching, routing and acks are in the core client. The
+//! public API is the TypeScript in `ts/`; nothing here is public.
 
-// What napi wraps is seen from JavaScript only.
+// The types that napi wraps are used only from JavaScript.
 #![allow(missing_debug_implementations)]
 
 mod batch;
@@ -23,7 +23,7 @@ use hstreamdb::bindings::{Spelling, spell_options};
 use napi::bindgen_prelude::{Env, Object, Result};
 use napi_derive::napi;
 
-// The allocator of glibc gives every large buffer back to the system and lets it clear the next one.
+// glibc's allocator returns every large buffer to the system, so the next one needs newly zeroed pages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

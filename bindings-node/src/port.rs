@@ -1,4 +1,4 @@
-//! The way back to JavaScript: answers of calls, events and questions, all through one function that runs on its thread.
+//! Delivers results, events and callback requests to JavaScript, through one function on its thread.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use napi_derive::napi;
 use crate::errors::{Thrown, invalid_argument, to_json};
 use crate::runtime::{end_of, runtime};
 
-/// Whom it is for, an error as JSON text, and a value: what was thrown, beside an error.
+/// The receiver id, an optional error as JSON text, and a value. With an error, the value is the thrown exception.
 type Message = FnArgs<(f64, Option<String>, DeferredValue)>;
-/// Weak: alone it does not keep the process alive.
+/// Weak, so that it does not keep the process alive.
 type Dispatcher = ThreadsafeFunction<Message, Unknown<'static>, Message, Status, false, true>;
 
-/// A value that is made on the thread of JavaScript.
+/// A value that is created on the JavaScript thread.
 pub struct DeferredValue(Box<dyn FnOnce(sys::napi_env) -> Result<sys::napi_value> + Send>);
 
 impl DeferredValue {
@@ -33,28 +33,28 @@ impl ToNapiValue for DeferredValue {
     }
 }
 
-/// Tells things to one copy of the TypeScript half. There is one for each context that has loaded it.
+/// Sends messages to one instance of the TypeScript module. Each context that loads the module has its own.
 #[derive(Clone)]
 pub struct Port(Arc<Dispatcher>);
 
 impl Port {
-    /// Tells a value, which `make` makes on the thread of JavaScript.
+    /// Sends the value that `make` creates on the JavaScript thread.
     pub fn notify<T: ToNapiValue + 'static>(&self, to: f64, make: impl FnOnce() -> T + Send + 'static) {
         self.send(to, None, DeferredValue::by(make));
     }
 
-    /// Tells an error, with what the application has thrown if that was its reason.
+    /// Sends an error, with the application's exception if that caused it.
     pub fn fail(&self, to: f64, error: &Error) {
         let thrown = Thrown::of(error).and_then(Thrown::exception);
         self.send(to, Some(to_json(error)), DeferredValue::by(move || thrown));
     }
 
     fn send(&self, to: f64, error: Option<String>, value: DeferredValue) {
-        // It fails when the environment ends: then there is nothing left to tell.
+        // It fails only when the environment is shutting down.
         let _ = self.0.call((to, error, value).into(), ThreadsafeFunctionCallMode::NonBlocking);
     }
 
-    /// Runs a call within its limits and tells how it ended. Without limits it ends with the environment at the latest.
+    /// Runs a call within its limits and sends its result. Without limits, it ends with the environment at the latest.
     pub fn run<V, T>(
         &self,
         env: &Env,
@@ -70,7 +70,7 @@ impl Port {
         self.spawn(env, to, limits, limits.and_then(Limits::timeout), future, convert)
     }
 
-    /// The same for a call that keeps to the timeout itself.
+    /// Like `run`, for a call that enforces the timeout itself.
     pub fn run_until<V, T>(
         &self,
         env: &Env,
@@ -109,11 +109,11 @@ impl Port {
     }
 }
 
-/// What TypeScript makes at its start, with the function that is to be called.
+/// The port that TypeScript creates on load, with its dispatch function.
 #[napi]
 pub struct NativePort {
     port: Port,
-    /// Never called: it only holds the event loop.
+    /// Never called: it only keeps the event loop alive.
     holder: Dispatcher,
 }
 
@@ -125,7 +125,7 @@ impl NativePort {
         Ok(NativePort { port: Port(Arc::new(build()?)), holder: build()? })
     }
 
-    /// Whether the process has to stay alive.
+    /// Sets whether the port keeps the process alive.
     #[napi]
     #[allow(deprecated, reason = "nothing else can hold the event loop for a while")]
     pub fn hold(&mut self, env: Env, hold: bool) -> Result<()> {
@@ -139,7 +139,7 @@ impl NativePort {
     }
 }
 
-/// How long a call may take, and the way to end it.
+/// The timeout and cancellation handle of a call.
 #[napi]
 pub struct Limits {
     token: CancelToken,
@@ -151,13 +151,14 @@ impl Limits {
     #[napi(constructor)]
     pub fn new(env: Env, timeout_ms: Option<f64>) -> Result<Self> {
         let timeout = timeout_ms.map(|ms| {
-            Duration::try_from_secs_f64(ms / 1000.0)
-                .map_err(|_| invalid_argument(format!("timeoutMs: {ms} is no number of milliseconds")))
+            Duration::try_from_secs_f64(ms / 1000.0).map_err(|_| {
+                invalid_argument(format!("timeoutMs: {ms} is not a valid number of milliseconds"))
+            })
         });
         Ok(Limits { token: end_of(&env)?.child(), timeout: timeout.transpose()? })
     }
 
-    /// The call ends as `cancelled`, unless it has ended.
+    /// Fails the call with `cancelled`, unless it has completed.
     #[napi]
     pub fn cancel(&self) {
         self.token.cancel();

@@ -1,4 +1,4 @@
-//! A producer: many records per call, one answer per call.
+//! The native producer. Each call appends many records and has one response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ pub struct NativeProducer {
     observer: Observer,
 }
 
-/// Tells about batches, as soon as the application wants to know.
+/// Sends batch reports once the application listens for them.
 #[derive(Clone)]
 pub struct Observer {
     port: Port,
@@ -31,7 +31,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// An observer of the producer that is built, told to `to`.
+    /// Adds an observer to the builder. Reports go to `to`.
     pub fn on(builder: ProducerBuilder, port: &Port, to: f64) -> (ProducerBuilder, Observer) {
         let observer = Observer { port: port.clone(), to, is_wanted: Arc::default() };
         let told = observer.clone();
@@ -61,24 +61,24 @@ impl Observer {
     }
 }
 
-/// A call that was handed in.
+/// The immediate result of submitting records.
 #[napi(object, object_from_js = false)]
 pub struct SubmittedAppend {
-    /// Left out of what was handed in; ascending.
+    /// The records that were rejected, in ascending order.
     pub invalid: Vec<InvalidRecord>,
-    /// The records wait for room.
+    /// Whether the records are waiting for buffer space.
     pub waits: bool,
-    /// Takes the records back; present if that was asked for.
+    /// The handle for withdrawing the records, if it was requested.
     pub posted: Option<NativePosted>,
 }
 
-/// Records that were handed in.
+/// Submitted records that can be withdrawn.
 #[napi]
 pub struct NativePosted(Posted);
 
 #[napi]
 impl NativePosted {
-    /// Takes the records back; false when they were accepted before.
+    /// Withdraws the records. Returns false if they were already accepted.
     #[napi]
     pub fn take_back(&self) -> bool {
         self.0.cancel();
@@ -94,7 +94,7 @@ impl NativeProducer {
 
 #[napi]
 impl NativeProducer {
-    /// Appends records in the order of calls; `to` is told how all but the invalid ones ended.
+    /// Appends records in call order. `to` receives the outcomes of the valid ones.
     #[napi]
     pub fn append(&self, to: f64, records: Records, revocable: bool) -> Result<SubmittedAppend> {
         let port = self.port.clone();
@@ -104,7 +104,7 @@ impl NativeProducer {
         Ok(SubmittedAppend { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })
     }
 
-    /// Ends when nothing that was appended before waits for room.
+    /// Responds when no earlier record is waiting for buffer space.
     #[napi]
     pub fn drain(&self, env: &Env, to: f64) -> Result<()> {
         let producer = self.inner.clone();
@@ -115,7 +115,7 @@ impl NativeProducer {
         self.port.run(env, to, None, drained, |()| ())
     }
 
-    /// Of everything, or of the shard of a key.
+    /// Flushes all shards, or the shard of a key.
     #[napi]
     pub fn flush(&self, env: &Env, to: f64, limits: Option<&Limits>, key: Option<String>) -> Result<()> {
         let producer = self.inner.clone();
@@ -146,14 +146,14 @@ impl NativeProducer {
         vec![pending.records as f64, pending.bytes as f64]
     }
 
-    /// Reports of batches are wanted from now on.
+    /// Enables batch reports.
     #[napi]
     pub fn observe(&self) {
         self.observer.is_wanted.store(true, Ordering::Relaxed);
     }
 }
 
-/// What a closed producer leaves behind.
+/// The result of closing a producer.
 #[napi(object, object_from_js = false)]
 pub struct CloseResult {
     pub acknowledged: f64,

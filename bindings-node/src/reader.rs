@@ -1,4 +1,4 @@
-//! Readers of a shard, a stream or a key, and those that the server keeps: pull of batches.
+//! Native streaming and polled readers, and stream positions.
 
 use hstreamdb::{
     PolledReader, ReadGap, Reader, StreamPosition,
@@ -41,7 +41,7 @@ impl NativeReader {
 
 #[napi]
 impl NativeReader {
-    /// Up to so many batches; none at the end, or when a polled reader found nothing.
+    /// Responds with up to `max_batches` batches; none at the end, or if a poll found nothing.
     #[napi]
     pub fn read(&self, env: &Env, to: f64, limits: Option<&Limits>, max_batches: u32) -> Result<()> {
         let source = self.source.clone();
@@ -62,7 +62,7 @@ impl NativeReader {
         })
     }
 
-    /// Behind every batch that was read, as text.
+    /// The position after the last batch read, as text.
     #[napi(getter)]
     pub fn position(&self) -> String {
         match &self.source {
@@ -71,7 +71,7 @@ impl NativeReader {
         }
     }
 
-    /// What was missing, as text.
+    /// The skipped gaps, as text.
     #[napi(getter)]
     pub fn gaps(&self) -> String {
         let gaps = match &self.source {
@@ -99,7 +99,7 @@ impl NativeReader {
         }
     }
 
-    /// By which the server knows a polled reader now.
+    /// The current server-side id of a polled reader.
     #[napi(getter)]
     pub fn reader_id(&self) -> Option<String> {
         match &self.source {
@@ -129,7 +129,7 @@ impl NativeReader {
     }
 }
 
-/// How far a reader has come.
+/// A reader's position.
 #[napi]
 pub struct NativePosition(StreamPosition);
 
@@ -150,7 +150,7 @@ impl NativePosition {
         self.0.shards().map(BigInt::from).collect()
     }
 
-    /// The text of the id.
+    /// Returns the id of the last record read from a shard, as text.
     #[napi]
     pub fn last_read(&self, shard_id: BigInt) -> Result<Option<String>> {
         Ok(self.0.last_read(unsigned(&shard_id, "shard id")?).map(|id| id.to_string()))

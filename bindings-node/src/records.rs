@@ -1,4 +1,4 @@
-//! Records that are appended: how they lie in the memory of JavaScript, and how each of them ended.
+//! The memory layout of records appended from JavaScript, and their outcomes.
 
 use hstreamdb::{AppendOutcome, PayloadKind, Record, bindings::RecordView};
 use napi::bindgen_prelude::{Buffer, Result, Uint32Array};
@@ -7,7 +7,7 @@ use napi_derive::napi;
 use crate::batch::Numbers;
 use crate::errors::{invalid_argument, to_json, to_napi};
 
-/// Bytes or texts one after the other, and where each ends.
+/// Concatenated byte strings and the end offset of each.
 #[napi(object, object_to_js = false)]
 pub struct Column {
     pub bytes: Buffer,
@@ -15,7 +15,7 @@ pub struct Column {
 }
 
 impl Column {
-    /// The items. One whose end does not ascend inside the bytes is an error.
+    /// Iterates over the items. An end offset that decreases or is out of bounds is an error.
     fn items(&self) -> impl Iterator<Item = Result<&[u8]>> {
         let mut start = 0;
         self.ends.iter().map(move |&end| {
@@ -26,7 +26,7 @@ impl Column {
     }
 }
 
-/// What is to be appended.
+/// The records of one append call.
 #[napi(object, object_to_js = false)]
 pub struct Records {
     pub payloads: Column,
@@ -34,7 +34,7 @@ pub struct Records {
     pub extras: Vec<RecordExtra>,
 }
 
-/// What a record has beside raw bytes and a key.
+/// The parts of a record other than a raw payload and a key.
 #[napi(object, object_to_js = false)]
 pub struct RecordExtra {
     pub index: u32,
@@ -46,7 +46,7 @@ pub struct RecordExtra {
     pub refusal: Option<String>,
 }
 
-/// A record that the core cannot take.
+/// A record that was rejected before it reached the core.
 #[napi(object, object_from_js = false)]
 pub struct InvalidRecord {
     pub index: u32,
@@ -55,7 +55,8 @@ pub struct InvalidRecord {
 }
 
 impl Records {
-    /// Shows the records as they lie in the memory of JavaScript to `take`. Gives what it gives, and what was left out, ascending.
+    /// Passes borrowed views of the valid records to `take`. Returns its result and the invalid records, in ascending
+    /// order.
     pub fn show<T>(self, take: impl FnOnce(&[RecordView<'_>]) -> T) -> Result<(T, Vec<InvalidRecord>)> {
         let Records { payloads, keys, extras } = self;
         if payloads.ends.len() != keys.ends.len() {
@@ -122,7 +123,7 @@ pub struct RangeError {
     pub error: String,
 }
 
-/// How every record of a call ended.
+/// The outcome of every record of a call.
 #[napi(object, object_from_js = false)]
 pub struct Appended {
     /// Three numbers per record; zeros where an error covers the record.

@@ -1,4 +1,4 @@
-//! Push queries: pull of batches of rows.
+//! Native push queries, which return rows in batches.
 
 use hstreamdb::{
     ReceivedBatch, Row,
@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use crate::port::{Limits, Port};
 
-/// Largest whole number up to which JavaScript has them all.
+/// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 #[napi]
@@ -27,7 +27,7 @@ impl NativeRows {
 
 #[napi]
 impl NativeRows {
-    /// The rows that are there, as text; none at the end.
+    /// Responds with the available rows as text; none at the end.
     #[napi]
     pub fn next_batch(&self, env: &Env, to: f64, limits: Option<&Limits>) -> Result<()> {
         let query = self.query.clone();
@@ -59,7 +59,7 @@ impl NativeRows {
     }
 }
 
-/// The rows as JSON, and beside them where whole numbers stand that only a bigint holds: the way to each, and its digits.
+/// Serialises the rows as JSON, with the path and digits of each integer that needs a bigint.
 fn text_of(batches: &[ReceivedBatch]) -> hstreamdb::Result<String> {
     let rows = rows_of(batches)?.into_iter().map(|row: Row| Json::Object(row)).collect();
     let mut large = Vec::new();

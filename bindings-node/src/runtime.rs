@@ -1,4 +1,4 @@
-//! One core runtime per process, shared by all threads of JavaScript and ended with the last of them.
+//! One core runtime per process, shared by all JavaScript threads and shut down with the last of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::errors::to_napi;
 
-/// Bound of the join when the last environment goes: `process.exit` is never held longer than this.
+/// Maximum time that the shutdown of the last environment delays `process.exit`.
 const SHUTDOWN: Duration = Duration::from_millis(500);
 
 struct State {
@@ -38,7 +38,8 @@ pub fn enter_environment(env: &Env) -> Result<()> {
     Ok(())
 }
 
-/// Fires when the environment is torn down. A call that went on would keep its consumer or reader attached although nothing reads it.
+/// Returns a token that fires when the environment is torn down. Otherwise a pending call would keep its consumer or
+/// reader attached.
 pub fn end_of(env: &Env) -> Result<CancelToken> {
     Ok(env.get_instance_data::<CancelToken>()?.cloned().unwrap_or_default())
 }

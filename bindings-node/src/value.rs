@@ -1,5 +1,6 @@
-//! Values as text on their way between the core and `ts/values.ts`: options and arguments as JSON, and answers as JSON in
-//! which a list begins with what it stands for, such as `["bigint", "7"]`.
+//! Converts values between the core and `ts/values.ts`.
+//!
+//! Options and arguments are plain JSON. In results, every array starts with a type tag, as in `["bigint", "7"]`.
 
 use hstreamdb::{OptionValue, bindings::Value};
 use napi::bindgen_prelude::{BigInt, Result};
@@ -7,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::errors::{invalid_argument, to_json, to_napi};
 
-/// What was given by name.
+/// Parses named options or arguments.
 pub fn named(text: &str) -> Result<Vec<(String, Value)>> {
     let given = serde_json::from_str::<Json>(text).map(Value::from);
     let Ok(Value::Map(pairs)) = given else {
@@ -20,7 +21,7 @@ pub fn named(text: &str) -> Result<Vec<(String, Value)>> {
     Ok(pairs.into_iter().filter_map(pair).collect())
 }
 
-/// Hands every option to the core's `set`; null stands for the default.
+/// Passes every option to the core's `set`. Null selects the default.
 pub fn set_all<B>(
     builder: B,
     text: &str,
@@ -42,17 +43,17 @@ pub fn unsigned(value: &BigInt, what: &str) -> Result<u64> {
     }
 }
 
-/// An answer as text.
+/// Serialises a result.
 pub fn text_of(value: impl Into<Value>) -> String {
     written(value.into()).to_string()
 }
 
-/// Something with fields as text.
+/// Encodes named fields as an object.
 pub fn fields<const N: usize>(fields: [(&str, Value); N]) -> Json {
     object(fields)
 }
 
-/// An event with its name and what belongs to it, as text.
+/// Serialises an event's name and fields.
 pub fn event<const N: usize>(name: &str, about: [(&str, Value); N]) -> String {
     tagged("list", [name.into(), object(about)]).to_string()
 }
@@ -78,7 +79,7 @@ fn written(value: Value) -> Json {
             tagged("map", pairs.into_iter().flat_map(|(name, value)| [written(name), written(value)]))
         }
         Value::Struct(spec, values) => object(spec.fields.iter().map(|field| field.name).zip(values)),
-        // As JSON, which has no such number.
+        // JSON has no NaN or infinity.
         Value::Number(number) if !number.is_finite() => {
             tagged("number", [number.to_string().replace("inf", "Infinity").into()])
         }

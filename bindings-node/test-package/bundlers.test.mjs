@@ -1,5 +1,5 @@
-// Programs that webpack and Next.js have bundled, with the options that the README names. With HSTREAM_TEST_ALL, as installing and
-// building them takes a minute.
+// Tests programs bundled by webpack and Next.js with the options in the README. Runs only with HSTREAM_TEST_ALL,
+// because installing and building them takes a minute.
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'

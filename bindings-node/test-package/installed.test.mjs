@@ -1,4 +1,4 @@
-// What npm packs works in an empty project, for every way to load it and in bundles of esbuild.
+// Tests the packed package in an empty project, with every module system and in esbuild bundles.
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
@@ -31,7 +31,7 @@ test('npm installs the client and the library of this platform, and runs no scri
   const lock = JSON.parse(readFileSync(path.join(project.folder, 'package-lock.json'), 'utf8')).packages
   const { optionalDependencies, dependencies, hasInstallScript } = lock['node_modules/hstreamdb']
   assert.deepEqual([dependencies, hasInstallScript], [undefined, undefined])
-  // A lock file that is written here serves other systems, too.
+  // A lock file written here must also work on other platforms.
   for (const name of Object.keys(optionalDependencies)) assert.ok(lock[`node_modules/${name}`]?.optional, name)
   assert.ok(Object.keys(optionalDependencies).length > 2)
 })
@@ -102,7 +102,7 @@ test('without its library the client says which package is missing and what to d
   } finally {
     renameSync(away, installed)
   }
-  // Damaged, or for another system: the loader's own words are part of the message.
+  // For a damaged or foreign library, the message includes the loader's error.
   const library = path.join(installed, 'hstreamdb.node')
   renameSync(library, away)
   try {

@@ -1,4 +1,4 @@
-// What npm answers when it packs.
+// Tests the parsing of the output of `npm pack`.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 

@@ -1,4 +1,4 @@
-// The platforms that are published are the same everywhere.
+// Tests that all lists of published platforms agree.
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'

@@ -1,4 +1,4 @@
-// A program of a user, compiled and run as an ES module and as CommonJS: appends a record and reads it.
+// A user program that appends a record and reads it. It is compiled and run as an ES module and as CommonJS.
 import { connect, type HStreamClient, type ReceivedRecord } from 'hstreamdb'
 
 async function firstRecord(client: HStreamClient, stream: string): Promise<ReceivedRecord | undefined> {

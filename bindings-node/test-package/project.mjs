@@ -1,4 +1,4 @@
-// An empty project into which npm has installed the packed packages.
+// Creates an empty project and installs the packed packages into it.
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -55,7 +55,7 @@ export async function createProject(library) {
     },
     /** Compiles a TypeScript project in the folder. */
     async compile(tsconfig) {
-      // The types of Node, which a TypeScript program has anyway; from here, so that no registry is needed.
+      // Node's types are taken from this checkout, so that no registry is needed.
       const types = path.join(folder, 'node_modules', '@types')
       if (!existsSync(types)) symlinkSync(path.join(root, 'node_modules', '@types'), types, 'junction')
       const compiler = path.join(root, 'node_modules', 'typescript', 'bin', 'tsc')
@@ -69,7 +69,7 @@ export async function createProject(library) {
   }
 }
 
-/** The local build; without what only debuggers read, as packing that takes ten seconds. */
+/** The local build without debug information, which would take ten seconds to pack. */
 function smallLibrary(scratch) {
   const built = path.join(root, `hstreamdb.${process.platform}-${process.arch}.node`)
   if (process.platform !== 'linux') return built

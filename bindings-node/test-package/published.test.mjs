@@ -1,4 +1,4 @@
-// The library as it is published, which test.sh builds with HSTREAM_TEST_ALL.
+// Tests the release library, which test.sh builds with HSTREAM_TEST_ALL.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-// An npm registry on this machine that has our own packages and nothing else.
+// A local npm registry that serves only this project's packages.
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -6,7 +6,7 @@ import { createServer } from 'node:http'
 
 /** Serves packages, given as { manifest, tarball }. */
 export async function startRegistry(packages) {
-  /** The names of the packages whose tarballs were asked for. */
+  /** The names of the packages whose tarballs were requested. */
   const downloads = []
   const server = createServer((request, response) => {
     const [, name, file] = /^\/((?:@[^/]+\/)?[^/]+)(\/-\/.+)?$/.exec(decodeURIComponent(request.url)) ?? []

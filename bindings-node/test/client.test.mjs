@@ -1,4 +1,4 @@
-// The client itself: calls of the table, functions that it asks, events, and deadlines down to the wire.
+// Tests the client: management calls, callbacks, events, and deadlines on the wire.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
@@ -63,7 +63,7 @@ test('arguments are refused with their names', async () => {
     [() => client.getStream('x', 'y'), /options are an object, not string/],
     [() => client.deleteStream('x', { forced: true }), /takes no argument/],
     [() => client.createStream('x', { shardCount: Number.NaN }), /shardCount/],
-    [() => client.createStream('x', { shardCount: () => 1 }), /"shardCount": a function is no value/],
+    [() => client.createStream('x', { shardCount: () => 1 }), /"shardCount": a function is not a valid option value/],
     [() => client.lookupResource('table', 'x'), /one of stream, subscription/],
     [() => client.listShards('x', { timeoutMs: 'soon' }), /timeoutMs is a number/],
     [() => client.listShards('x', { timeoutMs: -1 }), /timeoutMs: -1/],
@@ -87,11 +87,11 @@ test('one signal for many calls and consumers is no leak', async () => {
   const waiting = Array.from({ length: 12 }, () =>
     client.consumer('signalled').then((one) => one.nextBatch({ signal })),
   )
-  // Warnings come in a turn of their own.
+  // Warnings are emitted on a later turn of the event loop.
   await new Promise(setImmediate)
   abort.abort()
   await Promise.allSettled(waiting)
-  // Each of them has heard of it.
+  // Wait until the abort has closed every consumer.
   const deadline = AbortSignal.timeout(20_000)
   while (consumers.some(({ state }) => state !== 'closed')) {
     deadline.throwIfAborted()
@@ -120,7 +120,7 @@ test('what calls give can be written as JSON and sent to another thread', async 
 })
 
 test('a signal and a timeout end a call on the wire', async () => {
-  // Takes connections and answers nothing.
+  // Accepts connections and never responds.
   const sockets = new Set()
   const silent = createServer((socket) => sockets.add(socket.on('error', () => undefined)))
   await new Promise((resolve) => silent.listen(0, '127.0.0.1', resolve))
@@ -197,7 +197,7 @@ test('tokens come from a function, again when the server refuses one', async () 
       return true
     }
     await assert.rejects(connect(guarded.url, { tokenProvider: () => Promise.reject(thrown) }), isTold)
-    // Of a client that is connected, a single call fails for the same reason.
+    // On a connected client, a single call fails for the same reason.
     let isOpen = true
     const brief = await connect(guarded.url, {
       tokenProvider: () => {
@@ -207,12 +207,12 @@ test('tokens come from a function, again when the server refuses one', async () 
     })
     isOpen = false
     const callUntilOneFails = async () => {
-      // The last token may be good for a moment.
+      // The previous token may stay valid briefly.
       for (;;) await brief.listStreams()
     }
     await assert.rejects(callUntilOneFails(), isTold)
     await brief.close()
-    await assert.rejects(connect(guarded.url, { tokenProvider: () => 7 }), /tokenProvider gives a string/)
+    await assert.rejects(connect(guarded.url, { tokenProvider: () => 7 }), /tokenProvider must return a string/)
   } finally {
     await guarded.stop()
   }
@@ -230,7 +230,7 @@ test('names are resolved by a function', async () => {
   assert.ok(asked.includes('nowhere.invalid'))
   await named.close()
   const wrong = connect(`hstream://nowhere.invalid:${port}`, { nameResolver: () => ['here'], connectTimeoutMs: 500 })
-  await assert.rejects(wrong, /"here", which is no address/)
+  await assert.rejects(wrong, /"here", which is not an IP address/)
   const thrown = new Error('no such book')
   const nobody = () => Promise.reject(thrown)
   await assert.rejects(connect(`hstream://nowhere.invalid:${port}`, { nameResolver: nobody }), (error) => {

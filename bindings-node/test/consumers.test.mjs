@@ -1,4 +1,4 @@
-// Consumers that run handlers, pause, and tell what happens to them.
+// Tests consumers: handlers, pausing and events.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, test } from 'node:test'
@@ -109,7 +109,7 @@ test('the application may decide about each failure', async () => {
     ['pass', 1, 1],
     ['stop', 1, 1],
   ])
-  // What was passed over does not come again; what stopped the consumer does.
+  // The acknowledged batch is not redelivered; the one that stopped the consumer is.
   const next = await client.consumer('decided', { signal: AbortSignal.timeout(LONG) })
   assert.equal(textOf((await next.nextBatch()).records[0]), 'stop')
   await next.stop()
@@ -144,7 +144,7 @@ test('a handler stops its consumer or closes the client without waiting for itse
     }
     const handler = async (record) => {
       handled.push(textOf(record))
-      // What is done for a handler is part of it.
+      // Asynchronous work that a handler starts counts as part of it.
       await new Promise(setImmediate)
       if (leave === 'onFailure') throw new Error('on purpose')
       await (leave === 'close' ? own.close() : stop())

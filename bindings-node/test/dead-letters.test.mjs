@@ -1,4 +1,4 @@
-// Only records that a handler has got count as attempts.
+// Tests that only records that reached a handler count as delivery attempts.
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

@@ -1,4 +1,4 @@
-// The programs that newcomers copy from the documentation, as processes of their own.
+// Runs the programs in the documentation, each in its own process.
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -16,7 +16,7 @@ before(async () => {
 })
 after(() => server?.stop())
 
-/** What the first program of a page prints. */
+/** Runs the first program of a page and returns its output. */
 async function run(page) {
   const [, program] = /^```js\n(.*?)^```/ms.exec(readFileSync(new URL(page, import.meta.url), 'utf8'))
   const source = program.replace('hstream://127.0.0.1:6570', server.url)

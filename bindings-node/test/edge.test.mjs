@@ -1,4 +1,4 @@
-// Around the client: web servers, several processes, signals of the system, and a long life.
+// Tests the client with web servers, several processes, operating system signals and long runs.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, test } from 'node:test'
@@ -175,11 +175,11 @@ test('no rejection goes unhandled when the application handles its own', async (
     const consumer = await client.consumer('s', { signal: consuming.signal })
     const failed = []
     const watch = (promise) => promise.catch((error) => failed.push(error.kind))
-    // At once: on a busy machine its signal fires before the server is gone.
+    // Watch it immediately: on a busy machine its signal fires before the server has exited.
     watch(consumer.run(() => Promise.reject(new Error('no')), { signal: AbortSignal.timeout(300) }))
     const reader = await client.streamReader('s')
     process.stdin.resume()
-    // Before it says so: without a listener the signal ends it.
+    // Listen before reporting readiness: without a listener the signal ends the process.
     const told = new Promise((resolve) => process.once('SIGUSR2', resolve))
     console.log('ready')
     await told
@@ -210,7 +210,7 @@ test('a process may be told not to wait for pending calls', async () => {
     void reader.nextBatch()
     console.log('left')`,
   )
-  // Opening the reader was no reason to stay either, so the process may have ended before.
+  // Opening the reader did not keep the process alive either, so it may have exited earlier.
   assert.equal(left.code, 0, left.output)
   const waiting = startScript(
     server.url,
@@ -237,7 +237,7 @@ test('opening, appending and closing again and again takes no more memory', { ti
       await producer.close()
       await client.close()
     }
-    // The allocator keeps what is free for a while, so the least of many samples counts.
+    // The allocator retains freed memory for a while, so the minimum of many samples counts.
     const samples = []
     for (let number = 0; number < ${CYCLES}; number += 1) {
       await cycle()

@@ -1,4 +1,4 @@
-// The examples, compiled and run together against a server.
+// Compiles the examples and runs them together against a server.
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'

@@ -1,4 +1,4 @@
-// Jest gives every test file a context of its own, and waits for what keeps the process alive.
+// Tests the package under Jest, which runs each file in its own context and waits for open handles.
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
 import path from 'node:path'

@@ -1,4 +1,4 @@
-// Opening and closing: twice, too late, in vain, and around the end of the process.
+// Tests opening and closing: repeated, late, failed, and at process exit.
 import assert from 'node:assert/strict'
 import { createServer } from 'node:net'
 import { after, before, test } from 'node:test'
@@ -51,7 +51,7 @@ test('records appended before close are stored', async () => {
 
 test('a server that cannot be reached is unavailable, within the connect timeout', async () => {
   const begin = Date.now()
-  // No program listens there, and the system gives that port to none.
+  // Nothing listens on this port, and the system never assigns it.
   await assert.rejects(connect('hstream://127.0.0.1:1', { connectTimeoutMs: 1_000 }), (error) => {
     assert.equal(error.name, 'UnavailableError')
     assert.match(error.message, /127\.0\.0\.1:1/)
@@ -107,7 +107,7 @@ test('process.exit with appends and a consumer in flight is clean', async () => 
 test('when the server dies every promise settles and closing returns in time', async () => {
   const doomed = await startServer()
   try {
-    // The short deadlines are for the dead server; one that lives may take longer.
+    // The short deadlines are for the dead server; a live one may take longer.
     const patient = await connect(doomed.url)
     await patient.createStream('doomed')
     await patient.createSubscription('doomed', 'doomed')

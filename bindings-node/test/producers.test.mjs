@@ -1,4 +1,4 @@
-// Producers beside plain appends: room, events, signals, and appends without a producer.
+// Tests back-pressure, producer events, abort signals, and appends without a producer.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, test } from 'node:test'
@@ -39,7 +39,7 @@ test('a producer that is full says so, and when there is room again', async () =
     } else {
       appends.push(append)
       number += 1
-      // A source has turns of its own.
+      // A real source yields to the event loop.
       if (number % 20 === 0) await new Promise(setImmediate)
     }
   }
@@ -111,7 +111,7 @@ test('an append that waits for room can be taken back', async () => {
 test('appends of one turn get their own ids and errors, however they were made', async () => {
   await client.createStream('mixed')
   const producer = await client.producer('mixed')
-  // More than cross at once.
+  // More records than fit in one native call.
   const many = Array.from({ length: 12_000 }, (_, number) => `many ${number}`)
   const [first, refused, ids, none, partly, last] = await Promise.allSettled([
     producer.append('first'),

@@ -1,4 +1,4 @@
-// Readers that several batches come from at once, that go on where others stopped, and that the server keeps.
+// Tests readers: reading several batches at once, resuming from a position, and polling.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 
@@ -17,7 +17,7 @@ after(async () => {
   await server?.stop()
 })
 
-/** A stream with a batch for each payload; gives the ids and the shard. */
+/** Creates a stream with one batch per payload. Returns the ids and the shard. */
 async function filled(stream, payloads) {
   await client.createStream(stream)
   const producer = await client.producer(stream, { batchMaxRecords: 1 })
@@ -65,7 +65,7 @@ test('several batches are read at once, and none at the end', async () => {
   assert.deepEqual(read, ['a', 'b', 'c', 'd', 'e'])
   await reader.close()
   for (const wrong of [0, 1.5, 'all']) await assert.rejects(reader.read(wrong), { name: 'InvalidArgumentError' })
-  // How many are there at a moment is up to the network.
+  // The number of available batches depends on network timing.
   let together = 0
   while (together < 2) {
     const again = await client.shardReader('several', shard)

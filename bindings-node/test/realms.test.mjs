@@ -1,5 +1,5 @@
-// Modules in a context of their own, as test runners such as Jest give them: there, classes such as Error are others than
-// those of the native half, and than those of what comes from outside.
+// Tests the package in a separate context, as Jest runs it. Built-in classes such as Error then differ from those of
+// the native module and of outside values.
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -11,7 +11,7 @@ import { startServer } from './server.mjs'
 
 const require = createRequire(import.meta.url)
 const entry = new URL('../dist/index.js', import.meta.url).pathname
-// Without Error, Date, Uint8Array and Object, of which the context has its own.
+// The context has its own Error, Date, Uint8Array and Object.
 const outside = { AbortSignal, Buffer, clearTimeout, console, process, setTimeout }
 
 /** A context with our modules loaded inside, and its `run`. */
@@ -56,7 +56,7 @@ test('errors of the native half have the class of their kind', async () => {
   assert.ok(missing instanceof run('Error'))
   assert.equal(missing.kind, 'not_found')
   assert.match(missing.message, /^get stream "missing"/)
-  // Thrown at once, and by a wrong type.
+  // A synchronous exception, caused by a wrong type.
   const wrong = await client.getStream(7).then(assert.fail, (error) => error)
   assert.ok(wrong instanceof hstreamdb.InvalidArgumentError, String(wrong))
   const many = await client.createStream('realm-errors').then(() => client.producer('realm-errors'))

@@ -1,4 +1,4 @@
-// Records through a real server: appended, read, consumed, acknowledged.
+// Tests appending, reading, consuming and acknowledging records with a real server.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { inspect } from 'node:util'

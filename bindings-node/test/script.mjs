@@ -1,4 +1,4 @@
-// Programs in processes of their own, which have to end by themselves.
+// Runs test programs in separate processes, which must exit by themselves.
 import { spawn } from 'node:child_process'
 
 export const entry = new URL('../dist/index.js', import.meta.url).pathname

@@ -1,4 +1,4 @@
-// A real server for the tests: started on free ports with a directory of its own, killed at the end.
+// Runs a real server for tests, on free ports and in its own directory.
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
@@ -30,7 +30,7 @@ export async function startServer(...more) {
   const child = spawn(serverBinary(), ['--port', '0', '--internal-port', '0', '--data-dir', directory, ...more], {
     stdio: ['ignore', 'pipe', 'pipe'],
   })
-  // A test that dies takes its server along.
+  // Kill the server if the test process exits.
   const kill = () => child.kill('SIGKILL')
   process.on('exit', kill)
   let log = ''

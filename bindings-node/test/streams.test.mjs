@@ -1,4 +1,4 @@
-// Producers, consumers and readers as streams of Node.
+// Tests producers, consumers and readers as Node streams.
 import assert from 'node:assert/strict'
 import { Readable, Transform, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'

@@ -1,4 +1,4 @@
-// The surface against the core's tables.
+// Compares the public API with the core's tables.
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'

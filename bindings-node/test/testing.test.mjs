@@ -1,4 +1,4 @@
-// The servers that `hstreamdb/testing` starts for tests of users.
+// Tests the servers that `hstreamdb/testing` starts.
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,10 +15,10 @@ import { serverBinary } from './server.mjs'
 const here = path.dirname(fileURLToPath(import.meta.url))
 const binary = serverBinary()
 
-/** Runs a program and what it prints; it ends by itself. */
+/** Runs a program until it exits and returns its output. */
 async function run(program) {
   const child = spawn(process.execPath, ['--input-type=module', '--eval', program], {
-    // Where the name of the package leads to the package itself.
+    // In this folder the package name resolves to the package itself.
     cwd: path.join(here, '..'),
     env: { ...process.env, HSTREAM_SERVER_BINARY: binary },
     stdio: ['ignore', 'pipe', 'inherit'],

@@ -1,4 +1,4 @@
-// The declarations as an editor shows them: every member has a text, and no type is `any`.
+// Tests the type declarations: every member is documented, and no type is `any`.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
@@ -7,10 +7,10 @@ import ts from 'typescript'
 
 const entry = fileURLToPath(new URL('../dist/index.d.ts', import.meta.url))
 const ours = fileURLToPath(new URL('../dist/', import.meta.url))
-/** What every program knows, and what only the class itself sees. */
+/** Standard and private members, which need no documentation. */
 const KNOWN = /^(name|toString|toJSON|#private|__@.*)$/
 
-/** Types of the native half and of what stands around it. */
+/** Internal types, which must not appear in the public API. */
 const INTERNAL = /\b(Native\w+|Life)\b/
 
 test('every exported name and member is documented, none has the type any, and none is internal', () => {
@@ -42,7 +42,7 @@ test('every exported name and member is documented, none has the type any, and n
       const flags = ts.getCombinedModifierFlags(member.valueDeclaration ?? member.declarations[0])
       if (flags & ts.ModifierFlags.Protected || INTERNAL.test(shown)) internal.push(name)
     }
-    // What the class itself has; a constructor that is not public shows no parameters.
+    // Static members. A non-public constructor shows no parameters.
     if (!(symbol.flags & ts.SymbolFlags.Class)) continue
     const statics = checker.getTypeOfSymbol(symbol)
     const made = statics.getConstructSignatures().map((signature) => checker.signatureToString(signature))

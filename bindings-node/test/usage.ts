@@ -1,4 +1,4 @@
-// Compiled, never run: what the declarations must accept and refuse.
+// Code that the declarations must accept or reject. It is compiled but never run.
 import {
   connect,
   NotFoundError,
@@ -18,7 +18,7 @@ interface Ride {
 export async function usage(): Promise<void> {
   await using client = await connect('hstream://localhost', { requestTimeoutMs: 1000, signal: AbortSignal.timeout(1) })
   await client.createStream('s', { shardCount: 2 })
-  // What a program may not have, such as a variable of its environment.
+  // A value that may be undefined, such as an environment variable.
   const shardCount: number | undefined = undefined
   await client.createStream('s', { shardCount, timeoutMs: undefined })
   // @ts-expect-error an option that does not exist
@@ -29,9 +29,9 @@ export async function usage(): Promise<void> {
   const id: RecordId = await producer.append({ json: true }, { key: 'k' })
   const ride: Ride = { km: 12 }
   await producer.append(ride, { key: ride.customer })
-  // @ts-expect-error what it resolves with is meant
+  // @ts-expect-error the promise must be awaited first
   await producer.append(Promise.resolve(ride))
-  // @ts-expect-error a list is no record
+  // @ts-expect-error a list is not a record
   await producer.append([ride])
   const ids: RecordId[] = await producer.appendMany(['a', Buffer.from('b')], ['k', 'k'])
   const shard: bigint = ids[0]?.shardId ?? id.shardId
@@ -80,7 +80,7 @@ export async function managing(client: HStreamClient): Promise<void> {
   })
   // @ts-expect-error a reader on the server has a timeout of its own, and no prefetch
   await client.createShardReader('s', 1n, { prefetchBytes: 1 })
-  // @ts-expect-error a shard is no number: it may need all 64 bits
+  // @ts-expect-error a shard id is not a number: it may need all 64 bits
   await client.listShards('s').then(([shard]) => client.trimShard('s', Number(shard?.id), 'latest'))
   console.log(state, rates, failed)
 }

@@ -1,4 +1,4 @@
-// A value is stored as it is, or the error names its field. Received records can be appended again.
+// Tests that a value is stored unchanged or rejected with its field name, and that received records can be appended.
 import assert from 'node:assert/strict'
 import { pipeline } from 'node:stream/promises'
 import { after, before, test } from 'node:test'

@@ -1,4 +1,4 @@
-/** The client: calls of the core's table, and the handles made from it. */
+/** The client: `connect`, management calls, and methods that create producers, consumers and readers. */
 import { Calls, type CallOptions } from './calls.js'
 import { Consumer } from './consumer.js'
 import { native } from './errors.js'
@@ -35,29 +35,32 @@ import type { Node } from './resources.js'
 import { Rows } from './rows.js'
 import { describe, fromText, refuse, toText } from './values.js'
 
-/** How long `close` waits unless told otherwise, in milliseconds. */
+/** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
 
-/** A token, and for how many milliseconds it is good. Default: until a server refuses it. */
+/** An authentication token and its lifetime. */
 export interface Token {
-  /** Sent as `Basic <token>`; one that begins with `Basic ` or `Bearer ` is sent as it is. */
+  /** Sent as `Basic <token>`. A token that starts with `Basic ` or `Bearer ` is sent unchanged. */
   token: string
-  /** For how long it is good; the client asks for the next one shortly before. */
+  /**
+   * Lifetime in milliseconds. The client renews the token shortly before it expires. Default: until a server rejects
+   * it.
+   */
   validForMs?: number | undefined
 }
 
-/** What `connect` takes beside the options of a client. */
+/** Options of `connect`: the client options and two callbacks. */
 export interface ConnectOptions extends ClientOptions, CallOptions {
   /**
-   * Gives the token for `authorization` when one is needed: before the first call, shortly before the last one ends, and when a
-   * server refuses it.
+   * Returns the token for the `authorization` header. Called before the first call, shortly before the token expires,
+   * and when a server rejects it.
    */
   tokenProvider?: (() => string | Token | Promise<string | Token>) | undefined
-  /** Gives the addresses of a host in place of the system, anew for every connection. */
+  /** Returns the addresses of a host, instead of the system resolver. Called for every new connection. */
   nameResolver?: ((host: string) => readonly string[] | Promise<readonly string[]>) | undefined
 }
 
-/** Options of single appends without a producer. */
+/** Options of `client.append` and `client.appendMany`. */
 export type DirectOptions = Omit<AppendOptions, keyof CallOptions> &
   Pick<ProducerOptions, 'compression' | 'compressionLevel' | 'retryMaxAttempts'> &
   CallOptions
@@ -65,8 +68,8 @@ export type DirectOptions = Omit<AppendOptions, keyof CallOptions> &
 /**
  * Connects to a cluster.
  *
- * @param url `hstream://host:6570,host2` or `hstreams://...` for TLS; any node that answers suffices.
- * @param options see `ConnectOptions`; `signal` gives up the attempt.
+ * @param url `hstream://host:6570,host2`, or `hstreams://...` for TLS. One reachable node is enough.
+ * @param options see `ConnectOptions`. `signal` aborts the attempt.
  */
 export async function connect(url: string, options: ConnectOptions = {}): Promise<HStreamClient> {
   const { signal, timeoutMs, tokenProvider, nameResolver, ...settings } = options
@@ -92,7 +95,7 @@ export async function connect(url: string, options: ConnectOptions = {}): Promis
   }
 }
 
-/** Answers what the core asks a function of the application. */
+/** Serves the core's requests to an application callback. */
 function answering<F extends (...args: never[]) => unknown>(
   option: string,
   provide: F | undefined,
@@ -109,7 +112,7 @@ function answering<F extends (...args: never[]) => unknown>(
   })
 }
 
-/** A connection to a cluster. Made by `connect`; a closed one never keeps the process alive. */
+/** A client of a cluster, returned by `connect`. A closed client never keeps the process alive. */
 export class HStreamClient extends Calls implements AsyncDisposable {
   #native: NativeClient
   #keepAlive: KeepAlive
@@ -129,7 +132,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     return new HStreamClient(inner, keepAlive, stopServing)
   }
 
-  /** The nodes as the cluster named them last; refreshed in the background. */
+  /** The cluster's nodes as last reported. Refreshed in the background. */
   get nodes(): Node[] {
     return fromText(this.#native.nodes) as Node[]
   }
@@ -140,8 +143,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   }
 
   /**
-   * Appends one record without a producer and waits until it is stored: for a record now and then. A producer has more
-   * options, and its `append` can be called many times before the first one is answered.
+   * Appends one record without a producer and resolves with its id once it is stored.
+   *
+   * Use it for occasional records. A producer has more options and pipelines its appends.
    */
   async append(stream: string, payload: Payload | Fields, options: DirectOptions = {}): Promise<RecordId> {
     const { key, attributes, ...rest } = options
@@ -150,7 +154,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     return idOf(outcome!)
   }
 
-  /** The same for many records, with one key for all or one for each. If some fail it rejects as `producer.appendMany`. */
+  /**
+   * Like `append`, for many records. `keys` is one key for all or one per record. Rejects like `producer.appendMany`.
+   */
   async appendMany(
     stream: string,
     payloads: Iterable<Payload | Fields>,
@@ -178,32 +184,32 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     return outcomesOf(written.appended, written.invalid)
   }
 
-  /** A producer of a stream; rejects with `NotFoundError` if there is none. */
+  /** Opens a producer for a stream. Rejects with `NotFoundError` if the stream does not exist. */
   producer(stream: string, options?: ProducerOptions & CallOptions): Promise<Producer> {
     return Producer.open(this.#native, this.#keepAlive, stream, options)
   }
 
-  /** Joins a subscription. With `signal`, aborting stops the consumer. */
+  /** Starts a consumer of a subscription. Aborting `signal` stops the consumer. */
   consumer(subscription: string, options?: ConsumerOptions & CallOptions): Promise<Consumer> {
     return Consumer.start(this.#native, this.#keepAlive, subscription, options)
   }
 
-  /** Reads one shard. */
+  /** Opens a reader for one shard. */
   async shardReader(stream: string, shard: bigint, options?: ReaderOptions & Signal): Promise<ShardReader> {
     return this.#reader(ShardReader, stream, { shard, onlyShard: false }, options)
   }
 
-  /** Reads all shards of a stream. */
+  /** Opens a reader for all shards of a stream. */
   async streamReader(stream: string, options?: ReaderOptions & Signal): Promise<StreamReader> {
     return this.#reader(StreamReader, stream, { onlyShard: false }, options)
   }
 
-  /** Reads a stream that has one shard only: the stream's name is enough. */
+  /** Opens a reader for a stream that has exactly one shard. */
   async singleShardReader(stream: string, options?: ReaderOptions & Signal): Promise<ShardReader> {
     return this.#reader(ShardReader, stream, { onlyShard: true }, options)
   }
 
-  /** Reads the records of one key. */
+  /** Opens a reader for the records of one key. */
   async keyReader(stream: string, key: string, options?: ReaderOptions & Signal): Promise<KeyReader> {
     return this.#reader(KeyReader, stream, { key, onlyShard: false }, options)
   }
@@ -221,7 +227,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     return Reader.of(Class, inner, this.#keepAlive)
   }
 
-  /** Reads one shard by questions that the application asks at its own pace. */
+  /** Opens a reader for one shard that polls the server on each `read`. */
   async polledReader(stream: string, shard: bigint, options: PolledReaderOptions & Signal = {}): Promise<PolledReader> {
     const { signal, ...settings } = options
     const text = toText(settings)
@@ -232,10 +238,12 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   }
 
   /**
-   * Up to `maxBatches` batches of a polled reader that `createShardReader` has made, maybe in another process. The question moves
-   * the reader: after an error with `mayHaveBeenApplied`, batches may have been passed over.
+   * Polls a server-side reader and resolves with up to `maxBatches` batches.
    *
-   * @param options `waitMs` is how long the reader itself waits for records: its `timeoutMs`.
+   * The reader comes from `createShardReader`, possibly in another process. A poll advances it, so batches can be
+   * skipped after an error with `mayHaveBeenApplied`.
+   *
+   * @param options `waitMs` is the reader's own `timeoutMs`: how long it waits for records.
    */
   async readShardReader(
     readerId: string,
@@ -249,40 +257,43 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   }
 
   /**
-   * Runs a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`, and gives its rows as they come, for
-   * `for await`. It sees what is appended from now on; `WITH (START = EARLIEST)` behind the statement adds what is there.
+   * Starts a push query and resolves with an async iterable of its rows.
    *
-   * The query ends when the loop is left or `close` is called. `executeQuery` is for other statements.
+   * `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The query sees records
+   * appended from now on. Add `WITH (START = EARLIEST)` to the statement to include existing records.
    *
-   * Rejects with `InvalidArgumentError` for a statement that the server refuses, with the place, and for one that is no `SELECT`;
-   * `NotFoundError` for an unknown stream; `UnimplementedError` where the server has no queries.
+   * The query ends when you leave the loop or call `close`. Use `executeQuery` for other statements.
+   *
+   * Rejects with `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the message has
+   * the position), `NotFoundError` for an unknown stream, or `UnimplementedError` if the server does not support
+   * queries.
    */
   async query(sql: string, options?: CallOptions): Promise<Rows> {
     const inner = await ask<NativeRows>(this.#keepAlive, 'query', options, (...to) => this.#native.query(...to, sql))
     return Rows.of(inner, this.#keepAlive)
   }
 
-  /** Counters, gauges, and number, sum and longest of what takes time. Their names are those of the core's table of metrics. */
+  /** Returns the client's metrics by name: counters, gauges, and the count, total and maximum of each duration. */
   metrics(): Record<string, number> {
     return Object.fromEntries(native(() => this.#native.metrics()))
   }
 
-  /** Calls that are pending keep the process alive, as they do from the beginning. */
+  /** Lets pending calls keep the process alive. This is the default. */
   ref(): this {
     this.#keepAlive.holds = true
     return this
   }
 
-  /** The process may end although calls of this client, its producers, consumers and readers are pending. */
+  /** Lets the process exit while calls of this client or its producers, consumers and readers are pending. */
   unref(): this {
     this.#keepAlive.holds = false
     return this
   }
 
   /**
-   * Closes the client and what was made from it. Idempotent. Default timeout 30 s.
+   * Closes the client and its producers, consumers and readers. Idempotent. The default timeout is 30 s.
    *
-   * In a handler of one of its consumers it resolves at once, and the client closes when the handler has ended.
+   * Inside a handler of one of its consumers it resolves immediately, and the client closes after the handler ends.
    */
   async close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<void> {
     const closed = ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, timeoutMs))
@@ -303,7 +314,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   protected override async call<T>(name: string, placed: object, last: object = {}, scope?: string): Promise<T> {
     if (typeof last !== 'object' || last === null) throw refuse(`options are an object, not ${describe(last)}`)
     const { signal, timeoutMs, ...named } = last as CallOptions
-    // A reader's own timeout is how long a read waits.
+    // For a reader, `timeoutMs` is how long a read waits, not a limit for this call.
     const options = scope === 'reader' ? { ...named, timeoutMs } : named
     const text = toText(scope === undefined ? { ...named, ...placed } : { ...placed, options })
     const limits = { signal, timeoutMs: scope === 'reader' ? undefined : timeoutMs }

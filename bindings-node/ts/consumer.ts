@@ -1,4 +1,4 @@
-/** Consumers: batches of a subscription, acknowledged by the application. */
+/** Consumers, which receive and acknowledge the batches of a subscription. */
 import type { Readable } from 'node:stream'
 
 import type { CallOptions } from './calls.js'
@@ -12,56 +12,58 @@ import { ReceivedBatch, idColumn, type ReceivedRecord, type RecordId } from './r
 import { readableOf, type ReadableOptions } from './streams.js'
 import { fromText, toText } from './values.js'
 
-/** How long `stop` waits unless told otherwise, in milliseconds. */
+/** Default timeout of `stop`, in milliseconds. */
 const STOP_TIMEOUT_MS = 30_000
-/** Events that come with another state. */
+/** Events that change the consumer's state. */
 const STATE_CHANGES = ['connected', 'reconnecting', 'closed']
 
-/** What a stopped consumer leaves behind. */
+/** The result of stopping a consumer. */
 export interface StopReport {
-  /** Acknowledgements that the server did not get; their records are delivered again. */
+  /** Acknowledgements that the server did not receive. Their records are redelivered. */
   unsentAcks: number
-  /** The server confirmed the end. */
+  /** Whether the server confirmed the stop. */
   clean: boolean
 }
 
 /** Counters of a consumer. */
 export interface ConsumerStats {
-  /** Batches received and not taken yet. */
+  /** Batches received but not yet returned to the application. */
   bufferedBatches: number
-  /** Memory they take, in bytes. */
+  /** Size of the buffered batches, in bytes. */
   bufferedBytes: number
-  /** Acknowledgements that wait to be sent, in records. */
+  /** Acknowledgements waiting to be sent, in records. */
   unsentAcks: number
-  /** Acknowledgements sent and not known to be safe, in records. */
+  /** Acknowledgements sent but not confirmed, in records. */
   unconfirmedAcks: number
-  /** Acknowledgements sent and dropped from memory for lack of room, in records. */
+  /** Acknowledgements sent and then dropped from memory because the buffer was full, in records. */
   forgottenAcks: number
-  /** Records that came again. */
+  /** Redelivered records. */
   redeliveredRecords: number
-  /** Those of them that had been acknowledged. */
+  /** Redelivered records that had already been acknowledged. */
   redeliveredAckedRecords: number
   /** Batches that cannot be decoded. */
   unreadableBatches: number
-  /** Handlers at work. */
+  /** Handlers that are running. */
   runningHandlers: number
-  /** Tries of handlers that failed. */
+  /** Failed handler attempts. */
   handlerFailures: number
-  /** Sessions lost and tries failed. */
+  /** Lost sessions and failed connection attempts. */
   reconnects: number
-  /** Records that waited for the application longer than the ack timeout and were left to be delivered again. */
+  /** Records that stayed in the buffer beyond the ack timeout and were left for redelivery. */
   overdueRecords: number
 }
 
-/** An async iterable of batches. Leaving the loop stops the consumer. Made by `client.consumer`. */
+/**
+ * An async iterable of a subscription's batches, returned by `client.consumer`. Leaving the loop stops the consumer.
+ */
 export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<ReceivedBatch>, AsyncDisposable {
-  /** The subscription that it consumes. */
+  /** Id of the subscription. */
   readonly subscription: string
   #native!: NativeConsumer
   #keepAlive: KeepAlive
   #ack!: (ids: BigUint64Array) => void
   #forgetSignal: (() => void) | undefined
-  /** Not made in `start`: batches have a function from there, and would keep what this one uses. */
+  /** Not a closure in `start`: batches hold a closure from that scope, which would keep the consumer alive. */
   #abort = () => void this.stop().catch(() => undefined)
 
   private constructor(subscription: string, keepAlive: KeepAlive) {
@@ -88,7 +90,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
       (...to) => client.consumer(...to, subscription, text, listener),
     )
     consumer.#native = inner
-    // Not by the consumer itself: batches have this, and one that is kept would keep the consumer attached.
+    // Batches hold this function. It must not reference the consumer, or a retained batch would keep it attached.
     const acker = inner.acker()
     consumer.#ack = (ids) => native(() => acker.ack(ids))
     // It may have been aborted while the consumer started.
@@ -97,22 +99,22 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
     return consumer
   }
 
-  /** Its name within the subscription. */
+  /** The consumer's name within the subscription. */
   get name(): string {
     return this.#native.name
   }
 
-  /** Where it is in its life. */
+  /** The current state. */
   get state(): ConsumerState {
     return this.#native.state as ConsumerState
   }
 
-  /** What it has counted. */
+  /** The consumer's counters. */
   get stats(): ConsumerStats {
     return fromText(this.#native.stats) as ConsumerStats
   }
 
-  /** The next batch; `null` once the consumer is stopped. */
+  /** Resolves with the next batch, or `null` once the consumer is stopped. */
   async nextBatch(options?: CallOptions): Promise<ReceivedBatch | null> {
     const what = `consume subscription "${this.subscription}"`
     const batch = await ask<NativeBatch | null>(this.#keepAlive, what, options, (...to) =>
@@ -122,17 +124,19 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   }
 
   /**
-   * Gives every batch to `handler` and acknowledges it when the handler has ended. Resolves when the consumer was stopped;
-   * rejects with what ended it, or with the failure that stopped it, whose `cause` is what the handler has thrown.
+   * Calls `handler` for every batch and acknowledges the batch when the handler succeeds.
    *
-   * The options say how many handlers run at a time and what is done when one fails. Default: one, and the batch comes again
-   * after the ack timeout.
+   * Resolves when the consumer is stopped, and rejects with the error that ended it. If a handler failure stopped it,
+   * the error's `cause` is the handler's exception.
+   *
+   * The options set the concurrency and the failure policy. By default one handler runs at a time, and a failed batch
+   * is redelivered after the ack timeout.
    */
   run(handler: (batch: ReceivedBatch, context: HandlerContext) => unknown, options?: RunOptions): Promise<void> {
     return runHandlers(this.#native, this.#keepAlive, this.#ack, false, handler, options)
   }
 
-  /** The same for single records, those of a batch one after the other. */
+  /** Like `run`, but calls `handler` for each record. The records of a batch are handled one at a time. */
   runRecords(
     handler: (record: ReceivedRecord, context: HandlerContext) => unknown,
     options?: RunOptions,
@@ -142,21 +146,25 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   }
 
   /**
-   * Takes no more batches until `resume`: `nextBatch` waits, and `run` calls no further handler. The consumer stays attached
-   * and receives ahead as far as its options allow; what waits for longer than the ack timeout is delivered again.
+   * Pauses delivery until `resume`: `nextBatch` waits, and `run` starts no handlers.
+   *
+   * The consumer stays attached and prefetches up to its limits. Records that wait beyond the ack timeout are
+   * redelivered.
    */
   pause(): void {
     this.#native.pause()
   }
 
-  /** Goes on after `pause`. */
+  /** Resumes delivery after `pause`. */
   resume(): void {
     this.#native.resume()
   }
 
   /**
-   * Acknowledges records. Returns at once: acknowledgements are sent in batches, kept over reconnects, and flushed by
-   * `stop`. What is not acknowledged in time is delivered again.
+   * Acknowledges records and returns immediately.
+   *
+   * Acknowledgements are sent in batches, survive reconnects and are flushed by `stop`. Records that are not
+   * acknowledged in time are redelivered.
    */
   ack(records: RecordId | ReceivedRecord | Iterable<RecordId | ReceivedRecord>): void {
     const isList = typeof records === 'object' && records !== null && Symbol.iterator in records
@@ -164,20 +172,20 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
     this.#ack(idColumn(list.map((item) => ('id' in Object(item) ? (item as ReceivedRecord).id : (item as RecordId)))))
   }
 
-  /** Resolves when all acknowledgements so far are sent. */
+  /** Resolves when all earlier acknowledgements have been sent. */
   async flushAcks(options?: CallOptions): Promise<void> {
     await ask(this.#keepAlive, 'flush acks', options, (...to) => this.#native.flushAcks(...to))
   }
 
   /**
-   * Ends delivery, waits for handlers at work, flushes acknowledgements and leaves the subscription. Idempotent. Default timeout
-   * 30 s.
+   * Stops delivery, waits for running handlers, flushes acknowledgements and leaves the subscription. Idempotent. The
+   * default timeout is 30 s.
    *
-   * In a handler of this consumer it resolves at once, and the consumer leaves when the handler has ended. The report is complete when
-   * `run` has ended.
+   * Inside a handler of this consumer it resolves immediately, and the consumer leaves after the handler ends. The
+   * report is then final once `run` has settled.
    */
   stop({ timeoutMs = STOP_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<StopReport> {
-    // A signal that outlives many consumers must not collect them.
+    // A long-lived signal must not keep stopped consumers in memory.
     this.#forgetSignal?.()
     const stopped = ask<StopReport>(this.#keepAlive, 'stop consumer', undefined, (to) =>
       this.#native.stop(to, timeoutMs),
@@ -190,8 +198,9 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   }
 
   /**
-   * The records as a stream, for `pipeline`; `record.ack()` acknowledges one. The end of the stream stops the consumer. For
-   * batches instead: `Readable.from(consumer)`.
+   * Returns the records as a `Readable`, for `pipeline`. Acknowledge each with `record.ack()`.
+   *
+   * Ending the stream stops the consumer. For a stream of batches, use `Readable.from(consumer)`.
    */
   toReadable(options?: ReadableOptions): Readable {
     return readableOf({ nextBatch: () => this.nextBatch(), end: () => this.stop() }, options)
@@ -216,7 +225,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
 
   #hear(text: string): void {
     const [name, event] = eventOf(text) as [keyof ConsumerEvents, never]
-    // Events of its start come before the application has it.
+    // Events during the start arrive before the application can listen.
     if (this.#native === undefined) return
     this.tell(name, event)
     if (STATE_CHANGES.includes(name)) this.tell('state', name as ConsumerState)

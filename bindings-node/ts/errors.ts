@@ -1,7 +1,7 @@
-/** One error class per kind, all below `HStreamError`. */
+/** Error classes: one subclass of `HStreamError` per error kind. */
 import { types } from 'node:util'
 
-/** What an error is about; decides its class. */
+/** The category of an error. Each kind has its own class. */
 export type ErrorKind =
   | 'unavailable'
   | 'routing'
@@ -20,7 +20,7 @@ export type ErrorKind =
   | 'unimplemented'
   | 'internal'
 
-/** What an error carries beside its message. */
+/** The fields of an error besides its message. */
 export interface ErrorDetails {
   kind: ErrorKind
   operation?: string
@@ -34,27 +34,27 @@ export interface ErrorDetails {
   mayHaveBeenApplied?: boolean
 }
 
-/** Base of every error of this package. `message` is one line: what was tried, on what, where, and what to do. */
+/** Base class of all client errors. `message` is one line with the operation, resource, node and advice. */
 export class HStreamError extends Error {
-  /** What it is about; each kind has a class. */
+  /** The category of the error. Each kind has its own class. */
   readonly kind: ErrorKind
-  /** What was tried. */
+  /** The operation that failed. */
   readonly operation: string | undefined
-  /** On which stream, subscription, shard. */
+  /** The affected stream, subscription or shard. */
   readonly resource: string | undefined
   /** gRPC status number. */
   readonly status: number | undefined
   /** Error code of the server. */
   readonly code: number | undefined
-  /** The server's own words. */
+  /** The message that the server sent. */
   readonly serverMessage: string | undefined
-  /** What the server added as JSON. */
+  /** Additional data from the server, as parsed JSON. */
   readonly extra: unknown
-  /** Which node answered, or was tried. */
+  /** The node that responded or was tried. */
   readonly node: string | undefined
-  /** Trying again later may succeed. */
+  /** Whether a later retry may succeed. */
   readonly retryable: boolean
-  /** The server may have done it although this error came: doing it again may double it. */
+  /** Whether the server may have applied the request despite the error. A retry could then duplicate it. */
   readonly mayHaveBeenApplied: boolean
 
   constructor(message: string, details: ErrorDetails) {
@@ -72,42 +72,42 @@ export class HStreamError extends Error {
   }
 
   override get name(): string {
-    // Of our own classes by the table: a bundler that makes code smaller gives classes other names.
+    // Look up this package's classes in a table, because minifiers rename classes.
     return classNames.get(this.constructor) ?? this.constructor.name
   }
 }
 
 /** No server could be reached. */
 export class UnavailableError extends HStreamError {}
-/** The node asked does not own the resource and no owner was found. */
+/** The node does not own the resource, and no owner was found. */
 export class RoutingError extends HStreamError {}
 /** The stream, subscription or shard does not exist. */
 export class NotFoundError extends HStreamError {}
-/** It exists already. */
+/** The resource already exists. */
 export class AlreadyExistsError extends HStreamError {}
-/** An argument or option is wrong; nothing was done. */
+/** An argument or option is invalid. Nothing was applied. */
 export class InvalidArgumentError extends HStreamError {}
-/** The state of the resource does not allow it. */
+/** The resource's state does not allow the operation. */
 export class FailedPreconditionError extends HStreamError {}
-/** The server does not know who asks. */
+/** The credentials are missing or invalid. */
 export class UnauthenticatedError extends HStreamError {}
-/** The server knows who asks and refuses. */
+/** The authenticated user is not allowed to perform the operation. */
 export class PermissionDeniedError extends HStreamError {}
-/** No answer in time. */
+/** No response arrived in time. */
 export class TimeoutError extends HStreamError {}
-/** It may or may not have been done, and trying again could do it twice. */
+/** The request may or may not have been applied. A retry could duplicate it. */
 export class OutcomeUnknownError extends HStreamError {}
-/** No room: a limit of the client or of the server is reached. */
+/** A limit of the client or the server was reached. */
 export class OverloadedError extends HStreamError {}
 /** The client, producer, consumer or reader is closed. */
 export class ClosedError extends HStreamError {}
 /** The call was cancelled. */
 export class CancelledError extends HStreamError {}
-/** Bytes that cannot be decoded or encoded. */
+/** Data cannot be decoded or encoded. */
 export class CodecError extends HStreamError {}
-/** The server does not know the call. */
+/** The server does not support the call. */
 export class UnimplementedError extends HStreamError {}
-/** A defect of the server or of this client. */
+/** A bug in the server or in this client. */
 export class InternalError extends HStreamError {}
 
 /** The class of each kind. */
@@ -135,27 +135,27 @@ for (const [kind, type] of Object.entries(errorClasses)) {
   classNames.set(type, `_${kind}`.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()) + 'Error')
 }
 
-/** The error, with its reason. */
+/** Sets the error's `cause` and returns the error. */
 export function withCause<E extends Error>(error: E, cause: unknown): E {
-  // As `new Error` has it.
+  // The same property attributes as `new Error` uses.
   return Object.defineProperty(error, 'cause', { value: cause, writable: true, configurable: true })
 }
 
-/** The error of a kind. */
+/** Creates an error of the class for `details.kind`. */
 export function makeError(message: string, details: ErrorDetails): HStreamError {
   const Class = errorClasses[details.kind] ?? HStreamError
   return new Class(message, details)
 }
 
-/** The error that the native half wrote as JSON. */
+/** Rebuilds an error from the native module's JSON. */
 export function fromJson(text: string): HStreamError {
   const { hstreamdb, text: line, message, ...rest } = JSON.parse(text)
   return makeError(line, { ...rest, kind: hstreamdb, serverMessage: message })
 }
 
-/** What to throw for what the native half threw or rejected with: an argument of a wrong type is invalid, too. */
+/** Converts an exception of the native module. An argument of the wrong type becomes `InvalidArgumentError`. */
 export function fromNative(thrown: unknown): unknown {
-  // Not by `instanceof Error`: where modules have a context of their own, as in Jest, the native half throws errors of another.
+  // `instanceof Error` fails if modules run in their own context, as in Jest: native errors come from another one.
   if (!types.isNativeError(thrown) || thrown instanceof HStreamError) return thrown
   const { message, code } = thrown as Error & { code?: unknown }
   if (message.startsWith('{"')) {
@@ -171,7 +171,7 @@ export function fromNative(thrown: unknown): unknown {
   return thrown
 }
 
-/** What the native half says about an argument of a wrong type, in words of this language. */
+/** Rewrites the native module's type error with JavaScript's type names. */
 function wrongType(code: string, message: string): string {
   if (code === 'BigintExpected') return 'wrong argument: a bigint is expected, such as 7n'
   const told = /value (?:`(.+)` )?into rust type `(\w+)`/s.exec(message)
@@ -181,7 +181,7 @@ function wrongType(code: string, message: string): string {
   return `wrong argument: a ${type} is expected${given === undefined ? '' : `, not ${given.trim().toLowerCase()}`}`
 }
 
-/** Makes a native call that answers at once; its errors come out as `HStreamError`. */
+/** Runs a synchronous native call and converts its errors to `HStreamError`. */
 export function native<T>(call: () => T): T {
   try {
     return call()

@@ -1,4 +1,4 @@
-/** What clients, producers and consumers tell about themselves. */
+/** Typed events of clients, producers and consumers. */
 import { EventEmitter } from 'node:events'
 
 import type { HStreamError } from './errors.js'
@@ -6,7 +6,7 @@ import type { RecordId } from './record.js'
 import type { Node } from './resources.js'
 import { camel, fromText } from './values.js'
 
-/** An `EventEmitter` whose events have types. Every event has one value. */
+/** An `EventEmitter` with typed events. Every event has one argument. */
 export abstract class Emitter<Events extends object> extends EventEmitter {
   constructor() {
     super()
@@ -28,51 +28,51 @@ export abstract class Emitter<Events extends object> extends EventEmitter {
     return super.off(name, listener)
   }
 
-  /** Emits an event. An `error` without a listener would end the process, so it is left out. @internal */
+  /** Emits an event, but drops an `error` without a listener, which would end the process. @internal */
   protected tell<Name extends keyof Events & string>(name: Name, event: Events[Name]): void {
     if (name !== 'error' || this.listenerCount(name) > 0) this.emit(name, event)
   }
 }
 
-/** Name and value of an event from its text. */
+/** Parses an event into its name and value. */
 export function eventOf(text: string): [name: string, event: unknown] {
   const [name, event] = fromText(text) as [string, unknown]
   return [camel(name), event]
 }
 
-/** Events of a client: changes in its view of the cluster. A node's address is `host:port`. */
+/** Membership and connection events of a client. A node's address is `host:port`. */
 export interface ClientEvents {
   /** The cluster has a new running node. */
   nodeAdded: { node: Node }
-  /** A node is no longer running, as the others see it. */
+  /** The cluster no longer considers a node to be running. */
   nodeRemoved: { node: Node }
-  /** The cluster sees a node in another state than before. */
+  /** The cluster reports a new state for a node. */
   nodeStateChanged: { node: Node; before: Node['state'] }
-  /** A call to a node failed on the way; calls prefer other nodes until it answers. */
+  /** A call to a node failed in transit. Calls prefer other nodes until it responds. */
   nodeSuspect: { address: string; error: HStreamError }
-  /** A suspect node answered again. */
+  /** A suspect node responded again. */
   nodeTrusted: { address: string }
-  /** A node answered on a new connection; `connections` are open to it now. */
+  /** A node responded on a new connection. `connections` is the number now open to it. */
   connected: { address: string; connections: number }
-  /** A connection is gone; `connections` are still open. */
+  /** A connection closed. `connections` is the number still open. */
   disconnected: { address: string; connections: number }
-  /** No node answered when the list of nodes was refreshed; the client keeps the old list. */
+  /** No node responded to a refresh of the node list. The client keeps the old list. */
   discoveryFailed: { error: HStreamError }
   /** The client was closed. */
   closed: Record<string, never>
 }
 
-/** What became of a batch of a producer. */
+/** The outcome of one batch of a producer. */
 export interface BatchReport {
-  /** The shard the records were for. */
+  /** The batch's shard. */
   shardId: bigint
   /** Number of records. */
   records: number
-  /** Length of their encoded form, compressed if it was sent. */
+  /** Encoded size of the records; after compression if the batch was sent. */
   bytes: number
   /** Milliseconds since the producer accepted the first record. */
   tookMs: number
-  /** One for each record, in order; absent when the batch failed. */
+  /** One id per record, in order; absent if the batch failed. */
   ids?: RecordId[]
   /** Why the batch failed. */
   error?: HStreamError
@@ -82,36 +82,36 @@ export interface BatchReport {
 export interface ProducerEvents {
   /** A batch was stored or has failed. */
   batch: BatchReport
-  /** There is room again, after `tryAppend` found none. */
+  /** The buffer has space again, after `tryAppend` found it full. */
   drain: undefined
   /**
-   * Records could not be stored. With a listener for it, a promise of `append` that nothing awaits does no harm when it
-   * rejects.
+   * Records could not be stored. With a listener for this event, a failed `append` that is not awaited causes no
+   * unhandled rejection.
    */
   error: HStreamError
 }
 
-/** Where a consumer is in its life. */
+/** The state of a consumer. */
 export type ConsumerState = 'connecting' | 'connected' | 'reconnecting' | 'stopping' | 'closed'
 
 /** Events of a consumer. */
 export interface ConsumerEvents {
-  /** The consumer is attached, has lost its session, or has ended: its new state. */
+  /** The new state, after the consumer attached, lost its session or ended. */
   state: ConsumerState
-  /** A node has taken the consumer, under this name. */
+  /** The consumer attached to `node` under `name`. */
   connected: { name: string; node: string }
-  /** The session was lost; the consumer tries again after `delayMs`. Acknowledgements are kept. */
+  /** The session was lost. The consumer retries after `delayMs` and keeps its acknowledgements. */
   reconnecting: { error: HStreamError; delayMs: number }
-  /** The name stayed taken, so the consumer goes on under another one. */
+  /** The requested name remained in use, so the consumer continues under another one. */
   renamed: { name: string }
-  /** Records came again. Of those, `acked` had been acknowledged, which the client repeats. */
+  /** Records were redelivered. `acked` of them had been acknowledged; the client resends those acknowledgements. */
   redelivered: { records: number; acked: number }
   /** A batch cannot be decoded. It can be acknowledged by its ids. */
   unreadable: { first?: RecordId; records: number; error: HStreamError }
-  /** The subscription was deleted and created anew; acknowledgements for the old one were dropped. */
+  /** The subscription was deleted and recreated. Acknowledgements for the old one were dropped. */
   subscriptionReplaced: Record<string, never>
-  /** The consumer is over: stopped, or ended by `error`. */
+  /** The consumer has ended, by `stop` or because of `error`. */
   closed: { error?: HStreamError }
-  /** What ended the consumer. */
+  /** The error that ended the consumer. */
   error: HStreamError
 }

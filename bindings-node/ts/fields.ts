@@ -1,10 +1,12 @@
-/** Writes the object of an HRecord as JSON. A value that `JSON.stringify` would change is converted, or refused with its path. */
+/**
+ * Serialises an HRecord as JSON. Values that `JSON.stringify` would alter are converted, or rejected with their path.
+ */
 import { types } from 'node:util'
 
 import { HStreamError } from './errors.js'
 import { describe, isOpaque, isPlain, refuse } from './values.js'
 
-/** Deeper than an HRecord can be; it ends the check of a cycle. */
+/** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
 
 export function hrecordJson(payload: object): string {

@@ -1,4 +1,4 @@
-/** Handlers of a consumer. The core decides what is handled when, and what is done about failures. */
+/** Runs a consumer's handlers. The core schedules the work and applies the failure policy. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 
 import { fromNative } from './errors.js'
@@ -8,38 +8,44 @@ import { ask, serve, type KeepAlive } from './port.js'
 import { ReceivedBatch } from './record.js'
 import { toText } from './values.js'
 
-/** What a handler is told beside its batch or record. */
+/** The second argument of a handler. */
 export interface HandlerContext {
-  /** The how manyth try it is, from 1. */
+  /** The attempt number, starting at 1. */
   readonly tries: number
   /**
-   * Aborted when the consumer is to stop: a handler that then throws leaves its records to the next consumer. `stop` waits for
-   * handlers that go on, as long as its timeout allows.
+   * Aborted when the consumer begins to stop. A handler can then throw to leave its records to the next consumer.
+   * Otherwise `stop` waits for the handler, up to its timeout.
    */
   readonly signal: AbortSignal
 }
 
-/** A handler that has thrown. */
+/** A failed handler attempt, passed to `onFailure`. */
 export interface HandlerFailure {
-  /** What it has thrown. */
+  /** The value that the handler threw. */
   readonly error: unknown
-  /** What it was given; for `runRecords` a batch of one record. */
+  /** The batch that the handler received; for `runRecords`, a batch of one record. */
   readonly batch: ReceivedBatch
-  /** How often it was tried. */
+  /** Number of attempts so far. */
   readonly tries: number
 }
 
 /**
- * What is done about a failure: `skip` leaves the records to be delivered again, `acknowledge` passes over them, `stop` stops the
- * consumer, and a number gives them to the handler again after so many milliseconds.
+ * The response to a handler failure.
+ *
+ * - `skip` leaves the records for redelivery.
+ * - `acknowledge` acknowledges them anyway.
+ * - `stop` stops the consumer.
+ * - A number retries the handler after that many milliseconds.
  */
 export type FailureAction = 'skip' | 'acknowledge' | 'stop' | number
 
 /** Options of `consumer.run` and `consumer.runRecords`. */
 export interface RunOptions extends HandlerOptions {
-  /** Decides about every failed try in place of `retries` and `onError`. */
+  /** Chooses the action after every failed attempt. Overrides `retries` and `onError`. */
   onFailure?: ((failure: HandlerFailure) => FailureAction | Promise<FailureAction>) | undefined
-  /** Aborting it ends the run at once; what is being handled stays unacknowledged. The consumer goes on. */
+  /**
+   * Aborting ends the run immediately and leaves the records in progress unacknowledged. The consumer keeps running.
+   */
   signal?: AbortSignal | undefined
 }
 
@@ -53,7 +59,7 @@ class Handling {
     readonly left: Promise<unknown>[],
   ) {}
 
-  /** A call that ends after the handler, which therefore does not wait for it; the run does. */
+  /** Registers a call that completes only after the handler. The run waits for it instead of the handler. */
   leave(call: Promise<unknown>): void {
     this.left.push(call.catch(() => undefined))
   }
@@ -61,7 +67,7 @@ class Handling {
 
 const handlings = new AsyncLocalStorage<Handling>()
 
-/** The handler that is calling, if it is one of this consumer, or of a consumer of the client with this `KeepAlive`. */
+/** Returns the calling handler if it belongs to this consumer, or to the client with this `KeepAlive`. */
 export function callingHandler(of: NativeConsumer | KeepAlive): Handling | undefined {
   const handling = handlings.getStore()
   return handling?.isAtWork && (handling.consumer === of || handling.keepAlive === of) ? handling : undefined
@@ -91,18 +97,18 @@ export async function runHandlers(
   }
   const begin = (question: Question) => {
     const handling = new Handling(consumer, keepAlive, left)
-    // The decision about a failure is waited for, too.
+    // `onFailure` counts as part of the handler.
     void handlings.run(handling, handle, question).finally(() => (handling.isAtWork = false))
   }
   const decide = async (failure: HandlerFailure): Promise<FailureAction | undefined> => {
     try {
       return await onFailure?.(failure)
     } catch {
-      // As in every language: who cannot decide stops.
+      // If `onFailure` throws, the consumer stops, as in the other bindings.
       return 'stop'
     }
   }
-  // Nothing instead of a question says that the consumer is to stop.
+  // `null` signals that the consumer is stopping.
   const served = serve((question: Question | null) => (question ? begin(question) : stopping.abort()))
   const by = { handler: served.to, options: toText(settings), records, decides: onFailure !== undefined }
   try {
@@ -116,7 +122,7 @@ export async function runHandlers(
   }
 }
 
-/** What was thrown, in one line. */
+/** Returns the message of a thrown value. */
 export function messageOf(thrown: unknown): string {
   return thrown instanceof Error || typeof (thrown as Error | null)?.message === 'string'
     ? (thrown as Error).message

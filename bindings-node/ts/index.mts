@@ -1,4 +1,4 @@
-// The entry of `import`: the classes and the native library are those of `require`.
+// The ES module entry point. It shares its classes and native library with the CommonJS one.
 export * from './index.js'
-// All of it in one object: what a default import of the CommonJS entry gives.
+// The same object as a default import of the CommonJS entry point.
 export { default } from './index.js'

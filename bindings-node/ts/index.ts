@@ -1,4 +1,4 @@
-/** Client of HStreamDB. Begin with `connect`. */
+/** HStreamDB client. Start with `connect`. */
 export type * from './calls.js'
 export { HStreamClient, connect, type ConnectOptions, type DirectOptions, type Token } from './client.js'
 export { Consumer, type ConsumerStats, type StopReport } from './consumer.js'

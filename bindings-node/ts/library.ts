@@ -1,11 +1,11 @@
-/** Finds and loads the native library: the one that a checkout has built, or the one of the platform's package. */
+/** Finds and loads the native library, from a built checkout or from the platform's package. */
 import { existsSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import path from 'node:path'
 
 const machine = `${process.platform}-${process.arch}`
 
-/** The folder of the package; undefined where a bundler has moved this code into a file of its own. */
+/** The package folder; undefined if a bundler has moved this code into another file. */
 const home =
   typeof __filename === 'string' && path.basename(__filename) === 'library.js' ? path.join(__dirname, '..') : undefined
 
@@ -25,8 +25,8 @@ export function loadLibrary(): unknown {
 }
 
 /**
- * The library of the platform's package. The names are written out, because tools that copy a program's files look for them;
- * `try` stands around them, because bundlers then accept that most of these packages are not installed.
+ * Loads the library from the platform's package. The names are literals, so that file tracers find them. The `try`
+ * makes bundlers accept that most of these packages are not installed.
  */
 function installed(platform: string, failures: Map<string, unknown>): unknown {
   try {
@@ -70,7 +70,7 @@ function advice(platform: string, cause: unknown): string {
   }
   return (
     `the package @hstreamdb/client-${platform} with the native library is not installed; run "npm install" on this ` +
-    'system, with optional dependencies, as node_modules of another system or architecture have another library'
+    'system, with optional dependencies, because node_modules from another system or architecture has a different library'
   )
 }
 

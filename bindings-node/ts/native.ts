@@ -1,7 +1,7 @@
-/** The native half: what `src/*.rs` exports. */
+/** Types of the native module, which `src/*.rs` implements. */
 import { loadLibrary } from './library.js'
 
-/** Bytes or texts one after the other, and where each ends. */
+/** Concatenated byte strings and the end offset of each. */
 export interface NativeColumn {
   bytes: Buffer
   ends: Uint32Array
@@ -14,9 +14,9 @@ export interface NativeBatch {
   publishTimeMs: number
   isRedelivered: boolean
   content: Buffer
-  /** Begin and end of every payload in the content. */
+  /** Start and end offset of every payload in `content`. */
   payloads: Uint32Array
-  /** The same of every key. */
+  /** Start and end offset of every key in `content`. */
   keys?: Uint32Array
   attributes?: string
   json?: NativeColumn
@@ -40,12 +40,12 @@ export interface Appended {
   errors: { start: number; end: number; error: string }[]
 }
 
-/** How long a call may take, and the way to end it. */
+/** The timeout and cancellation handle of a call. */
 export interface NativeLimits {
   cancel(): void
 }
 
-/** What the core asks the application. */
+/** A request from the core to an application callback. */
 export interface Question {
   reply: {
     give(answer: string): void
@@ -57,8 +57,8 @@ export interface Question {
 }
 
 /**
- * The first arguments of every call that takes time: the number that its answer is for, and its limits.
- * The answer comes through the function given to `NativePort`.
+ * The first arguments of every asynchronous call: the id of the receiver of its result, and its limits. The result
+ * arrives through the function passed to `NativePort`.
  */
 type CallTarget = [to: number, limits: NativeLimits | undefined]
 

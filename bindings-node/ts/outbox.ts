@@ -1,47 +1,50 @@
-/** Records on their way into the core: copied when they are appended, handed over many at a time. */
+/** Validates appended records and buffers copies of them, to pass many to the core in one call. */
 import { InvalidArgumentError } from './errors.js'
 import { hrecordJson } from './fields.js'
 import type { NativeColumn, NativeRecords } from './native.js'
 import { isReceived } from './record.js'
 import { checkUnicode, describe, isBytes, isPlain, refuse, textPairs } from './values.js'
 
-/** Bytes as they are, text as UTF-8, and a plain object as an HRecord. */
+/** A record's payload. Bytes are stored unchanged, a string as UTF-8, and a plain object as an HRecord. */
 export type Payload = Uint8Array | string | { readonly [key: string]: unknown }
 
 /**
- * Names and values of which an interface may say the types: `append` takes them as an HRecord, too. A `ReceivedRecord` is
- * appended as it is, with its type, key and attributes.
+ * An object typed by an interface, which `append` also stores as an HRecord. A `ReceivedRecord` is appended with its
+ * type, key and attributes.
  */
 export type Fields = object & {
-  /** A list is no record. */
+  /** Excludes arrays and other iterables. */
   readonly [Symbol.iterator]?: never
-  /** Nor is a promise of one. */
+  /** Excludes promises. */
   readonly then?: never
 }
 
-/** Attributes as an object, or as pairs: a `Map`, or those of a received record. */
+/** Attributes as an object or as pairs, such as a `Map` or the attributes of a received record. */
 export type Attributes = Readonly<Record<string, string>> | Iterable<readonly [string, string]>
 
-/** What a record has beside its payload. */
+/** Options of one appended record. */
 export interface AppendOptions {
-  /** Decides the shard; records of one key keep their order. Default: that of a received record, otherwise none, as for null. */
+  /**
+   * The partition key. It selects the shard, and records with the same key stay in order. `null` means no key. Default:
+   * the key of a received record, otherwise none.
+   */
   key?: string | null | undefined
-  /** Attributes, in their order. They replace those of a received record. */
+  /** The record's attributes, in order. They replace those of a received record. */
   attributes?: Attributes | undefined
   /**
-   * Aborting it takes the record back if it still waits for room. The promise rejects with `CancelledError` in any case;
-   * `mayHaveBeenApplied` tells whether the record may be stored.
+   * Aborting withdraws the record if it is still waiting for buffer space. The promise rejects with `CancelledError`
+   * either way, and `mayHaveBeenApplied` shows whether the record may be stored.
    */
   signal?: AbortSignal | undefined
-  /** For how many milliseconds the promise waits; then it ends as for `signal`, with `TimeoutError`. */
+  /** Timeout in milliseconds. It acts like `signal`, but rejects with `TimeoutError`. */
   timeoutMs?: number | undefined
 }
 
-/** Records handed over at once; a crossing costs microseconds, so this only has to be "many". */
+/** Maximum number of records per native call. A call costs microseconds, so the exact value does not matter. */
 const MAX_RECORDS = 5_000
 const MAX_BYTES = 1 << 20
 
-/** A growing buffer and where each of its items ends. Used again for the next records. */
+/** A reusable, growing buffer with the end offset of each item. */
 class Column {
   #bytes = Buffer.allocUnsafe(4096)
   #length = 0
@@ -70,12 +73,12 @@ class Column {
     this.#ends[this.#items++] = this.#length
   }
 
-  /** What was pushed. It is only good until the next push. */
+  /** Returns the items and resets the column. The result is valid only until the next push. */
   take(): NativeColumn {
     const taken = { bytes: this.#bytes.subarray(0, this.#length), ends: this.#ends.subarray(0, this.#items) }
     this.#length = 0
     this.#items = 0
-    // A single large record is no reason to keep so much.
+    // Do not keep a large buffer because of a single large record.
     if (this.#bytes.length > 4 * MAX_BYTES) this.#bytes = Buffer.allocUnsafe(4096)
     return taken
   }
@@ -89,7 +92,7 @@ class Column {
   }
 }
 
-/** Records that wait for the end of the turn of the event loop, to be handed over together. */
+/** Collects the records of one turn of the event loop, for one native call. */
 export class Outbox {
   #payloads = new Column()
   #keys = new Column()
@@ -115,7 +118,7 @@ export class Outbox {
     this.#length += 1
   }
 
-  /** Empties it. */
+  /** Returns the records and empties the outbox. */
   take(): NativeRecords {
     const records = { payloads: this.#payloads.take(), keys: this.#keys.take(), extras: this.#extras }
     this.#extras = []
@@ -124,20 +127,20 @@ export class Outbox {
   }
 }
 
-/** A record whose form was checked. */
+/** A validated record. */
 export interface Ready {
-  /** An HRecord is JSON text, or the bytes that it was received as. */
+  /** For an HRecord: JSON text, or the encoded bytes of a received record. */
   payload: Uint8Array | string
   key: string
   hrecord: boolean
   attributes: string[][]
-  /** Why its content cannot be stored. It fails alone, like a record that the core refuses, with the event `error`. */
+  /** Why the record cannot be stored. Only this record fails, with an `error` event, as if the core had rejected it. */
   refusal?: string
 }
 
 const NO_ATTRIBUTES: string[][] = []
 
-/** Checks what the application gave; the core checks the rest. */
+/** Validates a record's types and text. The core checks the rest. */
 export function ready(payload: Payload | Fields, options: AppendOptions = {}): Ready {
   const received = isReceived(payload) ? payload : undefined
   const key = (options.key === undefined ? received?.key : options.key) ?? ''
@@ -162,7 +165,7 @@ export function ready(payload: Payload | Fields, options: AppendOptions = {}): R
 
 const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs']
 
-/** Refuses options that would be passed over in silence: a key that is not one decides about the order of records. */
+/** Rejects unknown options. An ignored misspelling of `key` would affect the order of records. */
 export function checkOptions(options: AppendOptions | undefined): void {
   if (options === undefined) return
   if (typeof options !== 'object' || options === null) {
@@ -175,12 +178,12 @@ export function checkOptions(options: AppendOptions | undefined): void {
   }
 }
 
-/** The records of a call with many payloads and one key for all, or one for each. */
+/** Validates many payloads, with one key for all or one per payload. */
 export function readyMany(
   payloads: Iterable<Payload | Fields>,
   keys: string | null | undefined | readonly (string | null)[],
 ): Ready[] {
-  // Text can be iterated, too: it would become a record for each character.
+  // A string is iterable too, and would become one record per character.
   if (typeof payloads !== 'object' || payloads === null) {
     throw refuse('appendMany takes a list of payloads; append takes a single one')
   }

@@ -1,4 +1,4 @@
-/** How appended records ended. */
+/** Outcomes of appended records. */
 import { HStreamError, fromJson, makeError, withCause } from './errors.js'
 import type { Appended, InvalidRecord } from './native.js'
 import { type RecordId, idsOf } from './record.js'
@@ -8,42 +8,43 @@ export class Failure {
   constructor(readonly error: unknown) {}
 }
 
-/** A record is stored under its id, or it failed. */
+/** The id of a stored record, or its failure. */
 export type Outcome = RecordId | Failure
 
-/** The id of a record that was stored; throws the error of another one. */
+/** Returns the id of a stored record, or throws its error. */
 export function idOf(outcome: Outcome): RecordId {
   if (outcome instanceof Failure) throw outcome.error
   return outcome
 }
 
-/** The ids of records that were stored. Throws the first error if some were not; its `ids` then has `null` for those. */
+/** Returns the ids, or throws the first error. The error's `ids` has `null` for each failed record. */
 export function storedIds(outcomes: Outcome[]): RecordId[] {
   const failure = outcomes.find((outcome) => outcome instanceof Failure)
   if (failure === undefined) return outcomes as RecordId[]
   const { error } = failure as Failure
   if (!(error instanceof HStreamError)) throw error
-  // Calls that fail together share their error, and each has ids of its own.
+  // Copy the error: calls that fail together share it, but each has its own ids.
   const own = makeError(error.message, error)
   if ('cause' in error) withCause(own, error.cause)
   const ids = outcomes.map((outcome) => (outcome instanceof Failure ? null : outcome))
   throw Object.defineProperty(own, 'ids', { value: ids, enumerable: false, configurable: true })
 }
 
-/** The outcomes of records that crossed together, from what the core tells about those that it took. */
+/** Merges the core's outcomes with the records that it rejected as invalid. */
 export function outcomesOf({ ids, errors }: Appended, invalid: InvalidRecord[]): Outcome[] {
   const outcomes: Outcome[] = idsOf(ids)
   for (const { start, end, error } of errors) outcomes.fill(new Failure(fromJson(error)), start, end)
-  // Ascending: each goes back to the place that it had.
+  // The indexes ascend, so each failure returns to its original position.
   for (const { index, error } of invalid) outcomes.splice(index, 0, new Failure(fromJson(error)))
   return outcomes
 }
 
 /**
- * Records that cross into the core together.
+ * The promises of the records in one native call.
  *
- * Each is asked for when it is pushed, by a `then` of one promise. Its reactions run in the order of these calls, so none has to know
- * its record. Until it is stored a record then keeps two objects alive, not seven: V8 spends its time on those that outlive a turn.
+ * Each record's promise is a `then` of one shared promise. Reactions run in registration order, so none needs an index.
+ * A pending record then keeps two objects alive instead of seven, which matters because V8's collector spends its time
+ * on surviving objects.
  */
 export class PendingAppends {
   #end!: () => void
@@ -54,17 +55,17 @@ export class PendingAppends {
   #next = 0
   #takeOne = () => idOf(this.#outcomes[this.#next++]!)
 
-  /** The next record. */
+  /** Returns the promise for the next record. */
   one(): Promise<RecordId> {
     return this.#ended.then(this.#takeOne)
   }
 
-  /** So many of the next records. */
+  /** Returns a promise for the next `count` records. */
   many(count: number): Promise<Outcome[]> {
     return this.#ended.then(() => this.#outcomes.slice(this.#next, (this.#next += count)))
   }
 
-  /** Resolves what was asked for. */
+  /** Settles all promises. */
   end(outcomes: Outcome[]): void {
     this.#outcomes = outcomes
     this.#end()

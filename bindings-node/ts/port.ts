@@ -1,4 +1,4 @@
-/** The way between promises and the native half, which tells everything through one function. */
+/** Turns native calls into promises. The native module delivers all results and events through one function. */
 import type { CallOptions } from './calls.js'
 import { CancelledError, fromJson, native, withCause } from './errors.js'
 import { binding, type NativeLimits } from './native.js'
@@ -9,7 +9,7 @@ type Receiver = (value: unknown, error: string | null) => void
 const receivers = new Map<number, Receiver>()
 let lastNumber = 0
 
-/** Calls of all clients that keep the process alive. */
+/** Number of calls, over all clients, that keep the process alive. */
 let holding = 0
 
 export const port = new binding.NativePort((to, error, value) => receivers.get(to)?.(value, error))
@@ -26,7 +26,7 @@ function hold(calls: number): void {
   if (held !== holding > 0) port.hold(!held)
 }
 
-/** The pending calls of one client: they keep the process alive unless the client was told not to. */
+/** Counts the pending calls of one client. They keep the process alive unless `unref` was called. */
 export class KeepAlive {
   #calls = 0
   #holds = true
@@ -43,14 +43,14 @@ export class KeepAlive {
   }
 }
 
-/** What is to be done when a signal is aborted. */
+/** The abort callbacks of each signal. */
 const aborts = new WeakMap<EventTarget, Set<() => void>>()
 const abortAll = ({ target }: Event) => aborts.get(target!)?.forEach((abort) => abort())
 
 /**
- * Calls `abort` when the signal is aborted, unless what this gives was called before.
+ * Calls `abort` when the signal is aborted. Returns a function that unregisters it.
  *
- * A signal has one listener for everything that is under way: Node takes more than ten of them for a leak.
+ * All callbacks of a signal share one listener, because Node reports more than ten listeners as a leak.
  */
 export function onAbort(signal: AbortSignal, abort: () => void): () => void {
   const waiting = aborts.get(signal) ?? new Set()
@@ -58,16 +58,16 @@ export function onAbort(signal: AbortSignal, abort: () => void): () => void {
   if (waiting.size === 0) signal.addEventListener('abort', abortAll, { once: true })
   waiting.add(abort)
   return () => {
-    // A listener that is left would keep the signal in memory.
+    // A remaining listener would keep the signal in memory.
     if (waiting.delete(abort) && waiting.size === 0) signal.removeEventListener('abort', abortAll)
   }
 }
 
 /**
- * Begins a native call; the promise settles with its answer.
+ * Starts a native call and settles with its result.
  *
- * @param what for messages: what is done.
- * @param begin hands over the call with the number that its answer is for, and its limits if it has any.
+ * @param what the operation, for error messages.
+ * @param begin makes the call with the receiver's id and the limits, if any.
  */
 export async function ask<T>(
   keepAlive: KeepAlive,
@@ -96,7 +96,7 @@ export async function ask<T>(
   }
   const { value, error } = answer
   if (error === null) return value as T
-  // Made behind the `await`, the error names the calls of the application that wait for it.
+  // Created after the `await`, so that the stack trace includes the application's callers.
   const failure = fromJson(error)
   if (signal?.aborted && failure instanceof CancelledError) throw withCause(failure, signal.reason)
   throw value === null ? failure : withCause(failure, value)
@@ -109,7 +109,7 @@ export function checkTimeout(timeoutMs: unknown): void {
   }
 }
 
-/** What the native half tells about the end of a call. */
+/** The result of a native call. */
 interface Answer {
   value: unknown
   error: string | null
@@ -120,10 +120,10 @@ export function cancelled(message: string, signal: AbortSignal, mayHaveBeenAppli
   return withCause(new CancelledError(message, { kind: 'cancelled', mayHaveBeenApplied }), signal.reason)
 }
 
-/** What is to be done when an object was collected. */
+/** Runs a clean-up function after an object is garbage-collected. */
 export const afterwards = new FinalizationRegistry((end: () => void) => end())
 
-/** Receives what the native half tells an object; that keeps neither the object in memory nor the process alive. */
+/** Receives native messages for an object, without keeping the object or the process alive. */
 export function listen<Owner extends object, Message>(
   owner: Owner,
   receive: (owner: Owner, told: Message) => void,
@@ -137,7 +137,7 @@ export function listen<Owner extends object, Message>(
   return to
 }
 
-/** Receives what the native half tells until `stop` is called. */
+/** Receives native messages until `stop` is called. */
 export function serve<Message>(receive: (told: Message) => void): { to: number; stop: () => void } {
   const to = receiver((told) => receive(told as Message))
   return { to, stop: () => receivers.delete(to) }

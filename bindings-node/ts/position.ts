@@ -1,4 +1,4 @@
-/** How far a reader has come. */
+/** The `StreamPosition` class. */
 import { inspect } from 'node:util'
 
 import { native } from './errors.js'
@@ -6,31 +6,33 @@ import { binding, type NativePosition } from './native.js'
 import { RecordId, idColumn } from './record.js'
 
 /**
- * How far a reader has come: for each shard the last record that was read, or where reading begins. Its text is one line that
- * can be kept anywhere; a reader opened `from` the position or its text goes on there, in another process or language, too.
+ * A reader's position: for each shard, the last record read or the start offset.
+ *
+ * Its text is one line that you can store. Pass the position or its text as `from` to resume, in any process or
+ * language.
  */
 export class StreamPosition {
   #native: NativePosition
 
-  /** From its text; without one, before everything. */
+  /** Parses the text form. The default is the start of the stream. */
   constructor(text = '') {
     this.#native = native(() => new binding.NativePosition(text))
   }
 
-  /** Ids of the shards it names, ascending. Others are read from their oldest record. */
+  /** The ids of the shards in this position, in ascending order. Other shards are read from their oldest record. */
   get shards(): bigint[] {
     return this.#native.shards
   }
 
-  /** The last record that was read of a shard. */
+  /** Returns the id of the last record read from a shard. */
   lastRead(shardId: bigint): RecordId | undefined {
     const text = native(() => this.#native.lastRead(shardId))
     return text === null ? undefined : RecordId.parse(text)
   }
 
   /**
-   * Says that everything of the record's shard up to it, itself included, was read: for a program that stops in the middle of
-   * a batch. A position never goes back.
+   * Marks the record and all earlier records of its shard as read. Use it to stop in the middle of a batch. A position
+   * never moves backwards.
    */
   advance(id: RecordId): void {
     native(() => this.#native.advance(idColumn([id])))
@@ -40,7 +42,7 @@ export class StreamPosition {
     return this.#native.text
   }
 
-  /** What `console.log` shows. @internal */
+  /** Formats the position for `console.log`. @internal */
   [inspect.custom](): string {
     return `StreamPosition '${this}'`
   }

@@ -1,4 +1,4 @@
-/** Producers: records in, ids out. Batching, order, retries and flow control happen in the core. */
+/** Producers. Batching, ordering, retries and flow control are in the core. */
 import type { Writable } from 'node:stream'
 
 import type { CallOptions } from './calls.js'
@@ -22,24 +22,24 @@ import type { RecordId } from './record.js'
 import { writableOf, type WritableOptions } from './streams.js'
 import { refuse, toText } from './values.js'
 
-/** Longest time of a timer, in milliseconds. */
+/** Maximum delay of a timer, in milliseconds. */
 const MAX_TIMER_MS = 2 ** 31 - 1
-/** How long `close` waits unless told otherwise, in milliseconds. */
+/** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
 
-/** What became of the records of a closed producer. */
+/** The outcome of a producer's records, returned by `close`. */
 export interface CloseReport {
-  /** Stored. */
+  /** Records stored. */
   acknowledged: number
-  /** Not stored; each promise says why. */
+  /** Records that failed. Their promises have the errors. */
   failed: number
-  /** Not resolved when the time was up; they may still be stored. */
+  /** Records still unresolved at the timeout. They may be stored. */
   unresolved: number
 }
 
-/** Appends records to one stream, in order per shard. Made by `client.producer`. */
+/** Appends records to one stream, in order within each shard. Returned by `client.producer`. */
 export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable {
-  /** The stream that it appends to. */
+  /** Name of the stream. */
   readonly stream: string
   #native!: NativeProducer
   #keepAlive: KeepAlive
@@ -75,11 +75,13 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   }
 
   /**
-   * Appends a record; resolves with its id when the server has stored it. The payload is copied at once. Calls made one
-   * after the other keep their order (per key); do not await each one if throughput matters.
+   * Appends a record and resolves with its id once the server has stored it.
    *
-   * While flow control is full, records wait in the client; past 256 MiB or a million of them it rejects with
-   * `OverloadedError`. With `whenFull: 'fail'` nothing waits.
+   * The payload is copied immediately. Records with the same key are stored in call order. For throughput, do not await
+   * each call.
+   *
+   * At the flow-control limit, records queue in the client. Beyond 256 MiB or a million queued records, the call
+   * rejects with `OverloadedError`. With `whenFull: 'fail'` it rejects instead of queueing.
    */
   append(payload: Payload | Fields, options?: AppendOptions): Promise<RecordId> {
     return this.#watched(() => {
@@ -93,10 +95,12 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   }
 
   /**
-   * Appends many records; resolves with their ids when all are stored. If some fail it rejects with the first error when
-   * all are resolved; `error.ids` then has `null` for those that failed.
+   * Appends records and resolves with their ids once all are stored.
    *
-   * @param keys one key for all, or one for each payload. Without it received records keep theirs.
+   * If some fail, it waits for the rest and rejects with the first error. `error.ids` then has `null` for each failed
+   * record.
+   *
+   * @param keys one key for all, or one per payload. If omitted, received records keep their keys.
    */
   appendMany(
     payloads: Iterable<Payload | Fields>,
@@ -112,26 +116,28 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   }
 
   /**
-   * Appends a record if none waits for room; otherwise gives nothing, and the event `drain` says when to go on. For
-   * sources that can wait, such as sockets.
+   * Like `append`, but returns `undefined` while earlier records are waiting for buffer space. The `drain` event then
+   * signals when to continue. Use it for sources that can pause, such as sockets.
    */
   tryAppend(payload: Payload | Fields, options?: AppendOptions): Promise<RecordId> | undefined {
     return this.#isFull ? undefined : this.append(payload, options)
   }
 
-  /** Resolves when everything appended before is resolved; rejects with the first error since the last `flush`. */
+  /**
+   * Resolves when all earlier records are stored or have failed. Rejects with the first error since the last `flush`.
+   */
   async flush(options?: CallOptions): Promise<void> {
     this.#handOver()
     await ask(this.#keepAlive, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to))
   }
 
-  /** The same for the records of the shard that a key belongs to. */
+  /** Like `flush`, but only for the shard of `key`. */
   async flushKey(key: string, options?: CallOptions): Promise<void> {
     this.#handOver()
     await ask(this.#keepAlive, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to, key))
   }
 
-  /** Records and bytes that are not resolved yet. */
+  /** The number and size of the records that are not yet stored or failed. */
   get pending(): { records: number; bytes: number } {
     this.#handOver()
     const [records, bytes] = native(() => this.#native.pending())
@@ -139,8 +145,9 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   }
 
   /**
-   * Takes no more records, waits for those appended (default 30 s) and reports. Idempotent. What is unresolved then
-   * rejects with `ClosedError` or `OutcomeUnknownError`.
+   * Stops accepting records, waits for the appended ones and resolves with a report. Idempotent.
+   *
+   * After the timeout (default 30 s), unresolved records reject with `ClosedError` or `OutcomeUnknownError`.
    */
   close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<CloseReport> {
     this.#handOver()
@@ -151,8 +158,10 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   }
 
   /**
-   * A stream of payloads into this producer, for `pipeline`: it takes no more while records wait for room, ends when all are
-   * stored, and fails when one is not. The producer stays open.
+   * Returns a `Writable` of payloads, for `pipeline`.
+   *
+   * It applies back-pressure while the buffer is full, finishes when all records are stored, and fails if one is not.
+   * The producer stays open.
    */
   toWritable(options?: WritableOptions): Writable {
     return writableOf(this, options)
@@ -162,7 +171,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     await this.close()
   }
 
-  /** Never throws. With a listener for errors its promise may be left alone. */
+  /** Turns exceptions into rejections. With an `error` listener, it marks the promise as handled. */
   #watched<T>(append: () => Promise<T>): Promise<T> {
     let appended: Promise<T>
     try {
@@ -174,13 +183,13 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     return appended
   }
 
-  /** The record is the next of the crossing that then is current. */
+  /** Adds a record to the outbox, after submitting the outbox if it is full. */
   #push(record: Ready): void {
     if (this.#outbox.isFull) this.#handOver()
     this.#outbox.push(record)
     if (this.#isScheduled) return
     this.#isScheduled = true
-    // Not at once: appends of the same turn of the event loop cross together.
+    // Deferred, so that the appends of one turn of the event loop share a native call.
     void Promise.resolve().then(() => {
       this.#isScheduled = false
       this.#handOver()
@@ -204,13 +213,13 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     return parts.length === 1 ? parts[0]! : (await Promise.all(parts)).flat()
   }
 
-  /** They cross alone, so that they can be taken back alone. */
+  /** Submits the records in their own native call, so that they can be withdrawn separately. */
   #pushRevocable(records: Ready[], { signal, timeoutMs }: CallOptions): Promise<Outcome[]> {
     const what = `append to stream "${this.stream}"`
     if (signal?.aborted) throw cancelled(`${what}: aborted before it began`, signal, false)
     checkTimeout(timeoutMs)
     if (timeoutMs !== undefined && !(timeoutMs >= 0))
-      throw refuse(`timeoutMs: ${timeoutMs} is no number of milliseconds`)
+      throw refuse(`timeoutMs: ${timeoutMs} is not a valid number of milliseconds`)
     this.#handOver()
     records.forEach((record) => this.#outbox.push(record))
     const outcomes = this.#pendingAppends.many(records.length)
@@ -234,7 +243,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     })
   }
 
-  /** Hands over what was appended in this turn. */
+  /** Submits the outbox to the core. */
   #handOver(isRevocable = false): { takeBack(): boolean } | undefined {
     const count = this.#outbox.length
     if (count === 0) return undefined
@@ -267,7 +276,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     if (name === 'batch') this.#native.observe()
   }
 
-  /** Tells each error once, however many records it is of. */
+  /** Emits each error once, however many records it covers. */
   #report(outcomes: Outcome[]): void {
     for (const outcome of new Set(outcomes)) {
       if (outcome instanceof Failure) this.tell('error', fromNative(outcome.error) as HStreamError)

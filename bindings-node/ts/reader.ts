@@ -1,4 +1,4 @@
-/** Readers: batches of a shard, a stream or a key, without a subscription. */
+/** Readers, which read the batches of a shard, stream or key without a subscription. */
 import type { Readable } from 'node:stream'
 
 import type { CallOptions } from './calls.js'
@@ -9,19 +9,19 @@ import { ReceivedBatch } from './record.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import { fromText, refuse } from './values.js'
 
-/** Records of a shard that a reader passed over because they are not there any more. */
+/** Records of a shard that a reader skipped because they are no longer available. */
 export interface ReadGap {
-  /** The shard. */
+  /** Id of the shard. */
   shardId: bigint
-  /** They were trimmed or outlived their retention, the server lost them, it may not read them, or it does not say. */
+  /** The cause: trimming or retention, data loss on the server, denied access, or none reported. */
   kind: 'trimmed' | 'lost' | 'forbidden' | 'unknown'
-  /** The first batch that is missing, if that is known. */
+  /** The first missing batch, if known. */
   firstBatch?: bigint
-  /** The last batch that is missing, if that is known. */
+  /** The last missing batch, if known. */
   lastBatch?: bigint
 }
 
-/** What all readers have. */
+/** Base class of all readers. */
 abstract class Reading implements AsyncDisposable {
   #native: NativeReader
   #keepAlive: KeepAlive
@@ -39,19 +39,17 @@ abstract class Reading implements AsyncDisposable {
     return new (Class as unknown as new (inner: NativeReader, keepAlive: KeepAlive) => R)(inner, keepAlive)
   }
 
-  /**
-   * Behind every batch that was read. A reader opened `from` it goes on there, also in another process: keep its text.
-   */
+  /** The position after the last batch read. Store its text and pass it as `from` to resume, in any process. */
   get position(): StreamPosition {
     return new StreamPosition(this.#native.position)
   }
 
-  /** What was missing so far and was passed over: the newest 100, oldest first. */
+  /** The last 100 gaps that the reader skipped, oldest first. */
   get gaps(): ReadGap[] {
     return fromText(this.#native.gaps) as ReadGap[]
   }
 
-  /** How many gaps there were so far. */
+  /** Total number of gaps so far. */
   get gapCount(): number {
     return this.#native.gapCount
   }
@@ -70,7 +68,7 @@ abstract class Reading implements AsyncDisposable {
     return batches.map((batch) => ReceivedBatch.of(batch))
   }
 
-  /** Ends a pending read, too. Idempotent. */
+  /** Closes the reader and ends any pending read. Idempotent. */
   async close(): Promise<void> {
     await ask(this.#keepAlive, 'close reader', undefined, (to) => this.#native.close(to))
   }
@@ -82,18 +80,21 @@ abstract class Reading implements AsyncDisposable {
 
 /** An async iterable of batches. Leaving the loop closes it. */
 export abstract class Reader extends Reading implements AsyncIterable<ReceivedBatch> {
-  /** The next batch; `null` at the end (`until`, `maxBatches`) and after `close`. */
+  /** Resolves with the next batch, or `null` once `until` or `maxBatches` is reached or the reader is closed. */
   async nextBatch(options?: CallOptions): Promise<ReceivedBatch | null> {
     const [batch] = await this.batches(1, options)
     return batch ?? null
   }
 
-  /** Waits for the next batch and gives it with those that are there already, up to `maxBatches`; none at the end. */
+  /** Waits for a batch and resolves with up to `maxBatches` available batches. The array is empty at the end. */
   read(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch[]> {
     return this.batches(maxBatches, options)
   }
 
-  /** The records as a stream, for `pipeline`. Its end closes the reader. For batches instead: `Readable.from(reader)`. */
+  /**
+   * Returns the records as a `Readable`, for `pipeline`. Ending the stream closes the reader. For a stream of batches,
+   * use `Readable.from(reader)`.
+   */
   toReadable(options?: ReadableOptions): Readable {
     return readableOf({ nextBatch: () => this.nextBatch(), end: () => this.close() }, options)
   }
@@ -120,16 +121,19 @@ export class StreamReader extends Reader {}
 export class KeyReader extends Reader {}
 
 /**
- * Reads one shard at the pace of the application: each `read` is one question to the server, which keeps the reader. For all
- * else a `ShardReader` is faster. `close` deletes it on the server. Made by `client.polledReader`.
+ * Reads one shard by polling a server-side reader, once per `read`. Returned by `client.polledReader`.
+ *
+ * `close` deletes the reader on the server. A `ShardReader` is faster if you do not need polling.
  */
 export class PolledReader extends Reading {
-  /** The id that the server knows the reader by now; another one after it had to be created anew. */
+  /** The reader's current id on the server. It changes when the reader is recreated. */
   get readerId(): string | undefined {
     return this.idOnServer
   }
 
-  /** Up to `maxBatches` batches (default 1); none when nothing came within the reader's `timeoutMs`. */
+  /**
+   * Resolves with up to `maxBatches` batches (default 1), or none if nothing arrives within the reader's `timeoutMs`.
+   */
   read(maxBatches = 1, options?: CallOptions): Promise<ReceivedBatch[]> {
     return this.batches(maxBatches, options)
   }

@@ -1,26 +1,26 @@
-/** Records and their ids, as they are received. */
+/** Record ids, received records and received batches. */
 import { isUtf8 } from 'node:buffer'
 import { inspect, type InspectOptions } from 'node:util'
 
 import { CodecError, InvalidArgumentError, fromJson } from './errors.js'
 import type { NativeBatch, NativeColumn } from './native.js'
 
-/** Where a record lies: unique, ascending within its shard. */
+/** The unique id of a stored record. Ids ascend within a shard. */
 export class RecordId {
   constructor(
-    /** The shard it lies in. */
+    /** Id of the shard. */
     readonly shardId: bigint,
-    /** Its batch, ascending within the shard. */
+    /** Id of the batch, ascending within the shard. */
     readonly batchId: bigint,
-    /** Its place in the batch, from 0. */
+    /** Index in the batch, starting at 0. */
     readonly batchIndex: number,
   ) {}
 
-  /** From the text that `toString` gives. */
+  /** Parses the result of `toString`. */
   static parse(text: string): RecordId {
     const match = /^(\d+)-(\d+)-(\d+)$/.exec(text)
     if (match === null) {
-      throw new InvalidArgumentError(`"${text}" is no record id (shard-batch-index)`, { kind: 'invalid_argument' })
+      throw new InvalidArgumentError(`"${text}" is not a record id (shard-batch-index)`, { kind: 'invalid_argument' })
     }
     return new RecordId(BigInt(match[1]!), BigInt(match[2]!), Number(match[3]))
   }
@@ -33,18 +33,18 @@ export class RecordId {
     return this.toString()
   }
 
-  /** Whether it is the id of the same record. */
+  /** Returns whether both ids identify the same record. */
   equals(other: RecordId): boolean {
     return this.shardId === other.shardId && this.batchId === other.batchId && this.batchIndex === other.batchIndex
   }
 }
 
-/** Which half of 64 bits is the lower one, as this machine has it in memory. */
+/** Index of the low 32 bits of a 64-bit integer in this machine's byte order. */
 const LOW = new Uint8Array(Uint32Array.of(1).buffer)[0] === 1 ? 0 : 1
 
-/** The ids of a column. */
+/** Decodes a column of ids. */
 export function idsOf(column: BigUint64Array): RecordId[] {
-  // Reading a bigint makes one, and most ids have the shard and the batch of the one before: that is seen by their halves.
+  // Reading a bigint allocates. Most ids repeat the previous shard and batch, which 32-bit halves show without that.
   const halves = new Uint32Array(column.buffer, column.byteOffset, 2 * column.length)
   const isNext = (at: number) =>
     halves[at] === halves[at - 6] &&
@@ -64,7 +64,7 @@ export function idsOf(column: BigUint64Array): RecordId[] {
   return ids
 }
 
-/** A column of ids. */
+/** Encodes ids as a column. */
 export function idColumn(ids: readonly RecordId[]): BigUint64Array {
   const column = new BigUint64Array(3 * ids.length)
   ids.forEach((id, index) => {
@@ -82,19 +82,19 @@ export function idColumn(ids: readonly RecordId[]): BigUint64Array {
 
 /** A record as the server delivered it. */
 export interface ReceivedRecord {
-  /** Where it lies; what is acknowledged. */
+  /** The record's id, which is also used to acknowledge it. */
   readonly id: RecordId
-  /** The key it was appended with; empty when it has none. */
+  /** The partition key; empty if the record has none. */
   readonly key: string
-  /** The bytes; of an HRecord, its encoded form. A view into its batch: copy it to keep one record alone. */
+  /** The payload; for an HRecord, its encoded form. It is a view into the batch: copy it to keep only this record. */
   readonly payload: Buffer
   /** Names and values, ordered by name. OpenTelemetry's `extract` finds the W3C trace context and baggage in this list. */
   readonly attributes: ReadonlyArray<readonly [string, string]>
-  /** What the payload is. */
+  /** The payload type. */
   readonly type: 'raw' | 'hrecord'
-  /** The object of an HRecord; of a raw record, what its payload gives as JSON text. */
+  /** Returns the object of an HRecord, or parses a raw payload as JSON. */
   json(): unknown
-  /** Acknowledges the record. Only records of a consumer take it. */
+  /** Acknowledges the record. Throws if it did not come from a consumer. */
   ack(): void
 }
 
@@ -121,7 +121,7 @@ class BatchRecord implements ReceivedRecord {
     this.type = json === undefined ? 'raw' : 'hrecord'
   }
 
-  /** A property of its own: programs take it out of a record, or copy the record by `{...record}`. */
+  /** An own property, so that it survives destructuring and `{...record}`. */
   readonly json = (): unknown => {
     if (this.#json === undefined && !isUtf8(this.payload)) {
       throw new CodecError(`the payload of record ${this.id} is not UTF-8, so it is not JSON`, { kind: 'codec' })
@@ -149,7 +149,7 @@ function withTraceContext(attributes: Attributes): Attributes {
 
 function acknowledge(acker: Acker | undefined, ids: BigUint64Array): void {
   if (acker === undefined) {
-    throw new InvalidArgumentError('what a reader has read takes no acknowledgement', { kind: 'invalid_argument' })
+    throw new InvalidArgumentError('records from a reader cannot be acknowledged', { kind: 'invalid_argument' })
   }
   acker(ids)
 }
@@ -158,7 +158,7 @@ function itemAt({ bytes, ends }: NativeColumn, index: number): Buffer {
   return bytes.subarray(index === 0 ? 0 : ends[index - 1]!, ends[index]!)
 }
 
-/** Records of one shard that were stored together; iterable. */
+/** An iterable batch of records that were stored together in one shard. */
 export class ReceivedBatch implements Iterable<ReceivedRecord> {
   #native: NativeBatch
   #acker: Acker | undefined
@@ -179,7 +179,7 @@ export class ReceivedBatch implements Iterable<ReceivedRecord> {
     return this.#native.ids.length / 3
   }
 
-  /** The shard that all of them are from. */
+  /** Id of the shard that holds the records. */
   get shardId(): bigint {
     return this.#native.shardId
   }
@@ -189,19 +189,20 @@ export class ReceivedBatch implements Iterable<ReceivedRecord> {
     return new Date(this.#native.publishTimeMs)
   }
 
-  /** Whether this consumer got it, or a part of it, before, as far as it knows. */
+  /** Whether this consumer is known to have received any of these records before. */
   get isRedelivered(): boolean {
     return this.#native.isRedelivered
   }
 
-  /** Ids of the records, in their order; also of a batch that cannot be decoded. */
+  /** The ids of the records, in order. Available even if the batch cannot be decoded. */
   get ids(): RecordId[] {
     return idsOf(this.#native.ids)
   }
 
   /**
-   * The records, in the order of their ids; made at the first use. `CodecError` for a batch that cannot be decoded: it
-   * can still be acknowledged, or it comes again.
+   * The records in id order, decoded on first access.
+   *
+   * Throws `CodecError` if the batch cannot be decoded. Acknowledge such a batch to prevent its redelivery.
    */
   get records(): readonly ReceivedRecord[] {
     return (this.#records ??= this.#decode())
@@ -228,10 +229,10 @@ export class ReceivedBatch implements Iterable<ReceivedRecord> {
     return this.records[Symbol.iterator]()
   }
 
-  /** What `console.log` shows. @internal */
+  /** Formats the batch for `console.log`. @internal */
   [inspect.custom](_depth: number, options: InspectOptions): string {
     const { shardId, publishTime, isRedelivered } = this
-    // Of a batch that cannot be decoded, what is wrong with it.
+    // A batch that cannot be decoded shows its error instead.
     const content =
       this.#native.error === undefined ? { records: this.records } : { error: fromJson(this.#native.error) }
     return `ReceivedBatch ${inspect({ shardId, publishTime, isRedelivered, ...content }, options)}`
@@ -242,7 +243,7 @@ export class ReceivedBatch implements Iterable<ReceivedRecord> {
     return { shardId: String(shardId), publishTime, isRedelivered, records }
   }
 
-  /** Acknowledges all records of the batch. Only batches of a consumer take it. */
+  /** Acknowledges all records of the batch. Throws if it did not come from a consumer. */
   ack(): void {
     acknowledge(this.#acker, this.#native.ids)
   }

@@ -1,26 +1,26 @@
-/** Push queries: the rows of a `SELECT` over streams as they come. */
+/** The `Rows` class, which iterates over the results of a push query. */
 import type { CallOptions } from './calls.js'
 import type { NativeRows } from './native.js'
 import { ask, type KeepAlive } from './port.js'
 import type { Row } from './resources.js'
 import { putBigInt } from './values.js'
 
-/** What `src/rows.rs` writes. */
+/** The JSON that `src/rows.rs` writes. */
 interface Written {
   rows: Row[]
   large: [way: (string | number)[], digits: string][]
 }
 
 /**
- * An async iterable of rows. Leaving the loop closes it. Made by `client.query`.
+ * An async iterable of the rows of a push query, returned by `client.query`. Leaving the loop closes it.
  *
- * Each row comes once, in the order of the results, also over lost connections. A bounded number is received ahead. Whole numbers
- * that a `number` does not hold are a `bigint`.
+ * Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded. Integers outside the safe
+ * range of `number` are `bigint`.
  */
 export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   #native: NativeRows
   #keepAlive: KeepAlive
-  /** Of a batch, those that the iteration has not given yet. */
+  /** The rows of the current batch that the iterator has not returned yet, in reverse order. */
   #left: Row[] = []
 
   private constructor(inner: NativeRows, keepAlive: KeepAlive) {
@@ -33,7 +33,7 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
     return new Rows(inner, keepAlive)
   }
 
-  /** Waits for the next row and gives it with those that are there already; `null` after `close`. */
+  /** Waits for at least one row and resolves with all available rows, or `null` after `close`. */
   async nextBatch(options?: CallOptions): Promise<Row[] | null> {
     if (this.#left.length > 0) return this.#left.splice(0).reverse()
     const text = await ask<string>(this.#keepAlive, 'read rows', options, (...to) => this.#native.nextBatch(...to))
@@ -45,7 +45,7 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   [Symbol.asyncIterator](): AsyncIterator<Row, undefined> {
     return {
       next: async () => {
-        // From behind, which costs the same for each.
+        // Reversed, because `pop` takes constant time.
         if (this.#left.length === 0) this.#left = (await this.nextBatch())?.reverse() ?? []
         const value = this.#left.pop()
         return value === undefined ? { done: true, value } : { done: false, value }
@@ -57,7 +57,10 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
     }
   }
 
-  /** Ends the query, and a pending read, and removes what the server has for it. Idempotent; after an error it can be called again. */
+  /**
+   * Ends the query and any pending read, and deletes the query's resources on the server. Can be called again, also
+   * after an error.
+   */
   async close(): Promise<void> {
     this.#left = []
     await ask(this.#keepAlive, 'close query', undefined, (to) => this.#native.close(to))

@@ -1,4 +1,4 @@
-/** Streams of Node over producers, consumers and readers. */
+/** Node stream adapters for producers, consumers and readers. */
 import { Readable, Writable } from 'node:stream'
 
 import type { AppendOptions, Attributes, Payload } from './outbox.js'
@@ -6,23 +6,23 @@ import type { ReceivedBatch, ReceivedRecord } from './record.js'
 
 /** Options of `producer.toWritable`. */
 export interface WritableOptions {
-  /** Gives the key of a payload. Default: no key. */
+  /** Returns the key for a payload. Default: no key. */
   key?: ((payload: Payload) => string | null | undefined) | undefined
-  /** Gives the attributes of a payload. Default: none. */
+  /** Returns the attributes for a payload. Default: none. */
   attributes?: ((payload: Payload) => Attributes | undefined) | undefined
-  /** Payloads that the stream holds before it says that it is full. Default: 16. */
+  /** Number of payloads that the stream buffers before it signals back-pressure. Default: 16. */
   highWaterMark?: number | undefined
 }
 
 /** Options of `toReadable`. */
 export interface ReadableOptions {
-  /** Records that the stream holds ahead of its reader. Default: 16. */
+  /** Number of records that the stream buffers. Default: 16. */
   highWaterMark?: number | undefined
 }
 
-/** What payloads go to. */
+/** The destination of a `Writable`. */
 export interface PayloadSink {
-  /** Gives nothing while there is no room; the event `drain` says when to go on. */
+  /** Returns `undefined` while the buffer is full. The `drain` event signals when to continue. */
   tryAppend(payload: Payload, options?: AppendOptions): Promise<unknown> | undefined
   once(event: 'drain', listener: () => void): unknown
   flush(): Promise<void>
@@ -54,16 +54,16 @@ export function writableOf(sink: PayloadSink, options: WritableOptions = {}): Wr
   return writable
 }
 
-/** What records come from. */
+/** The source of a `Readable`. */
 export interface BatchSource {
   nextBatch(): Promise<ReceivedBatch | null>
-  /** Ends a pending `nextBatch`, too. */
+  /** Closes the source and ends a pending `nextBatch`. */
   end(): Promise<unknown>
 }
 
 export function readableOf(source: BatchSource, options: ReadableOptions = {}): Readable {
   let records: Iterator<ReceivedRecord> = [][Symbol.iterator]()
-  // Not a generator: the end of one waits for its pending `next`.
+  // Not a generator, whose `return` would wait for a pending `next`.
   const iterator = {
     [Symbol.asyncIterator]: () => iterator,
     async next(): Promise<IteratorResult<ReceivedRecord, undefined>> {

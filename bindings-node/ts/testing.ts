@@ -1,21 +1,21 @@
-/** A server for your tests: `hstreamdb/testing`. */
+/** `hstreamdb/testing`: runs an HStreamDB server for your tests. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import path from 'node:path'
 
-/** How a server differs from the one that `startServer()` starts. */
+/** Options of `startServer`. */
 export interface ServerOptions {
-  /** Port for clients; default 0, a free one. */
+  /** The client port. Default: 0, a free port. */
   port?: number | undefined
-  /** Folder of the data, which then stays when the server ends; default a temporary one. */
+  /** The data folder, which is kept when the server stops. Default: a temporary folder. */
   dataDir?: string | undefined
-  /** Further flags of `hstream-server`, `['--nodes', '3']` for example. */
+  /** Additional flags for `hstream-server`, such as `['--nodes', '3']`. */
   args?: readonly string[] | undefined
   /**
-   * The program; default what `HSTREAM_SERVER_BINARY` names, the one of the package `@hstreamdb/server`, or `hstream-server` on the
-   * `PATH`.
+   * The executable. Default: `HSTREAM_SERVER_BINARY`, then the package `@hstreamdb/server`, then `hstream-server` on
+   * the `PATH`.
    */
   binary?: string | undefined
 }
@@ -24,8 +24,9 @@ const ADVICE =
   'install the package @hstreamdb/server, which `make dist` writes, or name the program with HSTREAM_SERVER_BINARY'
 
 /**
- * Starts a server and resolves when it serves. It ends with `stop`, or with this process, however that ends, and does not keep this
- * process running.
+ * Starts a server and resolves when it is ready for clients.
+ *
+ * The server exits on `stop` or with this process, even after a crash. It does not keep this process alive.
  */
 export async function startServer(options: ServerOptions = {}): Promise<Server> {
   const binary = options.binary ?? findBinary()
@@ -35,7 +36,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   return new Server(supervisor, await supervisor.answer())
 }
 
-/** A server process. What is written survives `kill`, but no power loss: the server waits for no disk. */
+/** A server process. Stored data survives `kill` but not a power loss, because the server does not sync to disk. */
 export class Server {
   #values: Map<string, string>
   readonly #supervisor: Supervisor
@@ -46,7 +47,7 @@ export class Server {
     this.#values = values
   }
 
-  /** For `connect`; stays the same when the server is restarted. */
+  /** The URL for `connect`. It stays the same across restarts. */
   get url(): string {
     return this.#value('url')
   }
@@ -56,22 +57,22 @@ export class Server {
     return Number(this.#value('port'))
   }
 
-  /** For REST calls, metrics and the console; empty if `args` turn them off. */
+  /** The URL of the REST API, metrics and console; empty if `args` disable them. */
   get httpUrl(): string {
     return this.#value('http')
   }
 
-  /** Number of the server's process. */
+  /** The server's process id. */
   get pid(): number {
     return Number(this.#value('pid'))
   }
 
-  /** Where its data are. */
+  /** The server's data folder. */
   get dataDir(): string {
     return this.#value('data-dir')
   }
 
-  /** What the server has logged since it was first started; empty after `stop`. */
+  /** The server's log since its first start; empty after `stop`. */
   get log(): string {
     try {
       return readFileSync(this.#value('log'), 'utf8')
@@ -80,27 +81,27 @@ export class Server {
     }
   }
 
-  /** Ends the server at once (SIGKILL), as a crash does; connections are refused until `restart`. */
+  /** Kills the server with SIGKILL to simulate a crash. Connections are refused until `restart`. */
   async kill(): Promise<void> {
     await this.#supervisor.tell('kill')
   }
 
-  /** Stops the server's threads (SIGSTOP): its connections stay open and nothing is answered until `resume`. */
+  /** Freezes the server with SIGSTOP. Connections stay open, but it does not respond until `resume`. */
   async pause(): Promise<void> {
     await this.#supervisor.tell('pause')
   }
 
-  /** Lets a paused server go on. */
+  /** Resumes a paused server. */
   async resume(): Promise<void> {
     await this.#supervisor.tell('resume')
   }
 
-  /** Starts the server again on the same port and data; one that runs is stopped in order first. */
+  /** Restarts the server with the same port and data. A running server is first stopped gracefully. */
   async restart(): Promise<void> {
     this.#values = await this.#supervisor.tell('restart')
   }
 
-  /** Ends the server and removes its temporary folder. Does nothing the second time. */
+  /** Stops the server and removes its temporary folder. Idempotent. */
   async stop(): Promise<void> {
     await this.#supervisor.stop()
   }
@@ -114,7 +115,7 @@ export class Server {
   }
 }
 
-/** The process that keeps port and folder and has the server as its child. It ends both when its stdin is closed. */
+/** The server's parent process, which owns the port and the folder. It cleans up and exits when its stdin is closed. */
 class Supervisor {
   readonly #process: ChildProcess
   readonly #ended: Promise<unknown>
@@ -136,16 +137,16 @@ class Supervisor {
       this.#heard()
     }
     this.#process.stdout?.setEncoding('utf8').on('data', hear)
-    // What the loader or an unknown flag says becomes part of the error.
+    // Errors on stderr, from the loader or about an unknown flag, become part of the exception.
     this.#process.stderr?.setEncoding('utf8').on('data', hear)
-    // The answer to a command tells that nothing reads it any more.
+    // A failed write is reported through the response to the command.
     this.#process.stdin?.on('error', () => undefined)
     this.#process.on('error', (error) => end(new Error(`cannot start ${binary}: ${error.message}; ${ADVICE}`)))
     this.#ended = once(this.#process, 'close').catch(() => undefined)
     this.#process.on('close', () => end(new Error('the process that supervises the server has ended')))
   }
 
-  /** Sends a command; resolves to what the server says of itself. */
+  /** Sends a command and resolves with the server's status values. */
   tell(command: string): Promise<Map<string, string>> {
     if (this.#stopped !== undefined) return Promise.reject(new Error(`cannot ${command} the server: it was stopped`))
     return this.#tell(command)
@@ -168,7 +169,7 @@ class Supervisor {
     return answer
   }
 
-  /** The lines of names and values before `ok`; whatever comes before another end is an error. */
+  /** Reads `name value` lines up to the line `ok`. If the response ends otherwise, throws its text. */
   async answer(): Promise<Map<string, string>> {
     this.#hold(true)
     try {
@@ -191,7 +192,7 @@ class Supervisor {
     }
   }
 
-  /** Whether this process runs on because of the server: only as long as it is waited for. */
+  /** Keeps this process alive only while it waits for the supervisor. */
   #hold(isAwaited: boolean): void {
     const handles = [this.#process, this.#process.stdin, this.#process.stdout, this.#process.stderr]
     for (const handle of handles as ({ ref(): void; unref(): void } | null)[]) {
@@ -204,7 +205,7 @@ class Supervisor {
 function findBinary(): string {
   const named = process.env['HSTREAM_SERVER_BINARY']
   if (named) return named
-  // Package managers that isolate packages let only the project itself see it.
+  // With package managers that isolate dependencies, only the project itself can resolve the package.
   for (const folder of [__dirname, process.cwd()]) {
     const require = createRequire(path.join(folder, 'package.json'))
     try {

@@ -1,8 +1,8 @@
 /**
- * Values on their way to the native half and back: `src/value.rs` is the other end.
+ * Converts values to and from the native module. `src/value.rs` is the counterpart.
  *
- * What a value of the application is, is never asked by `instanceof` on a class of JavaScript itself: a value made in another
- * context (a test of Jest, `node:vm`) is of another class of the same name.
+ * Type checks never use `instanceof` with built-in classes, because a value from another context (Jest, `node:vm`) has
+ * a different class of the same name.
  */
 import { isUtf8 } from 'node:buffer'
 import { types } from 'node:util'
@@ -12,7 +12,7 @@ import { RecordId } from './record.js'
 
 export const isBytes = (value: unknown): value is Uint8Array => types.isUint8Array(value)
 
-/** An object that is a set of names and values: literals, and what has no prototype. */
+/** Whether a value is an object literal or an object without a prototype. */
 export function isPlain(value: unknown): value is Record<string, unknown> {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false
   const prototype: unknown = Object.getPrototypeOf(value)
@@ -30,7 +30,7 @@ export function checkUnicode(text: string, what: string): string {
   return text
 }
 
-/** The attributes in an object, a `Map` or a list of pairs. Those that are undefined or null are left out. */
+/** Reads attributes from an object, a `Map` or a list of pairs. Undefined and null values are omitted. */
 export function textPairs(value: object): [string, string][] {
   if (typeof value !== 'object') throw refuse(`attributes are an object or a list of pairs, not ${describe(value)}`)
   const pairs: [string, string][] = []
@@ -45,7 +45,7 @@ export function textPairs(value: object): [string, string][] {
   return pairs
 }
 
-/** The text of a value that has one: a primitive, UTF-8 bytes, a date, or an instance with its own `toString`, such as a `URL`. */
+/** Converts a primitive, UTF-8 bytes, a date, or an instance with its own `toString`, such as a `URL`, to a string. */
 function textOf(value: unknown, what: string): string {
   if (typeof value === 'string') return checkUnicode(value, what)
   if (typeof value === 'number' || typeof value === 'bigint' || typeof value === 'boolean') return String(value)
@@ -66,7 +66,7 @@ function hasText(value: unknown): boolean {
   return 'toString' in value && !String(value).startsWith('[object ')
 }
 
-/** For messages about values of a wrong type. */
+/** Returns a value's type name, for error messages. */
 export function describe(value: unknown): string {
   if (value === null || typeof value !== 'object') return value === null ? 'null' : typeof value
   return (value.constructor as { name?: string } | undefined)?.name ?? 'object'
@@ -76,7 +76,7 @@ export function refuse(message: string): InvalidArgumentError {
   return new InvalidArgumentError(message, { kind: 'invalid_argument' })
 }
 
-/** Options or arguments as JSON text, where ids, times and bytes are texts. Null stands for the default. */
+/** Serialises options or arguments as JSON. Ids, times and bytes become strings. Null selects the default. */
 export function toText(values: object | null | undefined): string {
   if (values === undefined || values === null) return '{}'
   if (typeof values !== 'object') throw refuse(`options are an object, not ${describe(values)}`)
@@ -89,7 +89,7 @@ export function toText(values: object | null | undefined): string {
 }
 
 function plain(this: Record<string, unknown>, name: string): unknown {
-  // Not what JSON.stringify gives beside the name: that went through a `toJSON`, such as the one of a Buffer.
+  // Read the original value: the replacer's second argument has already passed through `toJSON`, as for a Buffer.
   const value = this[name]
   switch (typeof value) {
     case 'bigint':
@@ -98,22 +98,22 @@ function plain(this: Record<string, unknown>, name: string): unknown {
       return Number.isFinite(value) ? value : String(value)
     case 'function':
     case 'symbol':
-      throw refuse(`"${name}": a ${typeof value} is no value of an option`)
+      throw refuse(`"${name}": a ${typeof value} is not a valid option value`)
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value
   if (isPlain(value)) return value
   if (types.isMap(value)) return Object.fromEntries(value)
-  // What has a text of its own, such as a RecordId or a URL, is meant by it.
+  // A value with its own string form, such as a RecordId or a URL, is passed as that string.
   if (isBytes(value) || hasText(value)) return textOf(value, `"${name}"`)
   if (types.isSet(value) || types.isTypedArray(value)) return [...value]
-  // The options as a whole have no name, and may be empty.
-  if (name !== '' && isOpaque(value)) throw refuse(`"${name}": a ${describe(value)} is no value of an option`)
+  // The top-level object has the empty name and may have no fields.
+  if (name !== '' && isOpaque(value)) throw refuse(`"${name}": a ${describe(value)} is not a valid option value`)
   return value
 }
 
 /**
- * Gives a value a `toJSON`, for `JSON.stringify` refuses a bigint and writes a `Map` as `{}`. The property is not enumerable:
- * comparisons, copies and `console.log` pass over it, and so does `structuredClone`, which would refuse a function.
+ * Adds a `toJSON` to a value, because `JSON.stringify` rejects a bigint and writes a `Map` as `{}`. The property is not
+ * enumerable, so comparisons, copies, `console.log` and `structuredClone` ignore it.
  */
 function withJson<T extends object>(value: T, toJSON: (this: T) => unknown): T {
   return Object.defineProperty(value, 'toJSON', { value: toJSON, configurable: true, writable: true })
@@ -127,7 +127,7 @@ function mapToJson(this: Map<unknown, unknown>): unknown {
   return Object.fromEntries([...this].map(([name, value]) => [String(name), jsonOf(value)]))
 }
 
-/** A bigint is text, as in the text of a `RecordId`. */
+/** A bigint becomes a string, as in a `RecordId`. */
 function jsonOf(value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value
 }
@@ -136,15 +136,15 @@ function itemsToJson(this: unknown[]): unknown {
   return this.map(jsonOf)
 }
 
-/** Puts a bigint where its digits were rounded to a number: at the end of a way through lists and objects. */
+/** Replaces the rounded number at a path with the exact bigint. */
 export function putBigInt(among: object, way: readonly (string | number)[], digits: string): void {
   const holder = way.slice(0, -1).reduce((inner, step) => (inner as Record<string, object>)[step]!, among)
   ;(holder as Record<string, unknown>)[way.at(-1)!] = BigInt(digits)
-  // Unless it is there, or the name of a column.
+  // It may already be set, or be the name of a column.
   if (!('toJSON' in holder)) withJson(holder, Array.isArray(holder) ? (itemsToJson as () => unknown) : fieldsToJson)
 }
 
-/** An answer or event from its text. What is not there is undefined. */
+/** Parses a result or event. Missing values are undefined. */
 export function fromText(text: string): unknown {
   return revive(JSON.parse(text)) ?? undefined
 }
@@ -171,7 +171,7 @@ function revive(written: unknown): unknown {
       return fields.some(([, value]) => typeof value === 'bigint') ? withJson(object, fieldsToJson) : object
     }
   }
-  // What a server or the application wrote.
+  // Plain JSON from a server or the application.
   return parts[0]
 }
 
@@ -179,7 +179,7 @@ function pairs(parts: unknown[]): [unknown, unknown][] {
   return Array.from({ length: parts.length / 2 }, (_, index) => [parts[2 * index], parts[2 * index + 1]])
 }
 
-/** A name in snake case, as this language has it. */
+/** Converts snake case to camel case. */
 export function camel(name: string): string {
   return name.replace(/_(\w)/g, (_, letter: string) => letter.toUpperCase())
 }

@@ -1,4 +1,4 @@
-// A route that appends what it is sent and answers with the id of the record.
+// A route that appends the request body and responds with the record id.
 import { connect } from 'hstreamdb'
 
 let producer
