@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Uses the application as a dependency: by path, as a package and from Elixir, with the library that HSTREAMDB_NIF_PATH names.
-# dev/manual does it from git, with a build of the library.
+# Tests the application as a dependency: by path, as a package and from Elixir, with the library at HSTREAMDB_NIF_PATH.
+# dev/manual tests a git dependency, which also builds the library.
 set -euo pipefail
 cd "$(dirname "$0")"
 here=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"; [ -z "${server:-}" ] || kill "$server"' EXIT
 
-# A project that names it as $1.
+# Creates a project with the dependency $1.
 project() {
     rm -rf "$work/project"
     mkdir -p "$work/project/src" "$work/project/_checkouts"
@@ -16,7 +16,7 @@ project() {
     echo '{application, project, [{description, ""}, {vsn, "1"}, {applications, [kernel, stdlib, hstreamdb_erl]}]}.' >src/project.app.src
 }
 
-# The library loads, and the application starts.
+# Checks that the library loads and the application starts.
 runs() {
     rebar3 compile >"$work/log" 2>&1 || {
         cat "$work/log"
@@ -28,7 +28,7 @@ runs() {
         halt().'
 }
 
-# A machine whose system is $1 on $2, with a compiler that writes what it would write there.
+# Simulates the system $1 on the architecture $2, with a fake compiler that writes that platform's files.
 pretend() {
     mkdir -p "$work/pretended"
     echo "case \$1 in -s) echo $1 ;; -m) echo $2 ;; esac" >"$work/pretended/uname"
@@ -41,7 +41,7 @@ pretend() {
     chmod +x "$work/pretended"/*
 }
 
-# The folder around the application is the application, too: earlier projects link to it.
+# The parent folder also works as the application, because existing projects link to it.
 for folder in "$here/hstreamdb_erl" "$here"; do
     project hstreamdb_erl
     ln -s "$folder" _checkouts/hstreamdb_erl
@@ -53,9 +53,9 @@ echo "by path: ok"
 project hstreamdb_erl
 cp -r "$here/_build/package/hstreamdb_erl" _checkouts/hstreamdb_erl
 (
-    # Neither Rust nor anything else of ours is needed.
+    # The package needs neither Rust nor the repository.
     unset HSTREAMDB_NIF_PATH
-    # The compiler of a later release may warn of more.
+    # A later compiler may emit new warnings.
     echo 'unused() -> ok.' >>_checkouts/hstreamdb_erl/src/hstreamdb_app.erl
     runs
     pretend Darwin arm64
@@ -71,7 +71,7 @@ cp -r "$here/_build/package/hstreamdb_erl" _checkouts/hstreamdb_erl
 )
 echo "as a package: ok"
 
-# macOS names libraries differently, and Erlang looks for the same name there.
+# macOS names the built library differently, but Erlang loads the same name as on Linux.
 mkdir -p "$work/mac/native"
 cp -r "$here/hstreamdb_erl" "$work/mac"
 rm -rf "$work/mac/hstreamdb_erl/priv"

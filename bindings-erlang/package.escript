@@ -1,5 +1,5 @@
 #!/usr/bin/env escript
-%% Writes the Hex package of a folder: escript package.escript FOLDER VERSION OUTPUT. The format's code is that of rebar3.
+%% Builds a Hex package with rebar3's tarball code: escript package.escript FOLDER VERSION OUTPUT
 main([Folder, Version, Output]) ->
     ok = load_rebar3(),
     Names = [Name || Name <- filelib:wildcard("**", Folder), filelib:is_regular(filename:join(Folder, Name))],
@@ -17,7 +17,7 @@ main([Folder, Version, Output]) ->
     },
     {ok, #{tarball := Tarball}} = r3_hex_tarball:create(Metadata, Files),
     ok = file:write_file(Output, Tarball),
-    %% What cannot be unpacked again is no package.
+    %% Verify that the package can be unpacked.
     {ok, #{metadata := Read, contents := Contents}} = r3_hex_tarball:unpack(Tarball, memory),
     #{<<"version">> := _} = Read,
     true = length(Contents) =:= length(Files),

@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Builds the Hex package with the native library of one kind of machine, whose users need no Rust: _build/package/hstreamdb_erl-VERSION.tar.
-# `package.sh LIBRARY linux-arm64-gnu FOLDER` takes a library that is built already, says what it is for, and writes to a folder.
-# HSTREAMDB_NIF_PATH names the folder of such a library for this machine.
+# Builds _build/package/hstreamdb_erl-VERSION.tar, a Hex package with the native library for one platform. Its users do
+# not need Rust.
+# `package.sh LIBRARY linux-arm64-gnu FOLDER` packages a prebuilt library for that platform into FOLDER.
+# HSTREAMDB_NIF_PATH can point to the folder of a prebuilt library for this machine.
 set -euo pipefail
 library=${1:+$(realpath "$1")}
 folder=${3:-$(dirname "$0")/_build/package}
 mkdir -p "$folder"
 folder=$(realpath "$folder")
 cd "$(dirname "$0")"
-# Where `make setup` puts rebar3, whose code writes the package.
+# `make setup` installs rebar3 here. Its code writes the package.
 PATH=$PATH:$(cd .. && pwd)/.setup/bin
 version=$(sed -nE 's/.*\{vsn, "(.*)"\}.*/\1/p' hstreamdb_erl/src/hstreamdb_erl.app.src)
 staging=_build/package/hstreamdb_erl
@@ -18,7 +19,7 @@ if [ -z "$library" ]; then
     sh hstreamdb_erl/build.sh
     library=${HSTREAMDB_NIF_PATH:-hstreamdb_erl/priv}/libhstreamdb_nif.so
 fi
-# What `uname` says there. Hex has one package for all machines; those for others than the first have another name.
+# The platform's `uname` output. Hex has no per-platform variants, so further platforms get their own package names.
 case ${2:-} in
 '') machine="$(uname -s) $(uname -m)" ;;
 linux-x64-*) machine="Linux x86_64" ;;
@@ -34,7 +35,7 @@ cp -r hstreamdb_erl/{src,include,rebar.config,build.sh} README.md ../LICENSE "$s
 cp "$library" "$staging/priv/libhstreamdb_nif.so"
 (
     cd "$staging/priv"
-    # One for another machine is stripped already, and unknown to the tools of this one.
+    # A library for another platform is already stripped, and this machine's tools may not recognise it.
     strip -x libhstreamdb_nif.so 2>/dev/null || [ -n "${2:-}" ]
     { sha256sum libhstreamdb_nif.so 2>/dev/null || shasum -a 256 libhstreamdb_nif.so; } >libhstreamdb_nif.so.sha256
     echo "$machine" >machine

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the NIF and runs the tests; the last line is `erlang: N passed, N failed`. With HSTREAM_TEST_ALL also what takes minutes:
-# many random runs, the types (dialyzer), and the application as a dependency from git.
+# Builds the NIF and runs the tests. The last line is `erlang: N passed, N failed`. HSTREAM_TEST_ALL adds the slow
+# checks: many random runs, dialyzer, and use as a dependency.
 set -uo pipefail
 cd "$(dirname "$0")" || exit 1
 root=$(cd .. && pwd)
@@ -28,12 +28,12 @@ check() {
     fi
 }
 
-# The last number that a pattern finds in the output.
+# Prints the last number that a pattern matches in the output.
 number() {
     sed -nE "s/.*$1.*/\\1/p" "$out" | tail -n 1
 }
 
-# Tests that count themselves.
+# Runs a suite that reports its own counts.
 tests() {
     "$@" 2>&1 | tee "$out"
     local status=${PIPESTATUS[0]} good bad
@@ -46,17 +46,17 @@ tests() {
 }
 
 check "warnings and cross references" rebar3 as strict xref
-# As users build it; the conformance tests take it from there.
+# The same build as users run. The conformance tests use its output.
 check "the application" rebar3 compile
 tests rebar3 eunit --verbose
 if [ -n "${HSTREAM_TEST_TIMES:-}" ]; then
-    # `module: -function- (title)...[0.018 s] ok`; what took less than a millisecond has no time, what failed neither.
+    # Parses `module: -function- (title)...[0.018 s] ok`. Failed tests and those under a millisecond have no time.
     sed -nE 's/^ *[a-z_]+: (.*)\.\.\.\[([0-9.]+) s\] ok$/\2\terlang\t\1/p; s/^ *[a-z_]+: (.*)\.\.\.(ok|\*failed\*)$/0.000\terlang\t\1/p' "$out" |
         sed -E 's/\t-[^(]* \((.*)\)$/\t\1/' >>"$HSTREAM_TEST_TIMES"
 fi
 tests rebar3 ct
 check "reference" rebar3 edoc
-# The library that was built for the tests serves here, too.
+# Reuses the library that was built for the tests.
 check "as a dependency" env HSTREAMDB_NIF_PATH="${HSTREAMDB_NIF_PATH:-$PWD/hstreamdb_erl/priv}" ./dependency.sh
 [ -z "${HSTREAM_TEST_ALL:-}" ] || check "types" rebar3 dialyzer
 echo "erlang: $passed passed, $failed failed"

@@ -1,8 +1,8 @@
 #!/bin/sh
-# Puts the native library into priv/; run by rebar3 before it compiles.
+# Puts the native library into priv/. rebar3 runs this before it compiles.
 #
-# HSTREAMDB_NIF_PATH names a library that is built already: then nothing is built, and it is loaded from there. Packages bring the
-# library with its checksum. Otherwise cargo builds it, with the profile that HSTREAMDB_PROFILE names: release, or dev for work on
+# If HSTREAMDB_NIF_PATH points to a prebuilt library, nothing is built and that one is loaded. Packages include the
+# library and its checksum. Otherwise cargo builds it with the profile in HSTREAMDB_PROFILE: release, or dev for work on
 # the library itself.
 set -eu
 cd "$(dirname "$0")"
@@ -22,7 +22,7 @@ if [ -f priv/libhstreamdb_nif.so.sha256 ]; then
     exit 1
 fi
 
-# As a dependency from git, rebar3 checks out this folder alone. The sources of the library are beside it.
+# For a git dependency, rebar3 checks out only this folder. The library's sources are in a sibling folder.
 [ -d ../native ] || git sparse-checkout disable
 
 if ! command -v cargo >/dev/null; then
@@ -47,6 +47,6 @@ case $(uname -s) in
 Darwin) built=libhstreamdb_nif.dylib ;;
 *) built=libhstreamdb_nif.so ;;
 esac
-# By rename: a library that a running VM has mapped must never be overwritten in place.
+# Copy and rename: a library that a running VM has mapped must never be overwritten in place.
 cp "$target/$folder/$built" "$priv/libhstreamdb_nif.so.new"
 mv "$priv/libhstreamdb_nif.so.new" "$priv/libhstreamdb_nif.so"

@@ -14,7 +14,7 @@ defmodule Example do
       {:hstreamdb_connection, %{name: :db, url: url}},
       {:hstreamdb_producer, %{name: :readings, client: :db, stream: "readings"}},
       {:hstreamdb_consumer, %{client: :db, subscription: "display", module: Example.Display}},
-      # The others wait for what it creates.
+      # The other children wait for the resources that this task creates.
       {Task, &prepare/0}
     ]
 

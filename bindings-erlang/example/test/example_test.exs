@@ -16,7 +16,7 @@ defmodule ExampleTest do
     assert shown =~ "roof: 21.5"
   end
 
-  # The name stands for a producer once it is open.
+  # The name resolves only once the producer is open.
   defp wait_for(call, left \\ 500) do
     result =
       try do

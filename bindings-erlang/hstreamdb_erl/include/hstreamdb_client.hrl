@@ -1,5 +1,5 @@
-%% The published client tells late answers to `append_sync' and `append_flush' this way. This one leaves no message behind a timeout, so
-%% what matches the macro waits for nothing.
+%% The upstream client sends late replies to `append_sync' and `append_flush' in this form. This client sends no message
+%% after a timeout, so the macro exists only for compatibility.
 -ifndef(HSTREAMDB_CLIENT_HRL).
 -define(HSTREAMDB_CLIENT_HRL, true).
 

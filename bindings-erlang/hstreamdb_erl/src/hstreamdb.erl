@@ -1,14 +1,14 @@
-%% @doc Client of HStreamDB.
+%% @doc HStreamDB client.
 %%
-%% Calls block the calling process only, never a scheduler. Failures are `{error, Map}' with the keys `kind'
-%% (an atom such as `not_found'), `message', `operation', `resource', `status', `code', `extra', `node', `tries', `retryable'
-%% and `may_have_been_applied'. Every call can fail as `unavailable', `timeout' and `closed'.
+%% Calls block only the calling process, never a scheduler. A failure is `{error, Map}' with the keys `kind' (an atom
+%% such as `not_found'), `message', `operation', `resource', `status', `code', `extra', `node', `tries', `retryable' and
+%% `may_have_been_applied'. Every call can fail with `unavailable', `timeout' or `closed'.
 %%
-%% Options are a map with the core's option names as atoms or binaries, for example
-%% `#{batch_max_records => 1000, compression => zstd}'; unknown names are refused with the list of known ones. `undefined', `nil'
-%% and `null' stand for the default. Managing calls take `total_timeout_ms' there, the client's option for this call alone.
+%% Options are a map whose keys are the core's option names, as atoms or binaries, for example `#{batch_max_records =>
+%% 1000, compression => zstd}'. The error for an unknown name lists the valid ones. `undefined', `nil' and `null' select
+%% the default. Management calls also take `total_timeout_ms', which overrides the client's option for that call.
 %%
-%% In place of a client or producer its name can be given, where a supervisor runs it: see {@link hstreamdb_connection} and
+%% You can pass the name of a supervised client or producer instead of its handle: see {@link hstreamdb_connection} and
 %% {@link hstreamdb_producer}. {@link hstreamdb_consumer} is the behaviour for processes that handle records.
 -module(hstreamdb).
 
@@ -65,7 +65,7 @@
 -export([query/2, read_rows/2, close_query/1]).
 %% Records.
 -export([record_id_to_binary/1, hrecord_encode/1, hrecord_decode/1]).
-%% As in the published client.
+%% The upstream API.
 -export([
     start_client/1,
     start_client/2,
@@ -118,7 +118,7 @@
     receipt/0
 ]).
 
-%% A handle, or the name of a process that has one.
+%% A handle, or the name of the process that owns one.
 -type client() :: reference() | hstreamdb_client:t() | hstreamdb_names:name().
 -type producer() :: reference() | hstreamdb_names:name().
 -type consumer() :: {reference(), reference()}.
@@ -128,7 +128,7 @@
 -opaque receipt() :: reference().
 -type options() :: #{atom() | binary() => term()}.
 -type text() :: unicode:chardata() | atom().
-%% `undefined', `nil' and `null' are no key, which is the empty one.
+%% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
 -type nothing() :: undefined | nil | null.
 %% Bytes; or a map, which is stored as a structured record that every language can read.
@@ -138,7 +138,7 @@
     {Key :: key(), Payload :: payload()}
     | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()} | [{text(), text()}]}
     | received().
-%% The payload of a structured record (`hrecord') is decoded by {@link hrecord_decode/1}.
+%% Decode the payload of a structured record (`hrecord') with {@link hrecord_decode/1}.
 -type received() :: #{
     id := #record_id{},
     key := binary(),
@@ -147,8 +147,8 @@
     attributes := #{binary() => binary()},
     publish_time_ms := integer()
 }.
-%% `records' is an error of kind `codec' for a batch that cannot be decoded: {@link ack_batch/1} passes over it,
-%% otherwise it comes again.
+%% If the batch cannot be decoded, `records' is an error of kind `codec'. Acknowledge it with {@link ack_batch/1} to
+%% prevent its redelivery.
 -type batch() :: #{
     consumer := consumer(),
     handle := reference(),
@@ -156,8 +156,8 @@
     shard_id := non_neg_integer(),
     redelivered := boolean()
 }.
-%% A record, or the first record at or after a time: milliseconds since 1970, ISO 8601 text, what `erlang:timestamp/0' or
-%% `calendar:universal_time/0' gives, or a `DateTime' of Elixir.
+%% A record id, or the first record at or after a time. A time is milliseconds since 1970, ISO 8601 text, a result of
+%% `erlang:timestamp/0' or `calendar:universal_time/0', or an Elixir `DateTime'.
 -type offset() ::
     earliest
     | latest
@@ -167,10 +167,10 @@
     | erlang:timestamp()
     | calendar:datetime()
     | #{year := integer(), atom() => term()}.
-%% What a statement gives: columns by name.
+%% A result row: values by column name.
 -type row() :: #{binary() => term()}.
-%% `event' is its name; the other keys belong to it. `dropped' is the number of events that were left out before it, because the
-%% function for them was too slow.
+%% `event' is the event's name, and the other keys depend on it. `dropped' is the number of earlier events that were
+%% dropped because the callback was too slow.
 -type event() :: #{event := atom(), atom() => term()}.
 %% Called with an event, or like `telemetry:execute/3'.
 -type event_function() ::
@@ -186,13 +186,13 @@
     atom() => term()
 }.
 
-%% Bound on closing when the caller names none, milliseconds.
+%% Default timeout for closing, in milliseconds.
 -define(CLOSE_MS, 30000).
-%% A native call with more records or ids than this takes a scheduler too long; a dirty one does it.
+%% A native call with more records or ids than this runs on a dirty scheduler.
 -define(SHORT_LIST, 100).
 %% So does one with more bytes.
 -define(LARGE_BYTES, 65536).
-%% The ids of a batch follow each other: to acknowledge so many takes some ten microseconds.
+%% The ids of a batch are consecutive, so acknowledging this many takes only tens of microseconds.
 -define(LONG_BATCH, 1000).
 
 %% The generated management calls. The file defines functions, so it must follow all attributes of this module.
@@ -204,8 +204,8 @@ connect(Url) -> connect(Url, #{}).
 
 %% @doc Connects to `hstream://host:port,host2' (`hstreams://' for TLS).
 %%
-%% Beside the core's options there are functions: `on_event' for what happens to nodes and connections;
-%% `token_provider', which gives a token or `{Token, ValidSeconds}' whenever one is needed; `name_resolver', which gives the
+%% Besides the core's options, it takes three funs. `on_event' receives node and connection events.
+%% `token_provider' returns a token or `{Token, ValidSeconds}' whenever one is needed. `name_resolver' returns the
 %% addresses of a host.
 -spec connect(text(), options()) -> {ok, client()} | {error, error()}.
 connect(Url, Options) ->
@@ -223,10 +223,10 @@ connect(Url, Options) ->
 -spec close(client()) -> ok | {error, error()}.
 close(Client) -> close(Client, ?CLOSE_MS).
 
-%% @doc Closes the client with its producers and consumers within `TimeoutMs'. Closing twice is fine.
+%% @doc Closes the client and its producers and consumers within `TimeoutMs'. Idempotent.
 %%
-%% It waits for handlers at work. In a handler of this client it therefore returns at once, and the client closes when the handler has
-%% returned.
+%% It waits for running handlers. Inside a handler of this client it returns immediately, and the client closes after
+%% the handler returns.
 -spec close(client(), non_neg_integer()) -> ok | {error, error()}.
 close(Client, TimeoutMs) ->
     Handle = handle(Client),
@@ -239,22 +239,22 @@ close(Client, TimeoutMs) ->
 -spec is_closed(client()) -> boolean().
 is_closed(Client) -> hstreamdb_nif:is_closed(handle(Client)).
 
-%% @doc The nodes as the client knows them now; {@link refresh_nodes/1} asks the cluster.
+%% @doc Returns the cluster's nodes as last reported. {@link refresh_nodes/1} queries the cluster.
 -spec nodes(client()) -> [node_info()].
 nodes(Client) -> hstreamdb_nif:nodes(handle(Client)).
 
-%% @doc Counters, gauges and durations of the client and everything made from it, by name.
+%% @doc Returns the counters, gauges and durations of the client and all its handles, by name.
 -spec metrics(client()) -> #{atom() => integer() | #{count | total_us | longest_us => non_neg_integer()}}.
 metrics(Client) -> hstreamdb_nif:metrics(handle(Client)).
 
-%% @doc Version of the core client.
+%% @doc Returns the version of the core client.
 -spec version() -> binary().
 version() -> hstreamdb_nif:version().
 
 -spec producer(client(), text()) -> {ok, producer()} | {error, error()}.
 producer(Client, Stream) -> producer(Client, Stream, #{}).
 
-%% @doc A batching producer for one stream. The function `on_batch' is told what became of every batch.
+%% @doc Opens a batching producer for one stream. The optional fun `on_batch' receives the outcome of every batch.
 -spec producer(client(), text(), options()) -> {ok, producer()} | {error, error()}.
 producer(Client, Stream, Options) ->
     {[Report], Rest} = functions([on_batch], Options),
@@ -278,10 +278,10 @@ append_one(Producer, Record) ->
         {error, _} = Error -> Error
     end.
 
-%% @doc Hands records over and returns a receipt for {@link await/1}. While the producer is full it waits or fails as
-%% `overloaded', as the producer's options `when_full' and `when_full_timeout_ms' say.
+%% @doc Submits records and returns a receipt for {@link await/1}. If the producer's buffer is full, the call waits or
+%% fails with `overloaded', according to the options `when_full' and `when_full_timeout_ms'.
 %%
-%% For a producer of {@link start_producer/2} it is {@link append/2} that always gives `ok'.
+%% For a producer from {@link start_producer/2}, it acts like {@link append/2} but always returns `ok'.
 -spec append_async(producer(), [record()] | record()) -> {ok, receipt()} | {error, error()} | ok.
 append_async(Producer, Records) ->
     case hstreamdb_published:is_producer(Producer) of
@@ -295,7 +295,7 @@ append_async(Producer, Records) ->
 append_later(Producer, Records) ->
     case hand_over(Producer, Records, true) of
         {wait, Admitted, Reference} ->
-            %% The calling process waits for as long as the producer's options say.
+            %% The producer's options limit this wait.
             case hstreamdb_reply:await(Admitted, infinity) of
                 ok -> {ok, Reference};
                 {error, _} = Error -> Error
@@ -304,9 +304,9 @@ append_later(Producer, Records) ->
             Handed
     end.
 
-%% @doc Appends records in their order and waits until all are stored. The first error is returned; its key
-%% `may_have_been_applied' tells whether sending again could double a record. What is no record and a key that is no
-%% text raise an error before anything is sent.
+%% @doc Appends records in order and waits until all are stored. On failure it returns the first error, whose
+%% `may_have_been_applied' shows whether a retry could duplicate a record. An invalid record or key raises an error
+%% before anything is sent.
 -spec append_many(producer(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Producer, Records) ->
     case hand_over(Producer, Records, false) of
@@ -314,11 +314,12 @@ append_many(Producer, Records) ->
         {error, _} = Error -> Error
     end.
 
-%% @doc Appends records to a stream without a producer; for a few now and then. The client keeps one for it.
+%% @doc Appends records to a stream without a producer. Use it for occasional records; the client keeps an internal
+%% producer for them.
 -spec append_many(client(), text(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Client, Stream, Records) -> append_many(Client, Stream, Records, #{}).
 
-%% @doc Options: `compression', `compression_level' and `retry_max_attempts'.
+%% @doc Like {@link append_many/3}, with the options `compression', `compression_level' and `retry_max_attempts'.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Client, Stream, Records, Options) ->
     Encoded = lists:map(fun hstreamdb_term:record/1, Records),
@@ -326,7 +327,8 @@ append_many(Client, Stream, Records, Options) ->
         hstreamdb_nif:append_batch(handle(Client), hstreamdb_term:text(Stream), Encoded, hstreamdb_term:options(Options))
     ).
 
-%% Records of two binaries go over as they are. Others are converted first, and a mistake among them raises its error.
+%% Pairs of binaries go to the NIF unchanged. Other records are converted first, which raises an error for an invalid
+%% one.
 hand_over(Producer, Records, Asks) ->
     Handle = handle(Producer),
     case hand_plain(Handle, Records, Asks) of
@@ -344,7 +346,7 @@ hand_plain(Handle, Records, Asks) ->
     case weight(Records, ?SHORT_LIST, ?LARGE_BYTES) of
         small ->
             case hstreamdb_nif:append(Handle, Records, Asks) of
-                %% Another process hands over much at this moment.
+                %% Another process is submitting a large batch.
                 busy -> hstreamdb_nif:append_large(Handle, Records, Asks);
                 Handed -> Handed
             end;
@@ -366,12 +368,13 @@ weight(_Records, _Left, _Bytes) ->
 -spec await(receipt()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt) -> await(Receipt, infinity).
 
-%% @doc Waits for the ids of records handed over by {@link append_async/2}. After `timeout' it can be called again.
+%% @doc Waits for the ids of records submitted with {@link append_async/2}. Can be called again after `timeout'.
 -spec await(receipt(), timeout()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt, TimeoutMs) -> hstreamdb_reply:await(Receipt, TimeoutMs).
 
-%% @doc Resolves when everything appended before is resolved, with the first error since the last flush. Of a producer of
-%% {@link start_producer/2} it sends what is there, and waits for nothing.
+%% @doc Waits until all earlier records are stored or have failed. Returns the first error since the last flush.
+%%
+%% For a producer from {@link start_producer/2}, it sends the buffered records and does not wait.
 -spec flush(producer()) -> ok | {error, error()}.
 flush(Producer) ->
     case hstreamdb_published:is_producer(Producer) of
@@ -379,23 +382,24 @@ flush(Producer) ->
         false -> hstreamdb_reply:call(hstreamdb_nif:flush(handle(Producer)))
     end.
 
-%% @doc The same for the shard of a key; other shards go on collecting.
+%% @doc Like {@link flush/1}, but only for the shard of a key.
 -spec flush_key(producer(), key()) -> ok | {error, error()}.
 flush_key(Producer, Key) ->
     hstreamdb_reply:call(hstreamdb_nif:flush_key(handle(Producer), hstreamdb_term:key(Key))).
 
-%% @doc The same for a shard.
+%% @doc Like {@link flush/1}, but only for one shard.
 -spec flush_shard(producer(), non_neg_integer()) -> ok | {error, error()}.
 flush_shard(Producer, ShardId) -> hstreamdb_reply:call(hstreamdb_nif:flush_shard(handle(Producer), ShardId)).
 
-%% @doc Records that are not resolved, and their bytes.
+%% @doc Returns the number and size of the records that are not yet stored or failed.
 -spec pending(producer()) -> #{records := non_neg_integer(), bytes := non_neg_integer()}.
 pending(Producer) -> hstreamdb_nif:pending(handle(Producer)).
 
 -spec close_producer(producer()) -> {ok, map()} | {error, error()}.
 close_producer(Producer) -> close_producer(Producer, ?CLOSE_MS).
 
-%% @doc Sends what is buffered and reports `acknowledged', `failed' and `unresolved' records, the latter by shard in `shards'.
+%% @doc Sends the buffered records and closes the producer. The report counts `acknowledged', `failed' and
+%% `unresolved' records; `shards' breaks down the unresolved ones.
 -spec close_producer(producer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
 close_producer(Producer, TimeoutMs) ->
     hstreamdb_reply:call(hstreamdb_nif:close_producer(handle(Producer), TimeoutMs), TimeoutMs).
@@ -403,11 +407,12 @@ close_producer(Producer, TimeoutMs) ->
 -spec subscribe(client(), text()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 
-%% @doc Attaches a consumer. The calling process becomes its owner and receives
-%% `{hstreamdb_records, Consumer, Batch}' for every batch it has asked for with {@link set_active/2}, and
-%% `{hstreamdb_closed, Consumer, normal | Error}' once. When the owner dies the consumer is stopped.
+%% @doc Starts a consumer that the calling process owns. The consumer stops when its owner exits.
 %%
-%% Beside the core's options there are `active', for which see {@link set_active/2}, and the function `on_event'.
+%% The owner receives `{hstreamdb_records, Consumer, Batch}' for every batch that it requests with {@link set_active/2},
+%% and finally `{hstreamdb_closed, Consumer, normal | Error}'.
+%%
+%% Besides the core's options, it takes `active' (see {@link set_active/2}) and the fun `on_event'.
 -spec subscribe(client(), text(), options()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription, Options) ->
     {[Event, Active], Rest} = functions([on_event, active], Options),
@@ -439,16 +444,18 @@ run(Client, Subscription, Options, Handling) ->
         )
     ).
 
-%% @doc Asks for batches, as sockets have it: a number for so many more, `once' for one in all, `true' for all that come, `false'
-%% for none. Nothing is delivered that was not asked for. With `true' only the subscription's `max_unacked_records' bounds what
-%% waits in the mailbox. The ack timeout of a batch begins when it is sent to the process, so a slow process asks for few.
+%% @doc Requests batches, like the `active' option of a socket. A number requests that many more,
+%% `once' exactly one, `true' all, and `false' none. Only requested batches are delivered.
+%%
+%% With `true', only the subscription's `max_unacked_records' limits the size of the mailbox. A batch's ack timeout
+%% starts when it is sent to the process, so a slow process should request few.
 -spec set_active(consumer(), pos_integer() | once | boolean()) -> ok | {error, error()}.
 set_active({Consumer, _}, true) -> hstreamdb_nif:set_granted(Consumer, -1);
 set_active({Consumer, _}, false) -> hstreamdb_nif:set_granted(Consumer, 0);
 set_active({Consumer, _}, once) -> hstreamdb_nif:set_granted(Consumer, 1);
 set_active({Consumer, _}, Batches) -> hstreamdb_nif:grant(Consumer, Batches).
 
-%% @doc Acknowledges records. Never blocks: acks are kept until they are confirmed.
+%% @doc Acknowledges records. Never blocks: the consumer keeps acks until they are confirmed.
 -spec ack(consumer(), [#record_id{}]) -> ok | {error, error()}.
 ack({Consumer, _}, Ids) when length(Ids) > ?SHORT_LIST -> hstreamdb_nif:ack_many(Consumer, Ids);
 ack({Consumer, _}, Ids) -> hstreamdb_nif:ack(Consumer, Ids).
@@ -461,26 +468,29 @@ ack_batch(#{consumer := {Consumer, _}, handle := Handle, records := Records}) ->
         false -> hstreamdb_nif:ack_large_batch(Consumer, Handle)
     end.
 
-%% @doc Resolves when everything acknowledged before has been handed to the connection.
+%% @doc Waits until all earlier acks have been written to the connection.
 -spec flush_acks(consumer()) -> ok | {error, error()}.
 flush_acks({Consumer, _}) -> hstreamdb_reply:call(hstreamdb_nif:flush_acks(Consumer)).
 
-%% @doc Ends delivery, while acknowledgements still go out.
+%% @doc Stops delivery but keeps sending acks.
 -spec stop_delivery(consumer()) -> ok | {error, error()}.
 stop_delivery({Consumer, _}) -> hstreamdb_nif:stop_delivery(Consumer).
 
-%% @doc `name', `subscription', `state' (`connecting', `connected', `reconnecting', `stopping' or `closed') and counters.
+%% @doc Returns the consumer's `name', `subscription', `state' and counters. The state is `connecting',
+%% `connected', `reconnecting', `stopping' or `closed'.
 -spec consumer_info(consumer()) -> {ok, map()} | {error, error()}.
 consumer_info({Consumer, _}) -> hstreamdb_nif:consumer_info(Consumer).
 
 -spec unsubscribe(consumer()) -> {ok, map()} | {error, error()}.
 unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 
-%% @doc Leaves cleanly: delivery stops, acks are sent, the server confirms. Reports `clean', `unsent_acks' and `unfinished_handlers'.
+%% @doc Stops the consumer gracefully: stops delivery, sends the acks and waits for the server's confirmation. The
+%% report has `clean', `unsent_acks' and `unfinished_handlers'.
 %%
-%% Batches that are still in the caller's mailbox stay there, and count as no attempt.
+%% Batches in the caller's mailbox stay there and do not count as delivery attempts.
 %%
-%% In a handler of this consumer it returns at once and reports that handler as unfinished. The consumer leaves when it has returned.
+%% Inside a handler of this consumer it returns immediately and reports that handler as unfinished. The consumer stops
+%% after the handler returns.
 -spec unsubscribe(consumer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
 unsubscribe({Handle, _} = Consumer, TimeoutMs) ->
     _ = hstreamdb_nif:stop_delivery(Handle),
@@ -496,29 +506,29 @@ unsubscribe({Handle, _} = Consumer, TimeoutMs) ->
             hstreamdb_reply:call(Leaving, TimeoutMs)
     end.
 
-%% @doc Opens a reader of one shard. Options: `from' (`earliest') and `until' (none) as {@type offset()}, or the position
-%% of an earlier reader, `max_batches' (0: all).
+%% @doc Opens a reader for one shard. The options `from' (default `earliest') and `until' (default none) take an {@type
+%% offset()} or the position of an earlier reader. `max_batches' limits the number of batches (0: unlimited).
 -spec shard_reader(client(), text(), non_neg_integer(), options()) -> {ok, reader()} | {error, error()}.
 shard_reader(Client, Stream, ShardId, Options) ->
     hstreamdb_reply:call(
         hstreamdb_nif:shard_reader(handle(Client), hstreamdb_term:text(Stream), ShardId, hstreamdb_term:options(Options))
     ).
 
-%% @doc Opens a reader of all shards of a stream; ordered within each shard.
+%% @doc Opens a reader for all shards of a stream, ordered within each shard.
 -spec stream_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
 stream_reader(Client, Stream, Options) ->
     hstreamdb_reply:call(
         hstreamdb_nif:stream_reader(handle(Client), hstreamdb_term:text(Stream), hstreamdb_term:options(Options))
     ).
 
-%% @doc Opens a reader of a stream that has one shard only: the stream's name is enough.
+%% @doc Opens a reader for a stream that has exactly one shard.
 -spec single_shard_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
 single_shard_reader(Client, Stream, Options) ->
     hstreamdb_reply:call(
         hstreamdb_nif:single_shard_reader(handle(Client), hstreamdb_term:text(Stream), hstreamdb_term:options(Options))
     ).
 
-%% @doc Opens a reader of the records of one key.
+%% @doc Opens a reader for the records of one key.
 -spec key_reader(client(), text(), key(), options()) -> {ok, reader()} | {error, error()}.
 key_reader(Client, Stream, Key, Options) ->
     hstreamdb_reply:call(
@@ -527,14 +537,15 @@ key_reader(Client, Stream, Key, Options) ->
         )
     ).
 
-%% @doc The records of the next batch, `eof' at the end. After `timeout' nothing is lost: the next call gets the
-%% batch, as it does when the process that waited for it died. After `codec' (a batch that cannot be decoded) the next
-%% call goes on behind it. Processes that share a reader take turns.
+%% @doc Returns the records of the next batch, or `eof' at the end.
+%%
+%% No batch is lost after `timeout' or if the waiting process exits: the next call returns it. After `codec' (the batch
+%% cannot be decoded), the next call continues with the following batch. Processes that share a reader take turns.
 -spec read(reader(), non_neg_integer()) -> {ok, [received()]} | eof | {error, error()}.
 read(Reader, TimeoutMs) -> hstreamdb_reply:call(hstreamdb_nif:read(Reader, TimeoutMs), TimeoutMs).
 
-%% @doc `position', a text behind everything that was read, with which another reader goes on (`from'); `gap_count', how often
-%% records were missing, and the newest `gaps'. A polled reader has its `reader_id', too.
+%% @doc Returns a reader's `position', `gap_count' and most recent `gaps' (missing records). Pass `position' as `from'
+%% to resume after the last batch read. A polled reader also has `reader_id'.
 -spec reader_info(reader() | polled_reader()) -> #{position := binary(), gaps := [map()], gap_count := integer(), atom() => term()}.
 reader_info({polled, Reader}) -> hstreamdb_nif:polled_reader_info(Reader);
 reader_info(Reader) -> hstreamdb_nif:reader_info(Reader).
@@ -543,8 +554,8 @@ reader_info(Reader) -> hstreamdb_nif:reader_info(Reader).
 close_reader({polled, Reader}) -> hstreamdb_reply:call(hstreamdb_nif:close_polled(Reader));
 close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader)).
 
-%% @doc Opens a reader that the server keeps and that is asked for every batch. Options as for {@link shard_reader/4}, and
-%% `reader_id' and `timeout_ms' (0), how long a read waits when nothing is there.
+%% @doc Opens a server-side reader that is polled for batches. Takes the options of {@link shard_reader/4},
+%% `reader_id', and `timeout_ms' (default 0), which is how long a read waits for records.
 -spec polled_reader(client(), text(), non_neg_integer(), options()) -> {ok, polled_reader()} | {error, error()}.
 polled_reader(Client, Stream, ShardId, Options) ->
     Opened = hstreamdb_reply:call(
@@ -555,12 +566,12 @@ polled_reader(Client, Stream, ShardId, Options) ->
         {error, _} = Error -> Error
     end.
 
-%% @doc Up to `MaxBatches' batches, none when nothing new is there. A batch is a list of records, or `{error, Error}' where it
-%% cannot be decoded.
+%% @doc Returns up to `MaxBatches' batches, or none if there are no new records. Each batch is a list of records, or
+%% `{error, Error}' if it cannot be decoded.
 -spec read_polled(polled_reader(), pos_integer()) -> {ok, [[received()] | {error, error()}]} | {error, error()}.
 read_polled({polled, Reader}, MaxBatches) -> hstreamdb_reply:call(hstreamdb_nif:read_polled(Reader, MaxBatches)).
 
-%% @doc The same of a reader that {@link create_shard_reader/4} made; waits up to `WaitMs' when nothing is there.
+%% @doc Like {@link read_polled/2}, for a reader from {@link create_shard_reader/4}. Waits up to `WaitMs' for records.
 -spec read_shard_reader(client(), text(), pos_integer(), non_neg_integer()) ->
     {ok, [[received()] | {error, error()}]} | {error, error()}.
 read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->
@@ -568,43 +579,47 @@ read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->
         hstreamdb_nif:read_shard_reader(handle(Client), hstreamdb_term:text(ReaderId), MaxBatches, WaitMs), WaitMs
     ).
 
-%% @doc Runs a `SELECT' over streams, such as `SELECT line, delay FROM rides WHERE delay > 300', whose rows {@link read_rows/2} gives
-%% as they come. It sees what is appended from now on; `WITH (START = EARLIEST)' behind the statement adds what is there. The
-%% query ends with {@link close_query/1}, or when no process has it any more. {@link execute_query/2} is for other statements.
+%% @doc Starts a push query. Read its rows with {@link read_rows/2}.
 %%
-%% Errors: `invalid_argument' for a statement that the server refuses, with the place, and for one that is no `SELECT'; `not_found'
-%% for an unknown stream; `unimplemented' where the server has no queries.
+%% `Sql' is a `SELECT' over streams, such as `SELECT line, delay FROM rides WHERE delay > 300'. The query sees records
+%% appended from now on. Add `WITH (START = EARLIEST)' to the statement to include existing records. The query ends with
+%% {@link close_query/1} or when its handle is garbage-collected. Use {@link execute_query/2} for other statements.
+%%
+%% Errors: `invalid_argument' if the statement is not a `SELECT' or the server rejects it (the message has the
+%% position); `not_found' for an unknown stream; `unimplemented' if the server does not support queries.
 -spec query(client(), text()) -> {ok, rows()} | {error, error()}.
 query(Client, Sql) -> hstreamdb_reply:call(hstreamdb_nif:query(handle(Client), hstreamdb_term:text(Sql))).
 
-%% @doc Waits for the next row and gives it with those that are there already, `eof' when the query was closed. Each row comes
-%% once, in the order of the results. After `timeout' nothing is lost: the next call gets the rows.
+%% @doc Waits for at least one row and returns all available rows, or `eof' if the query was closed. Rows arrive in
+%% order and exactly once. No row is lost after `timeout': the next call returns it.
 %%
-%% Errors, once: `failed_precondition' or `not_found' when the query has ended on the server; `unavailable' after a minute without
-%% the cluster.
+%% An error that ends the query is returned once: `failed_precondition' or `not_found' if it has ended on the server, or
+%% `unavailable' after the cluster has been unreachable for a minute.
 -spec read_rows(rows(), non_neg_integer()) -> {ok, [row()]} | eof | {error, error()}.
 read_rows(Rows, TimeoutMs) -> hstreamdb_reply:call(hstreamdb_nif:read_rows(Rows, TimeoutMs), TimeoutMs).
 
-%% @doc Ends a push query and removes what the server has for it. After an error it can be called again.
+%% @doc Ends a push query and deletes its resources on the server. Can be called again after an error.
 -spec close_query(rows()) -> ok | {error, error()}.
 close_query(Rows) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Rows)).
 
-%% @doc `<<"shard-batch-index">>', the form every client and tool uses.
+%% @doc Formats an id as `<<"shard-batch-index">>', as all clients and tools do.
 -spec record_id_to_binary(#record_id{}) -> binary().
 record_id_to_binary(Id) -> hstreamdb_term:id_to_binary(Id).
 
-%% @doc What a map is stored as. Numbers become floats, and integers beyond 2^53 text with all their digits. Dates, times
-%% and decimals of Elixir become text. An error names the field that cannot be stored, such as a binary that is not UTF-8.
+%% @doc Encodes a map as a structured record. Numbers become floats, but integers beyond 2^53 become text with all their
+%% digits. Elixir dates, times and decimals become text. An error names the field that cannot be stored, such as a
+%% binary that is not UTF-8.
 -spec hrecord_encode(map()) -> {ok, binary()} | {error, error()}.
 hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_nif:hrecord_encode(Fields).
 
-%% @doc The map of a structured record's payload.
+%% @doc Decodes the payload of a structured record to a map.
 -spec hrecord_decode(binary()) -> {ok, #{binary() => term()}} | {error, error()}.
 hrecord_decode(Payload) -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload)).
 
-%% == As in the published client ==
+%% == The upstream API ==
 
-%% @doc A client with the options and results of {@link hstreamdb_client}; every function here takes it, too.
+%% @doc Starts a client with the options and results of {@link hstreamdb_client}. All functions of this module accept
+%% it.
 -spec start_client(map() | [{atom(), term()}]) -> {ok, hstreamdb_client:t()} | {error, term()}.
 start_client(Options) -> hstreamdb_client:start(hstreamdb_client:to_map(Options)).
 
@@ -614,13 +629,15 @@ start_client(Name, Options) -> hstreamdb_client:start(Name, hstreamdb_client:to_
 -spec stop_client(hstreamdb_client:t() | hstreamdb_client:name()) -> ok.
 stop_client(Client) -> hstreamdb_client:stop(Client).
 
-%% @doc Starts a producer under a name. It takes records before the cluster answers. Options: `stream', `client_options',
-%% `buffer_options' (`callback', `interval', `max_records', `max_batches', `compression_type', `batch_reap_timeout'),
-%% `writer_options' (`grpc_timeout') and `stop_timeout'. The others had to do with pools, which there are none of.
+%% @doc Starts a named producer, which accepts records even before it has connected.
+%%
+%% Options: `stream', `client_options', `buffer_options' (`callback', `interval', `max_records',
+%% `max_batches', `compression_type', `batch_reap_timeout'), `writer_options' (`grpc_timeout') and `stop_timeout'. The
+%% pool options of the upstream client have no effect.
 -spec start_producer(hstreamdb_names:name(), map()) -> ok | {error, term()}.
 start_producer(Name, Options) -> hstreamdb_published:start_producer(Name, Options).
 
-%% @doc The same with options as older versions have them.
+%% @doc Like {@link start_producer/2}, with the options of older upstream versions.
 -spec start_producer(hstreamdb_client:t(), hstreamdb_names:name(), map() | [{atom(), term()}]) ->
     {ok, hstreamdb_names:name()} | {error, term()}.
 start_producer(Client, Name, Options) ->
@@ -632,14 +649,14 @@ start_producer(Client, Name, Options) ->
 -spec stop_producer(hstreamdb_names:name()) -> ok.
 stop_producer(Name) -> hstreamdb_published:stop_producer(Name).
 
-%% @doc A record of bytes (`raw'), or of a JSON object's text (`json').
+%% @doc Builds a record from bytes (`raw') or from the text of a JSON object (`json').
 -spec to_record(key(), raw | json, iodata()) -> record().
 to_record(Key, raw, Payload) -> {Key, #{header => #{flag => 1, key => Key}, payload => Payload}};
 to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, payload => Payload}}.
 
-%% @doc Takes a record, or several, for a producer of {@link start_producer/2}. Its callback is told of each.
+%% @doc Queues one or more records on a producer from {@link start_producer/2}. Its callback receives each outcome.
 %%
-%% For any other producer it appends one record, such as a received one, and waits until it is stored.
+%% For any other producer, it appends one record, such as a received one, and waits until it is stored.
 -spec append(producer(), record() | [record()]) -> ok | {ok, #record_id{}} | {error, term()}.
 append(Producer, Records) ->
     case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
@@ -662,12 +679,13 @@ append_sync(Name, Record) -> append_sync(Name, Record, infinity).
 -spec append_sync(hstreamdb_names:name(), record(), timeout()) -> {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
 append_sync(Name, Record, TimeoutMs) -> hstreamdb_published:append_sync(Name, Record, TimeoutMs).
 
-%% @doc The first timeout was that of the record in its batch; the shorter of the two counts.
+%% @doc Like {@link append_sync/3}. The shorter of the two timeouts applies; in the upstream client, the first one
+%% limits the record's time in its batch.
 -spec append_sync(hstreamdb_names:name(), record(), timeout(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
 append_sync(Name, Record, RecordMs, TimeoutMs) -> append_sync(Name, Record, min(RecordMs, TimeoutMs)).
 
-%% @doc As {@link append_sync/2}, and its batch is sent at once.
+%% @doc Like {@link append_sync/2}, but sends the batch immediately.
 -spec append_flush(hstreamdb_names:name(), record()) -> {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
 append_flush(Name, Record) -> append_flush(Name, Record, infinity).
 
@@ -678,7 +696,7 @@ append_flush(Name, Record, TimeoutMs) -> hstreamdb_published:append_flush(Name, 
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
 append_flush(Name, Record, RecordMs, TimeoutMs) -> append_flush(Name, Record, min(RecordMs, TimeoutMs)).
 
-%% @doc The client itself: it finds and keeps the nodes of all shards.
+%% @doc Returns the client itself, which already tracks the nodes of all shards.
 -spec start_client_manager(hstreamdb_client:t()) -> hstreamdb_client:t().
 start_client_manager(Client) -> Client.
 
@@ -688,7 +706,7 @@ start_client_manager(Client, _Options) -> Client.
 -spec stop_client_manager(hstreamdb_client:t()) -> ok.
 stop_client_manager(_Manager) -> ok.
 
-%% @doc For {@link hstreamdb_auto_key_mgr:choose_shard/2}.
+%% @doc Creates a key manager for {@link hstreamdb_auto_key_mgr:choose_shard/2}.
 -spec start_key_manager(hstreamdb_client:t(), text()) -> hstreamdb_auto_key_mgr:t().
 start_key_manager(Client, Stream) -> start_key_manager(Client, Stream, #{}).
 
@@ -698,7 +716,7 @@ start_key_manager(Client, Stream, Options) -> hstreamdb_auto_key_mgr:start(Clien
 -spec stop_key_manager(hstreamdb_auto_key_mgr:t()) -> ok.
 stop_key_manager(_Manager) -> ok.
 
-%% @doc Starts a reader of a stream under a name. Options: `stream' and `mgr_client_options'.
+%% @doc Starts a named reader for a stream. Options: `stream' and `mgr_client_options'.
 -spec start_reader(term(), map() | [{atom(), term()}]) -> ok | {error, term()}.
 start_reader(Name, Options) -> hstreamdb_published:start_reader(Name, Options).
 
@@ -709,7 +727,7 @@ stop_reader(Name) -> hstreamdb_published:stop_reader(Name).
 -spec wait_for_reader(term()) -> ok.
 wait_for_reader(Name) -> hstreamdb_published:wait_for_reader(Name).
 
-%% @doc The records of a key between the limits `from' and `until', at most `readRecordCount'.
+%% @doc Returns the records of a key between the limits `from' and `until', at most `readRecordCount'.
 -spec read_stream_key(term(), text(), hstreamdb_client:limits()) -> {ok, [hstreamdb_client:hrecord()]} | {error, term()}.
 read_stream_key(Name, Key, Limits) ->
     Collect = fun
@@ -718,12 +736,13 @@ read_stream_key(Name, Key, Limits) ->
     end,
     read_stream_key(Name, Key, Limits, {Collect, []}).
 
-%% @doc The same, folded. The function is called with `eos' at the end.
+%% @doc Like {@link read_stream_key/3}, but folds over the records. The fun is called with `eos' at the end.
 -spec read_stream_key(term(), text(), hstreamdb_client:limits(), {hstreamdb_client:fold(), term()}) ->
     {ok, term()} | {error, term()}.
 read_stream_key(Name, Key, Limits, Fold) -> hstreamdb_published:read_key(Name, Key, Limits, Fold).
 
-%% Runs a managing call. Options are those of its row in the core's table (`named'), or those of what it creates (`options').
+%% Runs a management call. Options are the call's named arguments (`named'), or those of the object that it creates
+%% (`options').
 manage(Client, Name, Placed, Form, Options) ->
     {TotalMs, Named} = total_timeout(hstreamdb_term:options(Options)),
     Arguments =
@@ -747,9 +766,9 @@ fields(_Name, {error, _} = Error) -> Error.
 prefixed(Options) when is_map(Options) -> Options;
 prefixed(Prefix) -> #{prefix => Prefix}.
 
-%% What is no option of the core, and the rest.
+%% Splits the named Erlang-only options from those of the core.
 functions(_Names, Options) when not is_map(Options) ->
-    %% They may hold a password, which an error with them would show.
+    %% The error omits the options, which may contain a password.
     error({badmap, options});
 functions(Names, Options) ->
     Taken = [maps:get(Name, Options, maps:get(atom_to_binary(Name), Options, undefined)) || Name <- Names],

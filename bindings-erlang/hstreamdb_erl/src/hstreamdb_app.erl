@@ -1,4 +1,4 @@
-%% @private
+%% @private The application callback module.
 -module(hstreamdb_app).
 
 -behaviour(application).

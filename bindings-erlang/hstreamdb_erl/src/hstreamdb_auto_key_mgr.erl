@@ -1,4 +1,5 @@
-%% @doc From keys to shards, as the published `hstreamdb_erl' has it. {@link hstreamdb:shard_for_key/3} is the same with less to keep.
+%% @doc Maps keys to shards, as in the upstream `hstreamdb_erl'. {@link hstreamdb:shard_for_key/3} does the same without
+%% a manager.
 -module(hstreamdb_auto_key_mgr).
 
 -export([start/2, start/3, stop/1, choose_shard/2]).
@@ -9,7 +10,7 @@
 -spec start(hstreamdb_client:t(), hstreamdb:text()) -> t().
 start(Client, Stream) -> start(Client, Stream, #{}).
 
-%% @doc There is nothing to set: the client knows when shards have changed.
+%% @doc Creates a manager. The options have no effect, because the client detects shard changes itself.
 -spec start(hstreamdb_client:t(), hstreamdb:text(), map()) -> t().
 start(Client, Stream, _Options) -> #{client => Client, stream => Stream}.
 

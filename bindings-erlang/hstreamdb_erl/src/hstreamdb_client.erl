@@ -1,6 +1,6 @@
-%% @doc The client of the published `hstreamdb_erl' 0.5, with its functions, options and results, over the client of this application.
+%% @doc The client API of the upstream `hstreamdb_erl' 0.5, for existing programs.
 %%
-%% For programs written against it. Everything a client from here can do, {@link hstreamdb} can do with it, too, and more.
+%% It has the same functions, options and results. The functions of {@link hstreamdb} accept its clients too.
 -module(hstreamdb_client).
 
 -include("hstreamdb.hrl").
@@ -36,8 +36,8 @@
 -export([error_reason/1, id_to_map/1, id_from_map/1, hrecord/1, offset/1, core_options/1, to_map/1]).
 -export_type([t/0, name/0, options/0, stream/0, hrecord/0, hrecord_id/0, limits/0, fold/0]).
 
-%% `handle' is there when it is connected. Passwords and other options that may hold secrets are hidden in the map, so that it can be
-%% printed; {@link options/1} and {@link metadata/1} give them.
+%% `handle' is set once the client is connected. Passwords and other options that may hold secrets are hidden, so the
+%% map is safe to print. {@link options/1} and {@link metadata/1} return them.
 -type t() :: #{name := name(), options := options(), handle => reference()}.
 -type name() :: atom() | string() | binary().
 %% `url', `rpc_options', `host_mapping', `grpc_timeout', `metadata', `username', `password' and `reap_channel'.
@@ -50,7 +50,7 @@
 
 %% Options without secrets. A password in a URL is refused when the client connects.
 -define(SHOWN, [url, username, host_mapping, grpc_timeout, reap_channel]).
-%% What the published client waits for an answer.
+%% The upstream client's default request timeout.
 -define(GRPC_TIMEOUT_MS, 5000).
 -define(READ_MS, 60000).
 
@@ -63,7 +63,7 @@ start(Name, Options) -> connected(create(Name, Options)).
 connected({ok, #{name := Name, options := Options} = Client}) ->
     case open(Options) of
         {ok, Handle} ->
-            %% It ends with the process that started it, unless `reap_channel' is false.
+            %% The client ends with the process that started it, unless `reap_channel' is false.
             Owner =
                 case maps:get(reap_channel, Options, true) of
                     true -> self();
@@ -113,7 +113,7 @@ connect(#{name := Name, options := Options}) ->
 -spec connect(t(), hstreamdb:text(), inet:port_number()) -> {ok, t()} | {error, term()}.
 connect(Client, Host, Port) -> connect(Client, Host, Port, #{}).
 
-%% @doc A client that begins with another node. It finds all others by itself, so the first one can be used for everything.
+%% @doc Starts a client with another seed node. This is rarely needed, because a client discovers all nodes itself.
 -spec connect(t(), hstreamdb:text(), inet:port_number(), map()) -> {ok, t()} | {error, term()}.
 connect(Client, Host, Port, RpcOptions) ->
     #{url := Url} = Options = options(Client),
@@ -144,7 +144,7 @@ find(Name) ->
         error -> error
     end.
 
-%% As of the published client, one that was not started or is stopped is a `badarg'.
+%% As in the upstream client, a client that is not running raises `badarg'.
 handle(Client) ->
     case find(Client) of
         {ok, _, Handle} -> Handle;
@@ -170,7 +170,7 @@ echo(Client) ->
 -spec create_stream(t(), stream(), pos_integer(), non_neg_integer(), pos_integer()) -> ok | {error, term()}.
 create_stream(Client, Name, Replicas, BacklogSecs, Shards) ->
     Options = #{backlog_duration_secs => BacklogSecs, shard_count => Shards},
-    %% 1 is also what those pass who have not chosen.
+    %% 1 is also the usual default, so it is treated as unspecified.
     Copies =
         case Replicas of
             1 -> #{};
@@ -200,7 +200,7 @@ list_shards(Client, Stream) ->
 -spec lookup_shard(t(), integer()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
 lookup_shard(Client, ShardId) -> result(hstreamdb:lookup_shard(handle(Client), ShardId), fun address/1).
 
-%% @doc The type is a number of the protocol, from 0 for a stream to 6 for a view.
+%% @doc Returns the node that owns a resource. `Type' is the protocol's number, from 0 for a stream to 6 for a view.
 -spec lookup_resource(t(), 0..6, stream()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
 lookup_resource(Client, Type, Id) ->
     Kind = lists:nth(Type + 1, [stream, subscription, shard, shard_reader, connector, query, view]),
@@ -216,7 +216,7 @@ address(#{address := Address}) ->
 -spec append(t(), map()) -> {ok, #{recordIds := [hrecord_id()]}} | {error, term()}.
 append(Client, Request) -> append(Client, Request, #{}).
 
-%% @doc Appends `records' to `stream_name'. Their keys choose the shard; `shard_id' is not looked at.
+%% @doc Appends `records' to `stream_name'. The keys select the shards; `shard_id' is ignored.
 -spec append(t(), map(), map()) -> {ok, #{recordIds := [hrecord_id()]}} | {error, term()}.
 append(Client, #{stream_name := Stream, records := Records} = Request, _Options) ->
     Keyed = [{maps:get(key, Header, <<>>), Record} || #{header := Header} = Record <- Records],
@@ -235,17 +235,18 @@ trim(Client, Stream, Ids, TimeoutMs) ->
     Point = fun(#record_id{shard_id = Shard} = Id) -> {Shard, hstreamdb:record_id_to_binary(Id)} end,
     result(Points, fun(Found) -> maps:from_list(lists:map(Point, Found)) end).
 
-%% @doc What {@link fold_key_read_gstream/6} reads with; nothing is open until then.
+%% @doc Returns the handle for {@link fold_key_read_gstream/6}. It opens nothing yet.
 -spec read_key_gstream(t()) -> {ok, t()} | {error, term()}.
 read_key_gstream(Client) ->
     _ = handle(Client),
     {ok, Client}.
 
-%% @doc Calls `Fun' with every record of a key between the limits, and with `eos' at the end. `readRecordCount' ends it earlier.
+%% @doc Folds `Fun' over the records of a key between the limits, at most `readRecordCount', and calls it with `eos' at
+%% the end.
 -spec fold_key_read_gstream(t(), stream(), stream(), limits(), fold(), term()) -> {ok, term()} | {error, term()}.
 fold_key_read_gstream(Client, Stream, Key, Limits, Fun, Acc) ->
     Bounds = maps:from_list([{Name, offset(Offset)} || {Name, Offset} <- maps:to_list(maps:with([from, until], Limits))]),
-    %% Without an end the published servers stop at the newest record, too.
+    %% Without `until', upstream servers also stop at the newest record.
     case hstreamdb:key_reader(handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
         {ok, Reader} ->
             try
@@ -284,7 +285,7 @@ result(ok, _Show) -> ok;
 result({ok, Value}, Show) -> {ok, Show(Value)};
 result({error, Error}, _Show) -> {error, error_reason(Error)}.
 
-%% @private `{Code, Message}', as the published client has it from gRPC; a timeout alone.
+%% @private Converts an error to the upstream client's form: `{Code, Message}', or `timeout'.
 -spec error_reason(hstreamdb:error() | term()) -> term().
 error_reason(#{kind := timeout}) -> timeout;
 error_reason(#{kind := overloaded, message := Message}) -> {queue_full, Message};
@@ -311,7 +312,7 @@ hrecord(#{id := Id, key := Key, payload := Payload, kind := Kind, attributes := 
         end,
     #{header => #{flag => Flag, key => Key, attributes => Attributes}, payload => Payload, recordId => id_to_map(Id)}.
 
-%% @private An offset of the protocol.
+%% @private Converts a protocol offset.
 -spec offset(map()) -> hstreamdb:offset().
 offset(#{offset := Offset}) -> offset(Offset);
 offset({specialOffset, Special}) when Special =:= 0; Special =:= 'EARLIEST' -> earliest;
@@ -322,10 +323,10 @@ offset({recordOffset, Id}) -> id_from_map(Id).
 %% @private
 -spec to_map(map() | [{atom(), term()}]) -> map().
 to_map(Options) when is_map(Options) -> Options;
-%% Options of sockets may be atoms alone.
+%% Socket options can be bare atoms.
 to_map(Options) -> proplists:to_map(Options).
 
-%% @private The address and the options of the core for those of the published client.
+%% @private Translates the upstream client's options to a URL and the core's options.
 -spec core_options(options()) -> {binary(), hstreamdb:options()}.
 core_options(Hidden) when not is_map_key(url, Hidden) ->
     error(no_url);
@@ -349,7 +350,7 @@ core_options(Hidden) ->
     ],
     {address(hstreamdb_term:text(Url), IsTls), maps:from_list([Each || {_, Value} = Each <- Given, Value =/= undefined])}.
 
-%% TLS is a matter of the transport there, whatever the scheme says.
+%% In the upstream client, the transport option enables TLS regardless of the scheme.
 address(<<"http://", Hosts/binary>>, true) -> <<"https://", Hosts/binary>>;
 address(<<"hstream://", Hosts/binary>>, true) -> <<"hstreams://", Hosts/binary>>;
 address(Url, _IsTls) -> Url.

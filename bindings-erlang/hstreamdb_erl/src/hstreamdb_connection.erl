@@ -1,20 +1,20 @@
-%% @doc A process that keeps a client connected, for supervisors:
+%% @doc A supervised process that owns a named client. Add it to a supervisor:
 %%
 %% ```
 %% hstreamdb_connection:child_spec(#{name => db, url => "hstream://10.0.0.1", options => #{username => "me", password => "..."}})
 %% '''
 %%
-%% Its name then stands for the client: `hstreamdb:list_streams(db)'. While it cannot connect it goes on trying and the log says why;
-%% calls exit with `noproc' until it can.
+%% Then use its name as the client: `hstreamdb:list_streams(db)'. If it cannot connect, it logs the reason and keeps
+%% retrying. Until it is connected, calls exit with `noproc'.
 %%
-%% {@link child_spec/1} hides the options, because supervisors print their specifications. In a specification of your own,
-%% `start => {hstreamdb_connection, start_link, [Options]}' would show the password.
+%% {@link child_spec/1} hides the options, because supervisors print child specifications. A hand-written `start =>
+%% {hstreamdb_connection, start_link, [Options]}' would expose the password.
 -module(hstreamdb_connection).
 
 -export([child_spec/1, start_link/1]).
 
-%% `close_ms' (30000) bounds closing. `when_refused' (`wait') is `stop' for a process that ends with `{shutdown, Error}' when another
-%% try may not help, for example with a wrong password or option.
+%% `close_ms' (default 30000) is the timeout for closing. With `when_refused => stop' (default `wait'), the process
+%% exits with `{shutdown, Error}' after a non-retryable error, such as a wrong password or option.
 -type options() :: #{
     name := hstreamdb_names:name(),
     url := hstreamdb:text(),

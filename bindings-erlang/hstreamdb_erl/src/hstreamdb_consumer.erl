@@ -1,4 +1,4 @@
-%% @doc A process that handles what a subscription delivers, and the behaviour for it:
+%% @doc A behaviour for processes that handle the batches of a subscription. Implement it and add it to a supervisor:
 %%
 %% ```
 %% -module(billing).
@@ -16,17 +16,17 @@
 %% hstreamdb_consumer:child_spec(#{client => db, subscription => "billing", module => billing, argument => Rates})
 %% '''
 %%
-%% A batch is acknowledged when `handle_records/2' has returned `{ok, State}', so delivery is at least once. After
-%% `{error, Reason, State}' the batch is given again as often as the handler's option `retries' says, and then `on_error' decides.
-%% When the process crashes, and after `{stop, Reason, State}', the batch stays unacknowledged and the server delivers it again at
-%% once; published servers wait for the ack timeout. Only that batch counts as an attempt. One process handles one batch after
-%% the other; several of them share a subscription.
+%% A batch is acknowledged when `handle_records/2' returns `{ok, State}', so delivery is at least once. After `{error,
+%% Reason, State}', the batch is retried up to `retries' times, and then `on_error' applies. After a crash or `{stop,
+%% Reason, State}', the batch stays unacknowledged and the server redelivers it immediately; upstream servers wait for
+%% the ack timeout. Only that batch counts as a delivery attempt. A process handles one batch at a time. Start several
+%% processes to share a subscription.
 %%
-%% While the client is not connected or the subscription does not exist, the process waits and the log says so. It keeps its state then,
-%% as it does when the client's process has ended and the next one connects.
+%% While the client is not connected or the subscription does not exist, the process logs the reason and waits. It keeps
+%% its state in the meantime, and also across restarts of the client's process.
 %%
-%% Crash reports and `sys:get_status/1' show neither that state nor the records, but the records' ids; `sys:get_state/1' gives the state.
-%% {@link child_spec/1} hides the options, because supervisors print their specifications.
+%% Crash reports and `sys:get_status/1' omit the state and show only the ids of records. `sys:get_state/1' returns the
+%% state. {@link child_spec/1} hides the options, because supervisors print child specifications.
 -module(hstreamdb_consumer).
 
 -behaviour(gen_server).
@@ -38,10 +38,11 @@
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
 -export_type([options/0]).
 
-%% `options' are those of the consumer, `handler' those of running handlers: `retries' (0), `retry_base_ms' (100), `retry_max_ms'
-%% (5000), `on_error' (`skip', `acknowledge' or `stop'), `on_unreadable' (`acknowledge') and `stop_timeout_ms' (30000). With a
-%% `name' the process is found by {@link hstreamdb_names}. `when_refused' (`wait') is `stop' for a process that ends with
-%% `{shutdown, Error}' when another try may not help, for example when the subscription was deleted.
+%% `options' are the consumer's options. `handler' has the handler options, with these defaults:
+%% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge' or
+%% `stop'), `on_unreadable' (`acknowledge') and `stop_timeout_ms' (30000). `name' registers the process with {@link
+%% hstreamdb_names}. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
+%% non-retryable error, such as a deleted subscription.
 -type options() :: #{
     client := hstreamdb:client(),
     subscription := hstreamdb:text(),
@@ -59,15 +60,15 @@
     {ok, State} | {error, Reason :: term(), State} | {stop, Reason :: term(), State}
 when
     State :: term().
-%% What happens to the consumer, such as `reconnecting' and `redelivered'.
+%% Receives consumer events, such as `reconnecting' and `redelivered'.
 -callback handle_event(hstreamdb:event(), State) -> {ok, State} when State :: term().
 -callback terminate(Reason :: term(), State :: term()) -> term().
 -optional_callbacks([handle_event/2, terminate/2]).
 
 -define(CLOSE_MS, 30000).
-%% Longest text about a failed handler.
+%% Maximum length of the text of a handler's error.
 -define(MAX_REASON, 1000).
-%% In the dictionary of the process while it runs a handler: the client and the consumer.
+%% The process dictionary key that holds the client and the consumer while a handler runs.
 -define(HANDLING, '$hstreamdb_handling').
 
 -record(state, {
@@ -91,7 +92,7 @@ start_link(Given) ->
         Options -> gen_server:start_link(?MODULE, Options, [])
     end.
 
-%% @private Whether the calling process runs a handler of this client or consumer, which would be waited for.
+%% @private Whether the calling process is running a handler of this client or consumer, and so must not wait for it.
 -spec is_handling(hstreamdb:client() | hstreamdb:consumer()) -> boolean().
 is_handling(Handle) ->
     case get(?HANDLING) of
@@ -143,7 +144,7 @@ failed(Error, #state{options = Options, retry = Retry} = State) ->
         stop -> {stop, {shutdown, Error}, State}
     end.
 
-%% Ready to subscribe again.
+%% Resets the state for a new subscribe attempt.
 detached(#state{client = {_, Monitor}} = State) ->
     _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
     State#state{consumer = undefined, client = {none, none}, retry = hstreamdb_retry:new()}.
@@ -182,7 +183,7 @@ handle_info({'DOWN', Monitor, process, _, _}, #state{client = {_, Monitor}, opti
     ?LOG_WARNING("the client of subscription ~ts has ended; waiting for the next one", [maps:get(subscription, Options)]),
     ok = leave(State#state.consumer, maps:get(close_ms, Options, ?CLOSE_MS)),
     subscribe(detached(State));
-%% What a handler has started and linked may end.
+%% A process that a handler linked to may exit normally.
 handle_info({'EXIT', _, normal}, State) ->
     {noreply, State};
 handle_info({'EXIT', _, Reason}, State) ->
@@ -197,7 +198,7 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
             _ -> false
         end,
     case Reason of
-        %% Its process was stopped, which closes the client. The next one brings another.
+        %% The client's process was stopped, which closed the client. Wait for its restart.
         _ when not IsClientThere ->
             subscribe(detached(State));
         normal ->
@@ -209,7 +210,7 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
             failed(Error, detached(State))
     end.
 
-%% The core knows by itself what to do with a batch that cannot be decoded; it only has to hear of it.
+%% The core applies `on_unreadable' to a batch that cannot be decoded, so only report the failure.
 handle(Task, #{records := {error, #{message := Message}}}, State) ->
     ok = hstreamdb_nif:handled(Task, Message),
     {noreply, State};
@@ -228,7 +229,7 @@ handle(Task, Batch, #state{module = Module, user = User, consumer = Consumer, cl
             {stop, Reason, State#state{user = Next}}
     catch
         Class:Reason:Stack ->
-            %% Otherwise the next batch would count as tried while the process ends, and leaving would wait for this one.
+            %% Otherwise the next batch would count as a delivery attempt, and unsubscribing would wait for this one.
             ok = hstreamdb:stop_delivery(Consumer),
             ok = hstreamdb_nif:handled(Task, <<"the handler crashed">>),
             erlang:raise(Class, Reason, hstreamdb_secret:without_arguments(Stack))
@@ -249,7 +250,7 @@ terminate(Reason, #state{module = Module, user = User, consumer = Consumer, opti
 leave(undefined, _TimeoutMs) -> ok;
 leave({Consumer, _}, TimeoutMs) -> left(hstreamdb_nif:unsubscribe(Consumer, TimeoutMs)).
 
-%% Batches that came meanwhile are let go: leaving waits for every one that was given out.
+%% Declines the batches that arrive in the meantime, because unsubscribing waits for every delivered batch.
 left(Reference) ->
     receive
         {hstreamdb, Reference, _Report} ->
@@ -266,7 +267,8 @@ decline(Task) ->
         false -> ok
     end.
 
-%% @private What crash reports and `sys:get_status/1' show. The state of the handler may hold secrets, and records may be large.
+%% @private Redacts crash reports and `sys:get_status/1'. The handler's state may hold secrets, and records may be
+%% large.
 -spec format_status(gen_server:format_status()) -> gen_server:format_status().
 format_status(Status) -> maps:map(fun shown/2, Status).
 

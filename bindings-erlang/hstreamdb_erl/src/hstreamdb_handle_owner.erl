@@ -1,5 +1,5 @@
-%% @private A process that keeps a client or producer open under a name: it opens it, again and again while that fails, and closes it
-%% when it is stopped. A producer is opened anew when its client was started again.
+%% @private A process that owns a named client or producer. It retries opening until that succeeds, and closes the
+%% handle when it stops. It reopens a producer after its client restarts.
 -module(hstreamdb_handle_owner).
 
 -behaviour(gen_server).
@@ -10,7 +10,7 @@
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -type spec() :: #{
-    %% Called with the handle of the client that is needed.
+    %% Called with the handle of the client in `needs'.
     open := fun((reference() | none) -> {ok, term()} | {error, hstreamdb:error()}),
     close := fun((term()) -> term()),
     needs => hstreamdb:client(),
@@ -19,7 +19,7 @@
 
 -record(state, {
     name :: hstreamdb_names:name(),
-    %% Of functions only, so that nothing secret is printed.
+    %% Holds the options only inside funs, so that no secret is printed.
     spec :: spec(),
     %% `none' until it is open.
     handle = none :: term(),
@@ -31,8 +31,8 @@
 -spec start_link(hstreamdb_names:name(), spec()) -> gen_server:start_ret().
 start_link(Name, Spec) -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, {Name, Spec}, []).
 
-%% @doc The specification of a child that `Module:start_link(Options)' starts. Supervisors print it, so the options are hidden.
-%% Closing may take as long as `close_ms' says.
+%% @doc Returns a child specification for `Module:start_link(Options)'. The options are hidden, because supervisors
+%% print it. The shutdown timeout allows for `close_ms'.
 -spec child_spec(module(), hstreamdb_names:name(), map()) -> supervisor:child_spec().
 child_spec(Module, Id, Options) ->
     #{
@@ -100,7 +100,7 @@ terminate(_Reason, State) -> close(State).
 close(#state{handle = none}) ->
     ok;
 close(#state{name = Name, spec = #{close := Close}, handle = Handle}) ->
-    %% From now on the name stands for nothing. What was appended before is sent, ahead of what goes into the next producer.
+    %% Unregister the handle first. Closing then sends the buffered records before a new producer can accept any.
     ok = hstreamdb_names:unset_handle(Name),
     _ = Close(Handle),
     ok.

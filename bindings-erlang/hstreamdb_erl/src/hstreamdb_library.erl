@@ -1,11 +1,11 @@
-%% @private Where the native library is: `HSTREAMDB_NIF_PATH' names it, otherwise it is in `priv'.
+%% @private Locates the native library: at `HSTREAMDB_NIF_PATH', otherwise in `priv'.
 -module(hstreamdb_library).
 
 -export([path/0, advice/0]).
 
 -define(NAME, "libhstreamdb_nif").
 
-%% @doc The library without its extension, as `erlang:load_nif/2' takes it.
+%% @doc Returns the library's path without its extension, for `erlang:load_nif/2'.
 -spec path() -> file:filename().
 path() ->
     case os:getenv("HSTREAMDB_NIF_PATH") of
@@ -27,7 +27,7 @@ private() ->
         Found -> Found
     end.
 
-%% @doc What to do when it is not there.
+%% @doc Returns the advice that is appended to a load error.
 -spec advice() -> string().
 advice() ->
     "; `rebar3 compile' builds it where Rust is installed, HSTREAMDB_NIF_PATH names one that is built already".

@@ -1,5 +1,5 @@
-%% @private Processes that run the functions of the application: for events, and for tokens and addresses. Such a process ends
-%% with the client, producer or consumer that it listens to.
+%% @private Processes that run application callbacks: for events, tokens and addresses. Each exits with its client,
+%% producer or consumer.
 -module(hstreamdb_listener).
 
 -include_lib("kernel/include/logger.hrl").
@@ -7,8 +7,9 @@
 -export([events/2, results/1, answers/1]).
 -export([loop/1]).
 
-%% @doc A process that calls `Function' for every event. One of three arguments is called like `telemetry:execute/3', with the
-%% name `[hstreamdb, Source, Event]', the event's numbers and its other fields. One that does not keep up misses events.
+%% @doc Starts a process that calls `Function' for every event. A fun of arity 3 is called like
+%% `telemetry:execute/3', with the name `[hstreamdb, Source, Event]', the measurements and the other fields. Events are
+%% dropped if the fun is too slow.
 -spec events(client | producer | consumer, hstreamdb:event_function() | undefined) -> pid() | undefined.
 events(_Source, undefined) ->
     undefined;
@@ -24,18 +25,19 @@ events(_Source, _Other) ->
 
 is_measure(Key) -> lists:member(Key, [records, bytes, took_us, delay_us, acked, connections, dropped]).
 
-%% @doc A process that calls `Function' with everything it is told.
+%% @doc Starts a process that calls `Function' with every result.
 -spec results(fun((term()) -> term()) | undefined) -> pid() | undefined.
 results(undefined) -> undefined;
 results(Function) -> start(Function).
 
-%% @doc A process that lets `Function' answer questions, each in a process of its own: a slow one holds up no other.
+%% @doc Starts a process that serves requests with `Function'. Each runs in its own process, so a slow one blocks no
+%% other.
 -spec answers(fun() | undefined) -> pid() | undefined.
 answers(undefined) ->
     undefined;
 answers(Function) when is_function(Function, 0); is_function(Function, 1) ->
     start(fun({Question, About}) -> proc_lib:spawn(fun() -> answer(Question, About, Function) end) end);
-%% It may be the token itself.
+%% The error omits the value, which may be the token itself.
 answers(_Other) ->
     error({wrong_option, token_provider}).
 
@@ -60,7 +62,7 @@ hear(Handle, What, Dropped) ->
         ok
     catch
         Class:Reason:Stack ->
-            ?LOG_ERROR(#{msg => "a function for events failed", class => Class, reason => Reason, stacktrace => Stack}, #{
+            ?LOG_ERROR(#{msg => "an event callback failed", class => Class, reason => Reason, stacktrace => Stack}, #{
                 domain => [hstreamdb]
             })
     end.
@@ -74,11 +76,11 @@ answer(Question, About, Function) ->
         hstreamdb_nif:answer(Question, Texts, ValidMs, <<>>)
     catch
         Class:Reason ->
-            Text = io_lib:format("the function of the application failed: ~0tp:~0tP", [Class, shown(About, Reason), 20]),
+            Text = io_lib:format("the callback failed: ~0tp:~0tP", [Class, shown(About, Reason), 20]),
             hstreamdb_nif:answer(Question, [], 0, unicode:characters_to_binary(Text))
     end.
 
-%% What a function for tokens returned or matched may be a token.
+%% The exception of a token provider may contain a token.
 shown(token, Reason) -> hstreamdb_secret:outline(Reason);
 shown(_About, Reason) -> Reason.
 

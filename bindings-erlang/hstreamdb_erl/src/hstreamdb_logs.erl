@@ -1,4 +1,4 @@
-%% @private Passes log lines of the core on to `logger', in the domain `[hstreamdb]' with the core's module as `target'.
+%% @private Forwards the core's log lines to `logger', in the domain `[hstreamdb]' with the core's module as `target'.
 -module(hstreamdb_logs).
 
 -export([start_link/0, loop/0]).
@@ -12,7 +12,7 @@ loop() ->
         Reference when is_reference(Reference) ->
             wait(Reference);
         {error, _} ->
-            %% Another NIF of this library's kind has them.
+            %% Another instance of this library already receives the log lines.
             wait(none)
     end.
 

@@ -1,7 +1,7 @@
-%% @doc Names of processes that keep clients and producers, and of consumers: any term. Of use with
-%% `{via, hstreamdb_names, Name}', too.
+%% @doc A registry for client, producer and consumer processes. Names can be any term, and `{via, hstreamdb_names,
+%% Name}' works.
 %%
-%% A handle is looked up in a table, so that a call to a named producer takes no detour over its process.
+%% Handles are stored in an ETS table, so a call to a named producer does not pass through its process.
 -module(hstreamdb_names).
 
 -behaviour(gen_server).
@@ -17,7 +17,7 @@
 -spec start_link() -> gen_server:start_ret().
 start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
-%% @doc The handle that a name stands for. Exits with `noproc', as a call to a process does, while there is none.
+%% @doc Returns the handle for a name. Exits with `noproc' if there is none, like a call to a process.
 -spec handle(name()) -> term().
 handle(Name) ->
     case find(Name) of
@@ -25,7 +25,7 @@ handle(Name) ->
         error -> exit({noproc, {?MODULE, handle, [Name]}})
     end.
 
-%% @private The same, or `error'.
+%% @private Like {@link handle/1}, but returns `error' instead of exiting.
 -spec find(name()) -> {ok, term()} | error.
 find(Name) ->
     try ets:lookup(?MODULE, Name) of
@@ -36,7 +36,8 @@ find(Name) ->
         error:badarg -> error
     end.
 
-%% @private A handle and the process that keeps it, `none' for what is no name; `undefined' while the name stands for nothing.
+%% @private Returns a handle and its owner process, which is `none' for a plain handle. Returns `undefined' if the name
+%% has no handle.
 -spec holder(hstreamdb:client() | none) -> {Handle :: term(), pid() | none} | undefined.
 holder(Handle) when is_reference(Handle); Handle =:= none -> {Handle, none};
 holder(#{handle := Handle}) -> {Handle, none};
@@ -46,7 +47,7 @@ holder(Name) ->
         _ -> undefined
     end.
 
-%% @private The process behind a name that stands for a handle now; `none' for what is no name.
+%% @private Returns the owner process of a name that has a handle; `none' for a plain handle.
 -spec whereis(name() | reference()) -> pid() | undefined | none.
 whereis(Name) ->
     case holder(Name) of
@@ -54,16 +55,16 @@ whereis(Name) ->
         undefined -> undefined
     end.
 
-%% @private The monitor of a process that {@link holder/1} gave.
+%% @private Monitors a process that {@link holder/1} returned.
 -spec watch(pid() | none) -> reference() | none.
 watch(none) -> none;
 watch(Process) -> erlang:monitor(process, Process).
 
-%% @doc Says what the name of the calling process stands for.
+%% @doc Sets the handle for the calling process's name.
 -spec set_handle(name(), term()) -> ok.
 set_handle(Name, Handle) -> gen_server:call(?MODULE, {set_handle, Name, self(), {handle, Handle}}).
 
-%% @private The name of the calling process stands for nothing until it has a handle again.
+%% @private Removes the handle from the calling process's name.
 -spec unset_handle(name()) -> ok.
 unset_handle(Name) ->
     case erlang:whereis(?MODULE) of
@@ -71,7 +72,7 @@ unset_handle(Name) ->
         _ -> gen_server:call(?MODULE, {set_handle, Name, self(), none})
     end.
 
-%% @private Keeps a handle for as long as a process lives, in place of what the name stood for.
+%% @private Registers a handle for the lifetime of a process, replacing any existing entry.
 -spec keep(name(), pid() | undefined, term()) -> ok.
 keep(Name, Process, Handle) when is_pid(Process) ->
     case erlang:whereis(?MODULE) of
@@ -99,7 +100,7 @@ unregister_name(Name) -> gen_server:call(?MODULE, {unregister, Name}).
 whereis_name(Name) ->
     try ets:lookup(?MODULE, Name) of
         [{_, Process, _}] ->
-            %% Of one that has just died the name may still be there.
+            %% The entry of a process that has just exited may still exist.
             case is_process_alive(Process) of
                 true -> Process;
                 false -> undefined
@@ -126,12 +127,12 @@ init([]) ->
     ?MODULE = ets:new(?MODULE, [named_table, protected, {read_concurrency, true}]),
     {ok, #{}}.
 
-%% @private State: the name of each monitor.
+%% @private The state maps each monitor to its name.
 -spec handle_call(tuple(), gen_server:from(), Monitors) -> {reply, yes | no | ok, Monitors} when Monitors :: #{reference() => name()}.
 handle_call({register, Name, Process}, _From, Monitors) ->
     case ets:lookup(?MODULE, Name) of
         [{_, Other, _}] when Other =/= Process ->
-            %% A supervisor starts the next one before its end is told here.
+            %% A supervisor can restart the process before its `DOWN' message arrives here.
             case is_process_alive(Other) of
                 true -> {reply, no, Monitors};
                 false -> {reply, yes, kept({Name, Process, none}, forgotten(Name, Monitors))}
@@ -140,7 +141,7 @@ handle_call({register, Name, Process}, _From, Monitors) ->
             {reply, yes, kept({Name, Process, none}, Monitors)}
     end;
 handle_call({set_handle, Name, Process, Handle}, _From, Monitors) ->
-    %% A name that was given to another process in between keeps that one's handle.
+    %% If another process has taken the name in the meantime, its handle stays.
     case ets:lookup(?MODULE, Name) of
         [{_, Process, _}] -> true = ets:insert(?MODULE, {Name, Process, Handle});
         _ -> true

@@ -1,5 +1,5 @@
-%% @private The native functions. None holds a scheduler for long: what may copy or convert much runs on dirty schedulers. What
-%% takes time answers the calling process with `{hstreamdb, Reference, Answer}', see `hstreamdb_reply'.
+%% @private The native functions. None blocks a scheduler for long: large copies and conversions run on dirty
+%% schedulers. Asynchronous calls reply to the caller with `{hstreamdb, Reference, Answer}'; see `hstreamdb_reply'.
 -module(hstreamdb_nif).
 
 -include_lib("kernel/include/logger.hrl").
@@ -121,7 +121,7 @@
 ]).
 -on_load(load/0).
 
-%% What takes time: the reference of its answer.
+%% The result of an asynchronous call: the reference that tags its reply.
 -type started() :: reference() | failed().
 -type failed() :: {error, hstreamdb:error()}.
 

@@ -1,20 +1,21 @@
-%% @doc A process that keeps a producer open, for supervisors:
+%% @doc A supervised process that owns a named producer. Add it to a supervisor:
 %%
 %% ```
 %% hstreamdb_producer:child_spec(#{name => orders, client => db, stream => "orders", options => #{compression => gzip}})
 %% '''
 %%
-%% Its name then stands for the producer: `hstreamdb:append(orders, Key, Payload)'. Records do not pass through the process, so any
-%% number of processes can append at the same time. When the supervisor stops it, what was appended is sent first.
+%% Then use its name as the producer: `hstreamdb:append(orders, Key, Payload)'. Records do not pass through the process,
+%% so any number of processes can append concurrently. On shutdown, it first sends the buffered records.
 %%
-%% While the client is not connected or the stream does not exist, the process waits and the log says so; calls by its name exit with
-%% `noproc'. It also waits when the client's process has ended, and goes on with the next one.
+%% While the client is not connected or the stream does not exist, the process logs the reason and waits, and calls exit
+%% with `noproc'. If the client's process exits, it waits for the restart.
 -module(hstreamdb_producer).
 
 -export([child_spec/1, start_link/1]).
 
-%% `close_ms' (30000) bounds sending what is left. `when_refused' (`wait') is `stop' for a process that ends with `{shutdown, Error}'
-%% when another try may not help, for example without the stream.
+%% `close_ms' (default 30000) is the timeout for sending the remaining records. With
+%% `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a non-retryable error, such
+%% as a missing stream.
 -type options() :: #{
     name := hstreamdb_names:name(),
     client := hstreamdb:client(),

@@ -1,5 +1,5 @@
-%% @private Producers and readers under names, as the published `hstreamdb_erl' 0.5 has them: started under this application's
-%% supervisor, with its options and results. Records are accepted before the cluster has answered; they wait in the process.
+%% @private Named producers and readers with the options and results of the upstream `hstreamdb_erl' 0.5. They run under
+%% this application's supervisor. A producer queues records in its process until it has connected.
 -module(hstreamdb_published).
 
 -behaviour(gen_server).
@@ -17,10 +17,10 @@
 -record(state, {
     name :: term(),
     options :: hstreamdb_secret:hidden(),
-    %% Accepted before there is a producer, newest first.
+    %% Records accepted before the producer is open, newest first.
     queue = [] :: [[tuple()]],
     queued = 0 :: non_neg_integer(),
-    %% Callers that wait for it.
+    %% Callers that are waiting for the producer.
     waiting = [] :: [gen_server:from()],
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t(),
     open :: {reference(), reference()} | undefined
@@ -40,7 +40,7 @@ start_producer(Name, Options) ->
             {error, {missing_option, Option}}
     end.
 
-%% An option without which nothing can ever be opened.
+%% Returns a required option that is missing, or `none'.
 missing(Options) when not is_map_key(stream, Options) -> stream;
 missing(#{client_options := #{url := _}}) -> none;
 missing(#{mgr_client_options := #{url := _}}) -> none;
@@ -54,7 +54,7 @@ started({error, Reason}) -> {error, Reason}.
 -spec stop_producer(hstreamdb_names:name()) -> ok.
 stop_producer(Name) -> hstreamdb_sup:stop_named({producer, Name}).
 
-%% @doc What `start_producer/3' of older versions takes, as options of `start_producer/2'.
+%% @doc Translates the options of the older `start_producer/3' to those of `start_producer/2'.
 -spec producer_options(hstreamdb_client:t(), map() | [{atom(), term()}]) -> map().
 producer_options(Client, Given) ->
     Options = hstreamdb_client:to_map(Given),
@@ -73,7 +73,7 @@ is_producer(Name) ->
         _ -> false
     end.
 
-%% @doc One record or several. `ok' says that they are accepted; the callback is told what became of each.
+%% @doc Queues one or more records. `ok' means that they were accepted; the callback receives each outcome.
 -spec append(hstreamdb_names:name(), hstreamdb:record() | [hstreamdb:record()]) -> ok | {error, term()}.
 append(Name, Records) ->
     Encoded = [hstreamdb_term:record(Record) || Record <- listed(Records)],
@@ -122,7 +122,7 @@ reason(Other) -> Other.
 -spec flush(hstreamdb_names:name()) -> ok.
 flush(Name) -> hstreamdb_reply:ignore(hstreamdb_nif:flush(producer(Name))).
 
-%% @doc The producer of the core; waits until there is one.
+%% @doc Returns the core's producer, and waits until it is open.
 -spec producer(hstreamdb_names:name()) -> reference().
 producer(Name) ->
     case hstreamdb_names:handle(Name) of
@@ -186,7 +186,7 @@ init({Name, Options}) ->
     ok = open(Options),
     {ok, #state{name = Name, options = Options}}.
 
-%% In a process of its own, so that records are taken meanwhile.
+%% Opens in a separate process, so that this one can accept records in the meantime.
 open(Options) ->
     Self = self(),
     _ = proc_lib:spawn_link(fun() ->
@@ -232,7 +232,7 @@ core_options(Options) ->
 
 flow(Buffer) -> maps:get(max_records, Buffer, ?MAX_RECORDS) * maps:get(max_batches, Buffer, ?MAX_BATCHES).
 
-%% The callback is called for each record that `append' took.
+%% Calls the callback for each record that `append' accepted.
 results(_Stream, undefined) ->
     undefined;
 results(Stream, Callback) ->
@@ -266,7 +266,7 @@ handle_cast(_Message, State) -> {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_info({opened, {ok, {_, Producer} = Open}}, #state{name = Name, queue = Queue, waiting = Waiting} = State) ->
-    %% In their order, and before any other.
+    %% Submit the queued records in order, before any new ones.
     _ = [append_with_callback(Producer, Records) || Records <- lists:reverse(Queue)],
     ok = hstreamdb_names:set_handle(Name, {published, Producer}),
     lists:foreach(fun(From) -> gen_server:reply(From, Producer) end, Waiting),
@@ -297,7 +297,7 @@ terminate(_Reason, #state{open = {Client, Producer}, options = Options}) ->
     _ = hstreamdb:close(Client, ?STOP_MS),
     ok.
 
-%% Crash reports and `sys:get_status/1' do not show the records that wait.
+%% Omits the queued records from crash reports and `sys:get_status/1'.
 -spec format_status(gen_server:format_status()) -> gen_server:format_status().
 format_status(Status) -> maps:map(fun shown/2, Status).
 

@@ -1,25 +1,25 @@
-%% @private Waiting for answers of the native functions, which come as `{hstreamdb, Reference, Answer}'. Nothing is left in
-%% the mailbox of a process that stopped waiting.
+%% @private Waits for the replies of native functions, `{hstreamdb, Reference, Answer}'. A process that stops waiting is
+%% left with no stray message.
 -module(hstreamdb_reply).
 
 -export([call/1, call/2, await/2, ignore/1, failed/3, mailbox/0]).
 
-%% The core bounds every call. No process should wait without end for a message that a fault has swallowed.
+%% The core limits the duration of every call. This margin only guards against a reply that a bug has lost.
 -define(SPARE_MS, 300000).
-%% Longest time that `receive' takes.
+%% The maximum timeout of `receive'.
 -define(MAX_TIMEOUT_MS, 16#FFFFFFFF).
 
 -spec call(reference() | {error, hstreamdb:error()}) -> term().
 call(Started) -> call(Started, 0).
 
-%% @doc Waits for a call that ends by itself after `BoundMs' or what the client's options say.
+%% @doc Waits for a call that ends after `BoundMs' or the client's own timeouts.
 -spec call(reference() | {error, hstreamdb:error()}, non_neg_integer()) -> term().
 call(Reference, BoundMs) when is_reference(Reference) ->
     wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS));
 call({error, _} = Error, _BoundMs) ->
     Error.
 
-%% @doc Waits for an answer. After a timeout it can be waited for again.
+%% @doc Waits for a reply. Can be called again after a timeout.
 -spec await(reference(), timeout()) -> term().
 await(Reference, TimeoutMs) ->
     receive
@@ -32,14 +32,14 @@ await(Reference, TimeoutMs) ->
         end
     end.
 
-%% It may have come at this moment.
+%% The reply may have arrived just now.
 taken(Reference) ->
     receive
         {hstreamdb, Reference, Answer} -> Answer
-    after 0 -> failed(invalid_argument, <<"the answer was awaited already, or its process was another one">>, true)
+    after 0 -> failed(invalid_argument, <<"the answer was awaited already, or it was sent to another process">>, true)
     end.
 
-%% @doc Does not wait for an answer at all.
+%% @doc Discards the reply.
 -spec ignore(reference() | {error, hstreamdb:error()}) -> ok.
 ignore(Reference) when is_reference(Reference) ->
     hstreamdb_nif:stop_waiting(Reference) orelse
@@ -58,14 +58,14 @@ wait(Reference, TimeoutMs) ->
             true ->
                 failed(timeout, <<"no reply in time; the call may still be applied">>, true);
             false ->
-                %% It was sent at this moment.
+                %% The reply is already being sent.
                 receive
                     {hstreamdb, Reference, Answer} -> Answer
                 end
         end
     end.
 
-%% @doc An error of this side, in the form of those of the core.
+%% @doc Builds an error in the core's format.
 -spec failed(atom(), binary(), boolean()) -> {error, hstreamdb:error()}.
 failed(Kind, Message, Applied) ->
     {error, #{
@@ -79,7 +79,7 @@ failed(Kind, Message, Applied) ->
         may_have_been_applied => Applied
     }}.
 
-%% @doc The messages of the calling process, which stay in its mailbox.
+%% @doc Returns the calling process's messages without removing them.
 -spec mailbox() -> [term()].
 mailbox() ->
     %% Without a receive, `process_info' leaves out the newest messages on OTP 25.

@@ -1,6 +1,6 @@
-%% @private How a supervised process opens what it keeps: it tries until that works, and the log says why it waits.
+%% @private Retries with back-off when a supervised process cannot open its handle, and logs the reason.
 %%
-%% A stream that does not exist must not end the process. The supervisor would start it again at once, and give up soon, with all its
+%% A missing stream must not crash the process. Its supervisor would soon exceed the restart limit and stop all its
 %% other children.
 -module(hstreamdb_retry).
 
@@ -9,20 +9,20 @@
 -export([new/0, attempt/1, no_client/1, failed/3]).
 -export_type([t/0, when_refused/0]).
 
-%% The next pause; the kind of the error that was logged last, and when.
+%% The next back-off, and the kind and time of the last logged error.
 -opaque t() :: {BackoffMs :: pos_integer(), {atom(), integer()} | undefined}.
-%% What follows an error that another try may not mend.
+%% The response to a non-retryable error.
 -type when_refused() :: wait | stop.
 
 -define(INITIAL_BACKOFF_MS, 50).
 -define(MAX_BACKOFF_MS, 1000).
-%% The same kind of error is logged at most so often.
+%% Minimum interval between log messages for the same kind of error.
 -define(LOG_EVERY_MS, 60000).
 
 -spec new() -> t().
 new() -> {?INITIAL_BACKOFF_MS, undefined}.
 
-%% @doc Calls a function that opens something. An exception becomes an error: wrong options last, too.
+%% @doc Calls a function that opens a handle. An exception, for example from an invalid option, becomes an error.
 -spec attempt(fun(() -> {ok, Opened} | {error, hstreamdb:error()})) -> {ok, Opened} | {error, hstreamdb:error()}.
 attempt(Open) ->
     try
@@ -36,13 +36,13 @@ unusable(Format, Arguments) ->
     Text = unicode:characters_to_binary(io_lib:format(Format, Arguments)),
     hstreamdb_reply:failed(invalid_argument, Text, false).
 
-%% @doc The error while no client has this name.
+%% @doc Returns the error for a client name that has no handle.
 -spec no_client(hstreamdb_names:name()) -> {error, hstreamdb:error()}.
 no_client(Name) ->
     Text = io_lib:format("the client ~0tp is not connected", [Name]),
     hstreamdb_reply:failed(no_client, unicode:characters_to_binary(Text), false).
 
-%% @doc Decides what follows an error. After `again' the calling process receives `open' when it is time for the next try.
+%% @doc Decides whether to retry. After `again', the calling process receives `open' when the back-off has elapsed.
 -spec failed(hstreamdb:error(), when_refused(), t()) -> {again, t()} | stop.
 failed(Error, WhenRefused, {BackoffMs, Logged}) ->
     case WhenRefused =:= stop andalso is_refusal(Error) of
@@ -57,7 +57,7 @@ failed(Error, WhenRefused, {BackoffMs, Logged}) ->
 is_refusal(#{kind := Kind, retryable := Retryable}) ->
     not (Retryable orelse lists:member(Kind, [closed, no_client, timeout, outcome_unknown])).
 
-%% When a supervisor starts its children, one of them may be about to connect the client, or to create the stream.
+%% Stay quiet at first: during start-up, a sibling may be about to connect the client or create the stream.
 log(#{kind := Kind}, BackoffMs, Logged) when (Kind =:= no_client orelse Kind =:= not_found), BackoffMs < ?MAX_BACKOFF_MS ->
     Logged;
 log(#{kind := Kind, message := Message} = Error, _PauseMs, Logged) ->

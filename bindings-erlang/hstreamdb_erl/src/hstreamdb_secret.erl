@@ -1,7 +1,7 @@
 %% @private Keeps passwords, tokens and keys out of what OTP prints: child specifications, states, reasons and stack traces.
 %%
-%% Supervisors keep hidden terms for as long as they run. After a release upgrade that changes this module they could not start their
-%% children again, so it should stay as it is.
+%% Avoid changing this module. Supervisors keep its funs for as long as they run, and after a release upgrade that
+%% changes it they could not restart their children.
 -module(hstreamdb_secret).
 
 -export([hide/1, show/1, run/1, without_arguments/1, outline/1]).
@@ -17,7 +17,7 @@ hide(Term) ->
         false -> fun() -> Term end
     end.
 
-%% @doc What was hidden; any other term as it is.
+%% @doc Returns the hidden term. Any other term is returned unchanged.
 -spec show(term()) -> term().
 show(Term) ->
     case is_hidden(Term) of
@@ -27,7 +27,7 @@ show(Term) ->
 
 is_hidden(Term) -> is_function(Term, 0) andalso erlang:fun_info(Term, module) =:= {module, ?MODULE}.
 
-%% @doc Calls a function of the application; an exception has no arguments in its stack trace.
+%% @doc Calls an application callback, and removes the arguments from the stack trace of any exception.
 -spec run(fun(() -> Result)) -> Result.
 run(Function) ->
     try
@@ -36,7 +36,7 @@ run(Function) ->
         Class:Reason:Stack -> erlang:raise(Class, Reason, without_arguments(Stack))
     end.
 
-%% @doc A stack trace with numbers of arguments. Where no clause has matched, Erlang puts the arguments themselves into it.
+%% @doc Replaces the arguments in a stack trace with arities. Erlang includes the arguments when no clause matches.
 -spec without_arguments([tuple()]) -> [tuple()].
 without_arguments(Stack) -> lists:map(fun entry/1, Stack).
 
@@ -47,7 +47,7 @@ entry({Function, Arguments, Location}) when is_list(Arguments) ->
 entry(Entry) ->
     Entry.
 
-%% @doc A reason with its atoms and numbers only: texts, lists and maps may hold secrets.
+%% @doc Keeps only the atoms and numbers of an exit reason, because binaries, lists and maps may hold secrets.
 -spec outline(term()) -> term().
 outline(Term) when is_atom(Term); is_number(Term) -> Term;
 outline(Term) when is_tuple(Term) -> list_to_tuple(lists:map(fun outline/1, tuple_to_list(Term)));

@@ -1,4 +1,4 @@
-%% @private What the application runs: the names of processes, the log lines of the core, and what was started by
+%% @private The application's supervisor. It runs the name registry, the log forwarder, and the processes of
 %% `hstreamdb:start_producer/2' and `hstreamdb:start_reader/2'.
 -module(hstreamdb_sup).
 
@@ -11,11 +11,11 @@
 -spec start_link() -> supervisor:startlink_ret().
 start_link() -> supervisor:start_link({local, ?MODULE}, ?MODULE, tree).
 
-%% @doc Starts a process that no supervisor of the user's has.
+%% @doc Starts a named producer or reader under this supervisor.
 -spec start_named(supervisor:child_spec()) -> supervisor:startchild_ret().
 start_named(Spec) -> supervisor:start_child(?NAMED, Spec).
 
-%% @doc Ends it; one that does not run is fine.
+%% @doc Stops a named producer or reader, if it is running.
 -spec stop_named(term()) -> ok.
 stop_named(Id) ->
     _ = supervisor:terminate_child(?NAMED, Id),
@@ -27,7 +27,7 @@ init(tree) ->
     Named = #{id => ?NAMED, start => {supervisor, start_link, [{local, ?NAMED}, ?MODULE, named]}, type => supervisor},
     Names = #{id => hstreamdb_names, start => {hstreamdb_names, start_link, []}},
     Logs = #{id => hstreamdb_logs, start => {hstreamdb_logs, start_link, []}},
-    %% Without the names nothing can be found that stands behind them.
+    %% The named processes depend on the registry.
     {ok, {#{strategy => rest_for_one, intensity => 5, period => 10}, [Logs, Names, Named]}};
 init(named) ->
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10}, []}}.

@@ -1,5 +1,4 @@
-%% @private The forms in which Erlang and Elixir have texts, times, options and records, made into the one that the native
-%% functions take.
+%% @private Normalises Erlang and Elixir strings, times, options and records for the native functions.
 -module(hstreamdb_term).
 
 -include("hstreamdb.hrl").
@@ -18,9 +17,9 @@
 
 %% Seconds from the year 0 to 1970.
 -define(EPOCH, 62167219200).
-%% Texts beyond this are not looked at here.
+%% Larger binaries are not validated here.
 -define(LARGE_BYTES, 65536).
-%% What Erlang, Elixir and JSON call nothing. As a text it would be a word like any other.
+%% The null values of Erlang, Elixir and JSON. They must not be converted to text like other atoms.
 -define(IS_NOTHING(Term), (Term =:= undefined orelse Term =:= nil orelse Term =:= null)).
 
 -spec is_nothing(term()) -> boolean().
@@ -31,7 +30,7 @@ text(Nothing) when ?IS_NOTHING(Nothing) ->
     error({no_text, Nothing});
 text(Text) when is_atom(Text) ->
     atom_to_binary(Text, utf8);
-%% Looking at much would hold the scheduler; the native functions do it on a dirty one.
+%% Validating it would block the scheduler; the native functions do that on a dirty one.
 text(Text) when is_binary(Text), byte_size(Text) > ?LARGE_BYTES ->
     Text;
 text(Text) ->
@@ -42,7 +41,7 @@ text(Text) ->
         error:badarg -> error({no_text, Text})
     end.
 
-%% Several texts; one alone is accepted, too.
+%% Accepts a list of strings or a single string.
 -spec texts([hstreamdb:text()] | hstreamdb:text()) -> [binary()].
 texts([First | _] = Texts) when not is_integer(First) -> lists:map(fun text/1, Texts);
 texts([]) -> [];
@@ -75,7 +74,7 @@ iso(Ms) -> list_to_binary(calendar:system_time_to_rfc3339(Ms, [{unit, millisecon
 json(Value) when is_map(Value) -> Value;
 json(Text) -> text(Text).
 
-%% An option that is nothing has its default.
+%% A null value selects the option's default.
 -spec options(hstreamdb:options()) -> #{binary() => term()}.
 options(Options) when not is_map(Options) ->
     error({badmap, options});
@@ -94,11 +93,11 @@ option(Name, Value) ->
 value(Value) when is_boolean(Value); is_integer(Value); is_float(Value); is_binary(Value) -> Value;
 value(#record_id{} = Id) -> Id;
 value(Map) when is_map(Map) -> maps:from_list([{text(Name), text(Value)} || {Name, Value} <- maps:to_list(Map)]);
-%% Several texts, or the parts of one: the option decides.
+%% A list of strings or the parts of one string, depending on the option.
 value([Part | _] = Parts) when not is_integer(Part) -> [text([Each]) || Each <- Parts];
 value(Value) -> text(Value).
 
-%% What is no record must not be passed over in silence, nor found when half of the others are on their way.
+%% Raises an error for an invalid record, before any record of the call is sent.
 -spec record(hstreamdb:record()) -> {binary(), term()} | {binary(), term(), [{binary(), binary()}]}.
 record(#{kind := raw, key := Key, payload := Payload, attributes := Attributes}) when is_binary(Payload) ->
     {key(Key), Payload, attributes(Attributes)};
@@ -106,7 +105,7 @@ record(#{kind := hrecord, key := Key, payload := Payload, attributes := Attribut
     {key(Key), {hrecord, Payload}, attributes(Attributes)};
 record(#{kind := hrecord, key := Key, payload := Fields, attributes := Attributes}) when is_map(Fields) ->
     {key(Key), Fields, attributes(Attributes)};
-%% As `hstreamdb_client' has read it: the payload is encoded already.
+%% A record read by `hstreamdb_client', whose payload is already encoded.
 record({Key, #{header := #{flag := 'JSON', attributes := Attributes}, payload := Payload, recordId := _}}) ->
     {key(Key), {hrecord, Payload}, attributes(Attributes)};
 record({Key, #{header := #{flag := Flag, attributes := Attributes}, payload := Payload}}) ->
@@ -126,7 +125,7 @@ attribute(Other) -> error({no_attribute, Other}).
 payload(Payload) when is_binary(Payload); is_map(Payload) -> Payload;
 payload(Payload) -> iolist_to_binary(Payload).
 
-%% What `hstreamdb:to_record/3' made.
+%% A record built by `hstreamdb:to_record/3'.
 flagged(Flag, Payload) when Flag =:= 0; Flag =:= 'JSON' -> {json, iolist_to_binary(Payload)};
 flagged(_Flag, Payload) -> iolist_to_binary(Payload).
 

@@ -1,6 +1,6 @@
-%% @doc A server for your tests.
+%% @doc Runs an HStreamDB server for your tests.
 %%
-%% In a suite of Common Test:
+%% In a Common Test suite:
 %% ```
 %% init_per_suite(Config) ->
 %%     {ok, Server} = hstreamdb_testing:start(#{}),
@@ -8,8 +8,9 @@
 %%
 %% end_per_suite(Config) -> hstreamdb_testing:stop(?config(server, Config)).
 %% '''
-%% Each server listens on a free port, keeps its data in a temporary folder and ends with {@link stop/1} or with the Erlang VM, however
-%% that ends. It outlives the process that has started it, as Common Test runs `init_per_suite' in a process of its own.
+%% Each server listens on a free port and keeps its data in a temporary folder. It exits on {@link stop/1} or with the
+%% Erlang VM, even after a crash. It outlives the process that started it, because Common Test runs `init_per_suite' in
+%% a separate process.
 -module(hstreamdb_testing).
 
 -behaviour(gen_server).
@@ -20,9 +21,9 @@
 -export_type([server/0, options/0]).
 
 -type server() :: pid().
-%% `port': for clients; default 0, a free one. `data_dir': folder of the data, which then stays when the server ends; default a temporary
-%% one. `args': further flags of `hstream-server'. `binary': the program; default what `HSTREAM_SERVER_BINARY' names, or `hstream-server'
-%% on the `PATH'.
+%% `port' is the client port (default 0: a free port). `data_dir' is the data folder, which is kept when the server
+%% stops (default: a temporary folder). `args' are additional flags for `hstream-server'.
+%% `binary' is the executable (default: `HSTREAM_SERVER_BINARY', then `hstream-server' on the `PATH').
 -type options() :: #{
     port => inet:port_number(),
     data_dir => file:name_all(),
@@ -30,14 +31,14 @@
     binary => file:name_all()
 }.
 
-%% The server allows itself less for anything.
+%% Longer than any of the server's own timeouts.
 -define(ANSWER_TIMEOUT_MS, 90000).
 -define(MAX_LINE, 65536).
 
 -spec start() -> {ok, server()} | {error, binary()}.
 start() -> start(#{}).
 
-%% @doc Starts a server and returns when it serves. The error contains the end of its log.
+%% @doc Starts a server and returns when it is ready for clients. An error includes the end of its log.
 -spec start(options()) -> {ok, server()} | {error, binary()}.
 start(Options) ->
     case gen_server:start(?MODULE, Options, [{timeout, ?ANSWER_TIMEOUT_MS}]) of
@@ -45,48 +46,48 @@ start(Options) ->
         {error, {shutdown, Text}} -> {error, Text}
     end.
 
-%% @doc Ends the server and removes its temporary folder.
+%% @doc Stops the server and removes its temporary folder.
 -spec stop(server()) -> ok | {error, binary()}.
 stop(Server) -> call(Server, "stop").
 
-%% @doc Ends the server at once (SIGKILL), as a crash does; connections are refused until {@link restart/1}. What was written survives
-%% that, but no power loss: the server waits for no disk.
+%% @doc Kills the server with SIGKILL to simulate a crash. Connections are refused until {@link restart/1}. Stored data
+%% survives this but not a power loss, because the server does not sync to disk.
 -spec kill(server()) -> ok | {error, binary()}.
 kill(Server) -> call(Server, "kill").
 
-%% @doc Stops the server's threads (SIGSTOP): its connections stay open and nothing is answered until {@link resume/1}.
+%% @doc Freezes the server with SIGSTOP. Connections stay open, but it does not respond until {@link resume/1}.
 -spec pause(server()) -> ok | {error, binary()}.
 pause(Server) -> call(Server, "pause").
 
-%% @doc Lets a paused server go on.
+%% @doc Resumes a paused server.
 -spec resume(server()) -> ok | {error, binary()}.
 resume(Server) -> call(Server, "resume").
 
-%% @doc Starts the server again on the same port and data; one that runs is stopped in order first.
+%% @doc Restarts the server with the same port and data. A running server is first stopped gracefully.
 -spec restart(server()) -> ok | {error, binary()}.
 restart(Server) -> call(Server, "restart").
 
-%% @doc For {@link hstreamdb:connect/1}; stays the same when the server is restarted.
+%% @doc Returns the URL for {@link hstreamdb:connect/1}. It stays the same across restarts.
 -spec url(server()) -> binary().
 url(Server) -> value(Server, <<"url">>).
 
-%% @doc Port of {@link url/1}.
+%% @doc Returns the port of {@link url/1}.
 -spec port(server()) -> inet:port_number().
 port(Server) -> binary_to_integer(value(Server, <<"port">>)).
 
-%% @doc For REST calls, metrics and the console; empty if `args' turn them off.
+%% @doc Returns the URL of the REST API, metrics and console; empty if `args' disable them.
 -spec http_url(server()) -> binary().
 http_url(Server) -> value(Server, <<"http">>).
 
-%% @doc Number of the server's process.
+%% @doc Returns the server's operating system process id.
 -spec os_pid(server()) -> pos_integer().
 os_pid(Server) -> binary_to_integer(value(Server, <<"pid">>)).
 
-%% @doc Where its data are.
+%% @doc Returns the server's data folder.
 -spec data_dir(server()) -> binary().
 data_dir(Server) -> value(Server, <<"data-dir">>).
 
-%% @doc What the server has logged since it was first started.
+%% @doc Returns the server's log since its first start.
 -spec log(server()) -> binary().
 log(Server) ->
     case file:read_file(value(Server, <<"log">>)) of
@@ -98,7 +99,7 @@ call(Server, Command) -> gen_server:call(Server, {tell, Command}, ?ANSWER_TIMEOU
 
 value(Server, Name) -> maps:get(Name, gen_server:call(Server, values, ?ANSWER_TIMEOUT_MS), <<>>).
 
-%% The port belongs to the process that keeps a server's port and folder; it ends both when its stdin is closed.
+%% The Erlang port runs the server's supervisor process, which cleans up and exits when its stdin is closed.
 -type state() :: {port(), Values :: #{binary() => binary()}}.
 
 %% @private
@@ -112,7 +113,7 @@ init(Options) ->
         Program ->
             Folder = [["--data-dir", Path] || #{data_dir := Path} <- [Options]],
             Arguments = ["--for-tests", "--port", integer_to_list(maps:get(port, Options, 0))] ++ lists:append(Folder) ++ maps:get(args, Options, []),
-            %% What the loader or an unknown flag says on stderr becomes part of the error.
+            %% Errors on stderr, from the loader or about an unknown flag, become part of the returned error.
             Port = open_port({spawn_executable, Program}, [
                 {args, [unicode:characters_to_binary(Argument) || Argument <- Arguments]},
                 {line, ?MAX_LINE},
@@ -148,11 +149,11 @@ handle_call({tell, Command}, _From, {Port, Values}) ->
 -spec handle_cast(term(), state()) -> {noreply, state()}.
 handle_cast(_Message, State) -> {noreply, State}.
 
-%% @private The end of the port is told by the next call.
+%% @private The next call reports that the port has closed.
 -spec handle_info(term(), state()) -> {noreply, state()}.
 handle_info(_Message, State) -> {noreply, State}.
 
-%% The lines of names and values before `ok'; whatever comes before another end is an error.
+%% Reads name and value lines up to the line `ok'. If the response ends otherwise, its text is the error.
 answer(Port, Said) ->
     receive
         {Port, {data, {_, <<"ok">>}}} ->

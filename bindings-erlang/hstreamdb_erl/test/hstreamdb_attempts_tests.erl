@@ -1,4 +1,4 @@
-%% Only records that reached the application count as attempts, and none reaches it after a stop.
+%% Tests delivery attempts: only records that reached the application count, and none reaches it after a stop.
 -module(hstreamdb_attempts_tests).
 
 -behaviour(hstreamdb_consumer).

@@ -1,4 +1,4 @@
-%% Managing calls: arguments, answers and errors in the forms of Erlang.
+%% Tests the Erlang forms of the arguments, results and errors of management calls.
 -module(hstreamdb_calls_tests).
 
 -include_lib("eunit/include/eunit.hrl").

@@ -1,4 +1,4 @@
-%% Random commands from a seed, against a model: what a stream holds, what a subscription still has to give.
+%% Tests seeded random commands against a model of a stream's records and a subscription's unacknowledged records.
 -module(hstreamdb_commands_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -8,7 +8,7 @@
 -define(WAIT_MS, 20000).
 -define(COMMANDS, 60).
 
-%% What runs are drawn from. HSTREAM_TEST_SEED repeats a run; HSTREAM_TEST_ALL tries more, HSTREAM_TEST_FULL many.
+%% The seeds to run. HSTREAM_TEST_SEED repeats a run; HSTREAM_TEST_ALL and HSTREAM_TEST_FULL add more seeds.
 seeds(Few, More, Many) ->
     Set = [os:getenv("HSTREAM_TEST_" ++ Name) || Name <- ["SEED", "FULL", "ALL"]],
     Number =
@@ -30,7 +30,7 @@ commands_test_() ->
 
 run(Server, Seed) -> run(Server, Seed, 9).
 
-%% The server is killed and paused in between. Gives the server that runs in the end.
+%% Also kills and pauses the server. Returns the server that is running at the end.
 run_with_faults(Server, Seed) -> run(Server, Seed, 11).
 
 run(Server, Seed, Kinds) ->
@@ -56,7 +56,7 @@ run(Server, Seed, Kinds) ->
     End = lists:foldl(fun(_, Each) -> command(rand:uniform(Kinds), Each) end, Model, lists:seq(1, ?COMMANDS)),
     check(leave(settle(End))),
     ok = hstreamdb:close(Client),
-    %% A consumer told that it is over; nothing else is left but what the server has written.
+    %% Only the server's output may be left in the mailbox.
     {messages, Left} = process_info(self(), messages),
     ?assertEqual([], [Message || Message <- Left, not is_port(element(1, Message))]),
     maps:get(server, End).
@@ -70,7 +70,7 @@ command(1, Model) -> append(fun sync/2, Model);
 command(2, Model) -> append(fun async/2, Model);
 command(3, Model) -> append(fun async/2, Model);
 command(4, #{receipts := [_ | _] = Receipts} = Model) ->
-    %% Whether it is there in time or not, it can be awaited again.
+    %% After a timeout, the receipt can be awaited again.
     Receipt = any(Receipts),
     case hstreamdb:await(Receipt, rand:uniform(3) - 1) of
         {ok, _} -> Model#{receipts := lists:delete(Receipt, Receipts)};
@@ -135,7 +135,7 @@ leave(#{consumer := Consumer} = Model) ->
     ok = forget(Consumer),
     Model#{consumer := none}.
 
-%% Batches that were on their way stay unacknowledged.
+%% Batches in flight stay unacknowledged.
 forget(Consumer) ->
     receive
         {hstreamdb_closed, Consumer, normal} -> ok;
@@ -149,8 +149,8 @@ settle(#{receipts := Receipts, producer := Producer} = Model) ->
     ?assertEqual(#{records => 0, bytes => 0}, hstreamdb:pending(Producer)),
     Model.
 
-%% Every record is stored once, in the order of its key; and the subscription gives exactly those that were not acknowledged. A server
-%% that was killed may give some of the others, too.
+%% Every record is stored once, in order per key, and the subscription delivers exactly the unacknowledged ones. After a
+%% kill, the server may also redeliver acknowledged records.
 check(#{client := Client, name := Name, appended := Appended, acked := Acked, killed := IsKilled}) ->
     {ok, Reader} = hstreamdb:stream_reader(Client, Name, #{until => latest}),
     Stored = read_all(Reader),

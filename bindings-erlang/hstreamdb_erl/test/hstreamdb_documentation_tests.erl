@@ -1,4 +1,4 @@
-%% The module that newcomers copy from the quick start runs, also a second time.
+%% Tests that the module in the quick start runs, twice in a row.
 -module(hstreamdb_documentation_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -22,7 +22,7 @@ quickstart(Url) ->
     ?assertEqual(ok, orders:run()),
     ?assertEqual(ok, orders:run()).
 
-%% The folder of the repository, from where this module was compiled.
+%% The repository root, found from this module's source path.
 root() ->
     Source = proplists:get_value(source, ?MODULE:module_info(compile)),
     up(filename:dirname(Source)).

@@ -1,4 +1,4 @@
-%% Real servers that are killed, paused, cut off and full.
+%% Fault tests with real servers: kill, pause, network partition and full disk.
 -module(hstreamdb_faults_SUITE).
 
 -include_lib("stdlib/include/assert.hrl").
@@ -26,7 +26,7 @@ end_per_testcase(_Case, Config) ->
 
 server(Config) -> proplists:get_value(server, Config).
 
-%% A tree as applications have it, with the server behind a network of its own.
+%% Starts a typical supervision tree that reaches the server through a proxy.
 tree(Config) ->
     Url = hstreamdb_server:url(server(Config)),
     tree(Url, Url, #{}).
@@ -53,7 +53,7 @@ stop(Supervisor) ->
         {'DOWN', Monitor, process, Supervisor, _} -> ok
     end.
 
-%% Appends while something happens; every record is stored once and handled at least once.
+%% Appends during a fault, and checks that every record is stored once and handled at least once.
 through(Name, Fault) ->
     Payloads = [integer_to_binary(N) || N <- lists:seq(1, 300)],
     {Before, After} = lists:split(100, Payloads),
@@ -119,7 +119,7 @@ paused_server(Config) ->
     end),
     stop(Supervisor).
 
-%% What cannot be stored is refused; what was acknowledged is there.
+%% Appends that do not fit are rejected, and acknowledged records are stored.
 full_disk(Config) ->
     Url = hstreamdb_server:url(server(Config)),
     {ok, Client} = hstreamdb:connect(Url),

@@ -1,9 +1,9 @@
-%% A network between client and server that can be cut: what is open breaks, and nothing new gets through.
+%% A TCP proxy that simulates a partition: it breaks open connections and blocks new ones.
 -module(hstreamdb_link).
 
 -export([start/1, stop/1, cut/1, heal/1, port/1]).
 
-%% To a port of this machine.
+%% Starts a proxy to a local port.
 start(To) ->
     Self = self(),
     Link = spawn_link(fun() ->

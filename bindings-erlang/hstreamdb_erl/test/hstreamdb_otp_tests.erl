@@ -1,4 +1,4 @@
-%% Supervisors, behaviours, demand, and mailboxes that stay clean.
+%% Tests supervision, the consumer behaviour, demand, and that no stray messages remain.
 -module(hstreamdb_otp_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -80,7 +80,7 @@ supervised_producer(Server) ->
     Supervisor = supervise(Server, Name, []),
     {ok, #record_id{}} = hstreamdb:append(Name, "k", "one"),
     {ok, [_ | _]} = hstreamdb:list_streams({db, Name}),
-    %% What was only handed over is sent before the producer ends.
+    %% Records that were only submitted are sent before the producer exits.
     {ok, _} = hstreamdb:append_async(Name, [{"k", "two"}]),
     stop(Supervisor),
     ?assertExit({noproc, _}, hstreamdb:append(Name, "k", "three")),
@@ -134,14 +134,14 @@ handler(Server) ->
     ?assertReceive({event, Process, connected}),
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "a"}, {"k", "b"}]),
     ?assertReceive({handled, Process, [<<"a">>, <<"b">>]}),
-    %% Processes that it links may end.
+    %% Processes linked to the handler may exit.
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "helper"}]),
     ?assertReceive({handled, Process, [<<"helper">>]}),
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "more"}]),
     ?assertReceive({handled, Process, [<<"more">>]}),
     stop(Supervisor),
     ?assertReceive({terminate, Process, shutdown}),
-    %% Another consumer is not given what was handled.
+    %% Handled records are not redelivered to another consumer.
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "c"}]),
     ?assertEqual([<<"c">>], take(Client, Name)),
     ok = hstreamdb:close(Client).
@@ -164,7 +164,7 @@ crashed_handler(Server) ->
     ?assertReceive({terminate, First, _}),
     {handled, Second, _} = ?assertReceive({handled, _, [<<"crash">>]}),
     ?assertNotEqual(First, Second),
-    %% One that stops by itself leaves its batch, too.
+    %% A handler that stops also leaves its batch unacknowledged.
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "stop"}]),
     ?assertReceive({handled, Second, [<<"stop">>]}),
     ?assertReceive({terminate, Second, normal}),
@@ -210,7 +210,7 @@ dead_mailbox(Server) ->
     {Owner, Monitor} = spawn_monitor(fun() ->
         {ok, Consumer} = hstreamdb:subscribe(Client, Name, #{active => true}),
         Self ! {subscribed, Consumer},
-        %% Never looks at what comes.
+        %% Never reads its batches.
         receive
             never -> ok
         end
@@ -251,7 +251,7 @@ functions(Server) ->
     {_, Numbers, More} = ?assertReceive({[hstreamdb, producer, batch], _, _}),
     ?assertMatch(#{records := 1, bytes := _, took_us := _}, Numbers),
     ?assertMatch(#{ids := [Id]}, More),
-    %% One that fails is logged and called again.
+    %% A callback that fails is logged and still called again.
     {ok, Failing} = hstreamdb:producer(Client, Name, #{
         on_batch => fun(_) ->
             Self ! called,
@@ -312,7 +312,7 @@ positions(Server) ->
     {ok, [#{payload := <<"2">>}]} = hstreamdb:read(Next, ?WAIT_MS),
     {ok, [#{payload := <<"3">>, id := Third}]} = hstreamdb:read(Next, ?WAIT_MS),
     ok = hstreamdb:close_reader(Reader),
-    %% What is trimmed is missing for a reader that was before it. The core says so in the log, too.
+    %% A reader positioned before the trim point sees a gap, which the core also logs.
     ok = hstreamdb:trim_shard(Client, Name, Third#record_id.shard_id, Third),
     ok = logger:add_handler(listening, hstreamdb_test_log, #{config => self()}),
     ok = logger:set_primary_config(level, warning),
@@ -336,7 +336,7 @@ polled(Server) ->
     {ok, Ids} = hstreamdb:list_shard_readers(Client),
     ?assert(lists:member(Id, Ids)),
     ok = hstreamdb:close_reader(Reader),
-    %% One that any process can ask by its id.
+    %% A server-side reader, which any process can poll by its id.
     {ok, Made} = hstreamdb:create_shard_reader(Client, Name, Shard, #{from => earliest}),
     ?assertMatch({ok, [[#{payload := <<"x">>}]]}, hstreamdb:read_shard_reader(Client, Made, 1, 1000)),
     ok = hstreamdb:delete_shard_reader(Client, Made),
@@ -359,7 +359,7 @@ structured(Server) ->
 loaded_again(Server) ->
     {Client, _} = fresh(Server),
     ?assertMatch({error, _}, code:load_file(hstreamdb_nif)),
-    %% What is open goes on.
+    %% Open clients keep working.
     ?assertMatch({ok, [_ | _]}, hstreamdb:list_streams(Client)),
     ok = hstreamdb:close(Client).
 

@@ -1,4 +1,4 @@
-%% Programs written against the published client, `hstreamdb_erl' 0.5.
+%% Tests programs written for the upstream client, `hstreamdb_erl' 0.5.
 -module(hstreamdb_published_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -45,8 +45,8 @@ stream(Server) ->
     ok = hstreamdb_client:create_stream(Client, Name, 1, ?DAY, 2),
     {Client, Name}.
 
-%% A connector checks its client and lets it go; each of its actions has a producer with a binary as its name; messages are
-%% appended alone, or in batches that are not waited for.
+%% A typical bridge: a connector checks its client and stops it, and each action has a producer with a binary name.
+%% Messages are appended singly, or in asynchronous batches.
 bridge(Server) ->
     {_, Stream} = stream(Server),
     ClientOptions = options(Server),
@@ -76,7 +76,7 @@ bridge(Server) ->
     {ok, #{}} = hstreamdb:append_flush(Producer, Record(1)),
     [ok = hstreamdb:append(Producer, Record(N)) || N <- lists:seq(2, 30)],
     Check(),
-    %% Only records that were not waited for are told.
+    %% The callback receives only the asynchronous appends.
     ?assertEqual(29, length(results(Stream, 29))),
     _ = hstreamdb:stop_producer(Producer),
     ?assertExit({noproc, _}, hstreamdb:append(Producer, Record(31))).
@@ -112,7 +112,7 @@ clients(Server) ->
     ok = hstreamdb_client:delete_stream(Client, Stream),
     ok = hstreamdb_client:delete_stream(Client, Stream),
     ok = hstreamdb_client:stop(Client),
-    %% Named ones are stopped by their names, and end with the process that started them.
+    %% Named clients are stopped by name, and end with the process that started them.
     {ok, _} = hstreamdb:start_client(named, maps:to_list(options(Server))),
     ok = hstreamdb:stop_client(named),
     ?assertError(badarg, hstreamdb_client:echo(#{name => named, options => #{url => ""}})),
@@ -137,7 +137,7 @@ producers(Server) ->
     ?assertEqual({error, timeout}, hstreamdb:append_flush(old, hstreamdb:to_record("k", raw, <<"late">>), 50)),
     hstreamdb_server:signal(Server, "CONT"),
     ok = hstreamdb:stop_producer(old),
-    %% The published client would have left the late answer, which its programs match by the macro.
+    %% The upstream client would leave a late reply, which its programs match with the macro.
     receive
         ?HSTREAMDB_PRODUCER_REPLY(_, _) -> error(late)
     after 0 -> ok
@@ -157,7 +157,7 @@ read(Client, Stream) ->
 
 early_records(Server) ->
     {Client, Stream} = stream(Server),
-    %% The cluster is away when the producer starts.
+    %% The cluster is unreachable when the producer starts.
     hstreamdb_server:signal(Server, "STOP"),
     Options = #{stream => Stream, client_options => (options(Server))#{grpc_timeout => 500}, buffer_options => #{interval => 10}},
     ok = hstreamdb:start_producer(early, Options),
@@ -166,7 +166,7 @@ early_records(Server) ->
     {ok, _} = hstreamdb:append_flush(early, hstreamdb:to_record("k", raw, <<"51">>)),
     ?assertEqual([integer_to_binary(N) || N <- lists:seq(1, 51)], [Payload || #{payload := Payload} <- read(Client, Stream)]),
     ok = hstreamdb:stop_producer(early),
-    %% What never found a server is told as well.
+    %% Records that never reached a server are reported too.
     Self = self(),
     Nowhere = #{url => ["http://", hstreamdb_server:silent()], grpc_timeout => 100},
     ok = hstreamdb:start_producer(lost, #{
@@ -202,6 +202,6 @@ same_names(Server) ->
     ok = hstreamdb:append_async(mine, hstreamdb:to_record("k", raw, <<"x">>)),
     {ok, Receipt} = hstreamdb:append_async(Producer, [hstreamdb:to_record("k", raw, <<"x">>)]),
     {ok, [_]} = hstreamdb:await(Receipt),
-    %% Today's functions take the name, too.
+    %% The new API accepts the name too.
     {ok, _} = hstreamdb:append(mine, "k", <<"y">>),
     ok = hstreamdb:stop_producer(mine).

@@ -1,4 +1,4 @@
-%% A handler for tests: tells a process of everything, and does what the payload of a record says once.
+%% A test handler that reports everything to a process and obeys each record's payload once.
 -module(hstreamdb_recorder).
 
 -behaviour(hstreamdb_consumer).
@@ -21,7 +21,7 @@ handle_records(#{records := Records} = Batch, #{test := Test} = State) ->
         _ -> {ok, State}
     end.
 
-%% Lets a linked process do something, and goes on when that has ended.
+%% Runs a linked process and waits for it to exit.
 help(State) ->
     Helper = spawn_link(fun() -> ok end),
     Monitor = monitor(process, Helper),
@@ -29,7 +29,7 @@ help(State) ->
         {'DOWN', Monitor, process, Helper, _} -> {ok, State}
     end.
 
-%% Calls what the test sends.
+%% Calls the fun that the test sends.
 call(Batch, #{test := Test} = State) ->
     Test ! {ask, self()},
     receive
@@ -38,7 +38,7 @@ call(Batch, #{test := Test} = State) ->
             {ok, State}
     end.
 
-%% Also for the process that comes after this one.
+%% The result persists across restarts of the handler process.
 is_new(Payload, Test) ->
     Key = {?MODULE, Test, Payload},
     Known = persistent_term:get(Key, false),

@@ -1,9 +1,9 @@
-%% No call holds a scheduler, whatever it is given.
+%% Tests that no call blocks a scheduler, whatever its arguments.
 -module(hstreamdb_schedulers_tests).
 
 -include_lib("eunit/include/eunit.hrl").
 
-%% Longest time, in milliseconds. The system may run other programs meanwhile, so the best of several tries counts.
+%% The limit in milliseconds. The best of several attempts counts, because other programs compete for the CPU.
 -define(LONGEST_MS, 1).
 -define(TRIES, 10).
 
@@ -21,7 +21,7 @@ calls(Url) ->
     Large = binary:copy(<<"x">>, 900000),
     TooLarge = binary:copy(Large, 50),
     Text = binary:copy(<<"SELECT 1; ">>, 1000000),
-    %% The collector alone takes long for more.
+    %% With a longer list, garbage collection alone would exceed the limit.
     Characters = binary_to_list(binary:part(Text, 0, 100000)),
     Many = [{<<"k">>, <<"small">>} || _ <- lists:seq(1, 20000)],
     Ids = [{record_id, 1, N, 0} || N <- lists:seq(1, 20000)],
@@ -42,7 +42,7 @@ calls(Url) ->
             {structured, fun() -> {ok, _} = hstreamdb:hrecord_encode(#{a => Text}) end}
         ]
     ],
-    %% Nor while another process hands over much.
+    %% The same while another process submits large batches.
     Busy = spawn_link(fun Again() ->
         _ = hstreamdb:append_many(Producer, lists:duplicate(64, {<<"k">>, Large})),
         Again()
@@ -66,15 +66,15 @@ shortest(_Call, 0, Best) -> Best;
 shortest(_Call, _Tries, Best) when Best =< ?LONGEST_MS -> Best;
 shortest(Call, Tries, Best) -> shortest(Call, Tries - 1, min(Best, held(Call))).
 
-%% How long the call held a scheduler at most.
+%% Returns the longest time for which the call occupied a scheduler.
 held(Call) ->
     Self = self(),
     Monitor = spawn_link(fun() -> collect(Self, 0) end),
     Before = erlang:system_monitor(Monitor, [{long_schedule, 1}]),
-    %% Times are taken from the next turn on.
+    %% Timing starts with the next time slice.
     erlang:yield(),
     Call(),
-    %% It is told when the process leaves its scheduler.
+    %% The report is sent when the process is scheduled out.
     erlang:yield(),
     erlang:system_monitor(Before),
     Monitor ! tell,

@@ -1,4 +1,4 @@
-%% Passwords, tokens and keys in nothing that OTP prints.
+%% Tests that passwords, tokens and keys appear in nothing that OTP prints.
 -module(hstreamdb_secrets_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -35,12 +35,12 @@ secrets_test_() ->
             ]
         end}.
 
-%% A handler whose argument and state are secret, and which has no clause for what comes.
+%% A handler with a secret argument and state, and no clause that matches a batch.
 init(Secret) -> {ok, Secret}.
 
 handle_records(none, State) -> {ok, State}.
 
-%% Runs a test and looks through everything that was logged until its last line.
+%% Runs a test and searches its whole log for secrets.
 quiet(Test) ->
     _ = logger:remove_handler(listening),
     _ = put(waited_for, []),
@@ -61,7 +61,7 @@ events() ->
 
 printed(Term) -> unicode:characters_to_list(io_lib:format("~tp", [Term])).
 
-%% An event that a test has waited for is looked through, too.
+%% Events that a test has already received are searched too.
 seen(Event) ->
     _ = put(waited_for, [Event | get(waited_for)]),
     Event.
@@ -122,7 +122,7 @@ published(Server) ->
         rpc_options => #{gun_opts => #{tls_opts => [{password, ?SECRET}]}}
     },
     {ok, Client} = hstreamdb:start_client(Options),
-    %% Programs get what they gave.
+    %% The accessor returns the original options.
     ?assertEqual(Options, hstreamdb_client:options(Client)),
     ?assertEqual(#{"authorization" => ?SECRET}, hstreamdb_client:metadata(Client)),
     #{options := #{url := _, username := "me"}} = Client,
@@ -149,7 +149,7 @@ published(Server) ->
     [ok = hstreamdb:stop_client(Each) || Each <- [Client, Second]],
     {Client, NoUrl, Statuses}.
 
-%% They do not end the process, which says in the log what is wrong.
+%% Invalid options do not crash the process; it logs the problem.
 wrong_options(Server) ->
     Url = hstreamdb_server:url(Server),
     [

@@ -1,4 +1,4 @@
-%% A server process for tests; its binary is named by HSTREAM_SERVER_BINARY.
+%% Runs the server binary in HSTREAM_SERVER_BINARY for tests.
 -module(hstreamdb_server).
 
 -export([start/0, start/1, stop/1, signal/2, pause/2, restart/1, url/1]).
@@ -9,7 +9,7 @@
 %% `{Port, Directory, Url}'.
 start() -> start("").
 
-%% After a command of the shell, such as one that limits the process.
+%% Runs a shell command first, for example to set a resource limit.
 start(Before) ->
     Directory = string:trim(os:cmd("mktemp -d")),
     run(Directory, "0", Before).
@@ -52,13 +52,13 @@ stop({Port, Directory, _} = Server) ->
     catch port_close(Port),
     os:cmd("rm -rf " ++ Directory).
 
-%% The same server on the same port, with what it had stored; it was killed before.
+%% Restarts a killed server with the same port and data.
 restart({Port, Directory, Url}) ->
     catch port_close(Port),
     [_, Number] = string:split(Url, ":", trailing),
     run_again(Directory, binary_to_list(Number), 20).
 
-%% A client that tries to connect may hold the port for a moment: the system gives it that one at its own end, too.
+%% A reconnecting client may briefly hold the port, because the system can choose it as the source port.
 run_again(Directory, Number, Tries) ->
     try
         run(Directory, Number, "")
@@ -71,7 +71,7 @@ signal({Port, _, _}, Name) ->
         {os_pid, Pid} ->
             Number = integer_to_list(Pid),
             _ = os:cmd("kill -" ++ Name ++ " " ++ Number),
-            %% A process with many threads goes on for a moment, and holds its port and directory.
+            %% A multi-threaded process takes a moment to exit, and holds its port and directory until then.
             State = fun() -> string:trim(os:cmd("ps -o state= -p " ++ Number)) end,
             case Name of
                 "STOP" -> eventually(fun() -> State() =:= "T" end);
@@ -81,14 +81,14 @@ signal({Port, _, _}, Name) ->
         undefined -> gone
     end.
 
-%% Stops it for so many milliseconds from about now on, and does not wait for that. Pauses may overlap.
+%% Pauses the server in the background for `Ms' milliseconds. Pauses may overlap.
 pause({Port, _, _}, Ms) ->
     {os_pid, Pid} = erlang:port_info(Port, os_pid),
     Command = io_lib:format("kill -STOP ~b; sleep ~.3f; kill -CONT ~b", [Pid, Ms / 1000, Pid]),
     _ = spawn(fun() -> os:cmd(lists:flatten(Command)) end),
     ok.
 
-%% The address of a server that never says anything; it ends with the calling process.
+%% Returns the address of a server that never responds. It ends with the calling process.
 silent() ->
     {ok, Listener} = gen_tcp:listen(0, [{ip, {127, 0, 0, 1}}]),
     {ok, Number} = inet:port(Listener),
@@ -96,7 +96,7 @@ silent() ->
 
 unique(Prefix) -> Prefix ++ "-" ++ integer_to_list(erlang:unique_integer([positive])).
 
-%% Until it gives `true' or `ok'.
+%% Retries until the call returns `true' or `ok'.
 eventually(Call) -> eventually(Call, ?WAIT_MS).
 
 eventually(Call, LeftMs) ->

@@ -1,4 +1,4 @@
-%% What the processes of a supervision tree do while their client, stream or subscription is missing.
+%% Tests supervised processes while their client, stream or subscription is missing.
 -module(hstreamdb_supervision_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -70,7 +70,7 @@ consumer(Name, More) ->
 %% Each child with its process.
 processes(Supervisor) -> lists:sort([{Id, Process} || {Id, Process, _, _} <- supervisor:which_children(Supervisor)]).
 
-%% As soon as the name stands for a producer.
+%% Appends as soon as the name resolves to a producer.
 append(Producer, Payload) ->
     hstreamdb_server:eventually(fun() ->
         try hstreamdb:append(Producer, "k", Payload) of
@@ -137,7 +137,7 @@ missing({Server, Client}) ->
     ok = append("there", <<"one">>),
     ?assertReceive({handled, _, [<<"one">>]}),
     ?assert(logged(error, <<"\"later\"">>)),
-    %% More often than a supervisor forgives.
+    %% More attempts than a supervisor's restart limit would allow.
     hstreamdb_server:eventually(fun() -> tries("later") > 5 end),
     create(Client, "later"),
     ok = append("later", <<"two">>),
@@ -145,7 +145,7 @@ missing({Server, Client}) ->
     ?assertEqual(Before, processes(Supervisor)),
     stop(Supervisor).
 
-%% How often a producer was to be opened, by the pause that has grown: 50, 100, 200, 400, 800, 1000 ms.
+%% Derives the number of open attempts from the back-off: 50, 100, 200, 400, 800, 1000 ms.
 tries(Name) ->
     State = sys:get_state(hstreamdb_names:whereis_name(Name)),
     {PauseMs, _} = lists:last(tuple_to_list(State)),
@@ -203,7 +203,7 @@ told_to_stop({Server, _Client}) ->
     [?assertReceive({'EXIT', Process, {shutdown, #{kind := not_found}}}) || Process <- [Producer, Consumer]],
     stop(Connection).
 
-%% The handler's own wait for itself would take 25 seconds, and its batch would come again.
+%% A handler that waited for itself would take 25 seconds, and its batch would be redelivered.
 close_in_handler({Server, Client}) ->
     create(Client, "s"),
     {ok, Own} = hstreamdb:connect(hstreamdb_server:url(Server)),
@@ -215,7 +215,7 @@ leave_in_handler({_Server, Client}) ->
     Leave = fun(#{consumer := Consumer}) -> hstreamdb:unsubscribe(Consumer) end,
     ok = asked(Client, Client, Leave, {ok, #{clean => false, unsent_acks => 0, unfinished_handlers => 1}}).
 
-%% The process that waited for the next line must not take it along.
+%% The stopped log process must not consume the next line.
 logs_again({_Server, Client}) ->
     create(Client, "s"),
     Ids = [Id || N <- [1, 2, 3], {ok, [Id]} <- [hstreamdb:append_many(Client, "s", [{"k", integer_to_list(N)}])]],
@@ -231,7 +231,7 @@ logs_again({_Server, Client}) ->
     {ok, [#{payload := <<"3">>}]} = hstreamdb:read(Late, ?WAIT_MS),
     ?assert(logged(warning, <<"records are missing">>)).
 
-%% Lets a handler call a function; its process ends then and the batch is acknowledged.
+%% Has a handler call a fun. Its process then exits, and the batch is acknowledged.
 asked(Client, Own, Call, Answer) ->
     process_flag(trap_exit, true),
     Self = self(),

@@ -1,4 +1,4 @@
-%% Gives log events to a process.
+%% A logger handler that forwards events to a process.
 -module(hstreamdb_test_log).
 
 -export([log/2]).

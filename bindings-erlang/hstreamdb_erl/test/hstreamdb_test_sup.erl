@@ -1,4 +1,4 @@
-%% A supervisor as users have one.
+%% A typical application supervisor, for tests.
 -module(hstreamdb_test_sup).
 
 -behaviour(supervisor).

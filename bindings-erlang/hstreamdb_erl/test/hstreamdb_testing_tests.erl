@@ -1,4 +1,4 @@
-%% The servers that `hstreamdb_testing' starts for tests of users.
+%% Tests the servers that `hstreamdb_testing' starts.
 -module(hstreamdb_testing_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -55,7 +55,7 @@ the_suite_of_the_documentation_runs_test_() ->
         ok = Suite:end_per_suite(Config)
     end}.
 
-%% The repository: tests run below it.
+%% The repository root, which is above the working directory.
 root() ->
     {ok, Here} = file:get_cwd(),
     root(Here).

@@ -1,4 +1,4 @@
-%% Against a real server process, whose binary is named by HSTREAM_SERVER_BINARY.
+%% Tests the `hstreamdb' module against the server binary in HSTREAM_SERVER_BINARY.
 -module(hstreamdb_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -66,7 +66,7 @@ records_come_back(Url) ->
     {ok, #{unresolved := 0}} = hstreamdb:close_producer(Producer),
     ok = hstreamdb:close(Client).
 
-%% Neighbours share memory: ids those of their batch, payloads a binary.
+%% Adjacent records share memory: the batch terms of their ids, and one binary for their payloads.
 whole_records_come_back(Url) ->
     {Client, Stream, Subscription} = fresh(Url, 1),
     {ok, Producer} = hstreamdb:producer(Client, Stream),
@@ -94,7 +94,7 @@ whole_records_come_back(Url) ->
         [{Key, Payload, Kind, Attributes} || #{key := Key, payload := Payload, kind := Kind, attributes := Attributes} <- Received]
     ),
     ?assert(lists:all(fun(#{publish_time_ms := Time} = Record) -> Time > 0 andalso map_size(Record) =:= 6 end, Received)),
-    %% One that is kept does not hold the whole batch in memory.
+    %% A retained record does not keep the whole batch in memory.
     Held = [{byte_size(Payload), binary:referenced_byte_size(Payload)} || #{payload := Payload} <- Received],
     ?assertEqual([], [Each || {Size, Memory} = Each <- Held, Memory > 8 * max(Size, 1)]),
     ok = hstreamdb:close(Client).
@@ -105,7 +105,7 @@ receipt_is_awaited_later(Url) ->
     {ok, Receipt} = hstreamdb:append_async(Producer, [{<<"k">>, <<"a">>}, {<<"k">>, <<"b">>}]),
     ok = hstreamdb:flush(Producer),
     {ok, [First, Second]} = hstreamdb:await(Receipt),
-    %% Once is enough.
+    %% A receipt can be awaited only once.
     ?assertMatch({error, #{kind := invalid_argument}}, hstreamdb:await(Receipt)),
     ?assert(First < Second),
     ok = hstreamdb:close(Client).
@@ -154,7 +154,7 @@ nothing(Url) ->
     ?assertEqual([<<>>], lists:usort([Key || #{key := Key} <- receive_records(Consumer, 5, [])])),
     {ok, Reader} = hstreamdb:key_reader(Client, Stream, nil, #{from => undefined}),
     ?assertMatch({ok, [_ | _]}, hstreamdb:read(Reader, ?WAIT_MS)),
-    %% A name has to be one.
+    %% A null value is not a name.
     ?assertError({no_text, nil}, hstreamdb:create_stream(Client, nil)),
     {ok, All} = hstreamdb:list_streams(Client, nil),
     ?assert(lists:member(list_to_binary(Stream), All)),
@@ -168,7 +168,7 @@ lists_and_maps(Url) ->
     ok = hstreamdb:close(Client),
     Wrong = hstreamdb:connect(Url, #{metadata => #{"x team" => "blue"}}),
     ?assertMatch({error, #{kind := invalid_argument}}, Wrong),
-    %% The parts of one text.
+    %% A string passed as a list of parts.
     {ok, Other} = hstreamdb:connect(Url, #{auth_token => ["Bea", <<"rer x">>]}),
     ok = hstreamdb:close(Other).
 
@@ -206,7 +206,7 @@ times(Url) ->
     end,
     [?assertMatch({From, {ok, [_]}}, {From, Read(From)}) || From <- Places(Later - 7200)],
     [?assertEqual({From, eof}, {From, Read(From)}) || From <- Places(Later)],
-    %% Zones of Elixir: 1970 began at two o'clock there.
+    %% Elixir time zones: the epoch is at 02:00 in this one.
     Zone = #{year => 1970, month => 1, day => 1, hour => 2, minute => 0, second => 0, utc_offset => 3600, std_offset => 3600},
     ?assertMatch({ok, [_]}, Read(Zone)),
     {error, #{kind := invalid_argument, message := Message}} =
@@ -252,7 +252,7 @@ demand_is_kept(Url) ->
         {hstreamdb_records, Consumer, Batch} -> ok = hstreamdb:ack_batch(Batch)
     after ?WAIT_MS -> ?assert(false)
     end,
-    %% The rest is delivered after it was asked for, not before.
+    %% The rest is delivered only after it is requested.
     receive
         {hstreamdb_records, Consumer, _} -> ?assert(false)
     after 300 -> ok
@@ -306,7 +306,7 @@ full_producer(Server, Url) ->
     after ?WAIT_MS -> ?assert(false)
     end,
     [?assertMatch({ok, [_ | _]}, hstreamdb:await(Receipt)) || {ok, Receipt} <- Receipts],
-    %% What had room is stored; sending all of it again would double that.
+    %% The records that fitted are stored, so a retry would duplicate them.
     ?assertMatch(
         {error, #{kind := overloaded, may_have_been_applied := true}},
         hstreamdb:append_many(Failing, Records ++ Records)
@@ -329,7 +329,7 @@ timeouts_are_waited_for(Url) ->
         ]
     ].
 
-%% After how many milliseconds a call would give up its answer.
+%% Returns the time after which a call stops waiting for its reply, in milliseconds.
 patience(Call) ->
     Caller = spawn_link(fun() ->
         receive

@@ -1,4 +1,4 @@
-%% A value is stored as it is, or the error names its field. Received records can be appended again.
+%% Tests that a value is stored unchanged or rejected with its field name, and that received records can be appended.
 -module(hstreamdb_values_tests).
 
 -include_lib("eunit/include/eunit.hrl").

@@ -1,4 +1,4 @@
-//! The calls that manage, by their names in the core's table.
+//! Runs management calls by their names in the core's table.
 
 use crate::{
     client::ClientResource,
@@ -15,7 +15,7 @@ mod atoms {
     rustler::atoms! { ok }
 }
 
-/// Runs a call; `total_ms` of 0 leaves the client's own timeouts. Arguments may be large, hence the dirty scheduler.
+/// Runs a call. With `total_ms` 0, the client's timeouts apply. Uses a dirty scheduler because arguments may be large.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn call<'a>(
     env: Env<'a>,

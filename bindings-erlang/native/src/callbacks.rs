@@ -1,4 +1,4 @@
-//! Functions of the application that the core asks: for tokens, and for the addresses of hosts.
+//! Calls from the core to the application's token provider and name resolver.
 
 use crate::listener::ListenerSender;
 use hstreamdb::{AuthToken, ClientBuilder, Error, ErrorKind, Result};
@@ -11,10 +11,10 @@ mod atoms {
     rustler::atoms! { ok, token, resolve }
 }
 
-/// Texts, and for how many milliseconds they are good (0: no end is known); or why there are none.
+/// The returned strings and their lifetime in milliseconds (0: unknown), or an error message.
 type Answer = Result<(Vec<String>, u64), String>;
 
-/// A question on its way. Should the process that answers it die, the question fails with its last reference.
+/// A pending request. If the serving process exits, the request fails when its last reference is dropped.
 pub struct Question(Mutex<Option<oneshot::Sender<Answer>>>);
 
 #[rustler::resource_impl]
@@ -33,11 +33,11 @@ async fn ask(
     let failed = |reason: String| Error::new(ErrorKind::Unauthenticated, operation).with_message(reason);
     match answered.await {
         Ok(answer) => answer.map_err(failed),
-        Err(_) => Err(failed("the function of the application gave no answer".into())),
+        Err(_) => Err(failed("the callback returned no result".into())),
     }
 }
 
-/// `token_provider`.
+/// Sets `token_provider`.
 pub fn provide_tokens(builder: ClientBuilder, speaker: ListenerSender) -> ClientBuilder {
     builder.token_provider(move || {
         let speaker = speaker.clone();
@@ -50,21 +50,22 @@ pub fn provide_tokens(builder: ClientBuilder, speaker: ListenerSender) -> Client
     })
 }
 
-/// `name_resolver`.
+/// Sets `name_resolver`.
 pub fn resolve_names(builder: ClientBuilder, speaker: ListenerSender) -> ClientBuilder {
     builder.name_resolver(move |host| {
         let speaker = speaker.clone();
         async move {
             let asked = ask(&speaker, "resolve a host", |env| (atoms::resolve(), host).encode(env));
             let (texts, _) = asked.await.map_err(io::Error::other)?;
-            let address =
-                |text: String| text.parse().map_err(|_| io::Error::other(format!("{text:?} is no address")));
+            let address = |text: String| {
+                text.parse().map_err(|_| io::Error::other(format!("{text:?} is not an IP address")))
+            };
             texts.into_iter().map(address).collect()
         }
     })
 }
 
-/// The answer to a question; only the first counts.
+/// Completes a request. Only the first reply counts.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn answer<'a>(
     env: Env<'a>,
@@ -75,7 +76,7 @@ fn answer<'a>(
 ) -> Term<'a> {
     let waiting = question.0.lock().take();
     if let Some(waiting) = waiting {
-        // The call that asked may be over.
+        // The requesting call may have ended.
         let _ = waiting.send(if problem.is_empty() { Ok((texts, valid_ms)) } else { Err(problem) });
     }
     atoms::ok().encode(env)

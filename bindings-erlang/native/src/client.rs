@@ -1,4 +1,4 @@
-//! Connecting, closing, and what a client knows.
+//! NIFs that connect and close a client and read its local state.
 
 use crate::{
     callbacks::{provide_tokens, resolve_names},
@@ -73,7 +73,7 @@ fn is_closed(client: ResourceArc<ClientResource>) -> bool {
     client.0.is_closed()
 }
 
-/// The nodes known now, without asking any.
+/// Returns the known nodes without a request.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn nodes<'a>(env: Env<'a>, client: ResourceArc<ClientResource>) -> Term<'a> {
     value_term(env, Value::from(client.0.nodes()))

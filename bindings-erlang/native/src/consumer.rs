@@ -1,4 +1,4 @@
-//! Consumers: batches become messages to the owner, as many as it asked for.
+//! Consumer NIFs. Batches are sent to the owner process as messages, on demand.
 
 use crate::{
     client::ClientResource,
@@ -29,7 +29,7 @@ mod atoms {
     }
 }
 
-/// How long a consumer whose owner died may take to leave cleanly.
+/// Timeout for stopping a consumer whose owner has exited.
 const ORPHAN_STOP: Duration = Duration::from_secs(5);
 
 /// A consumer on the Erlang heap; empty until it has started.
@@ -49,7 +49,7 @@ impl Resource for ConsumerResource {
 }
 
 impl ConsumerResource {
-    /// For the calling process: its death stops the consumer, also while it is still starting.
+    /// Creates a resource that monitors the calling process. Its exit stops the consumer, even during the start.
     pub fn owned_by(env: Env<'_>) -> ResourceArc<Self> {
         let resource = ResourceArc::new(ConsumerResource(OnceLock::new()));
         let _ = resource.monitor(Some(env), &env.pid());
@@ -78,7 +78,7 @@ pub struct BatchResource(Vec<RecordId>);
 #[rustler::resource_impl]
 impl Resource for BatchResource {}
 
-/// A process and what it knows a consumer by.
+/// The owner process and the parts of its consumer handle.
 #[derive(Clone)]
 pub struct Owner {
     pub process: LocalPid,
@@ -87,7 +87,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Sends what `build` makes of the consumer's term; false when the process is gone.
+    /// Sends the message that `build` creates from the consumer's term. Returns false if the process has exited.
     pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>) -> bool {
         send(&self.process, |env| build(env, (&self.resource, &self.tag).encode(env)))
     }
@@ -112,7 +112,7 @@ pub fn batch_term<'a>(env: Env<'a>, consumer: Term<'a>, batch: &ReceivedBatch) -
     let pairs = [
         (atoms::consumer(), consumer),
         (atoms::handle(), handle.encode(env)),
-        // A batch that cannot be decoded is shown as what it is; it can still be acknowledged.
+        // A batch that cannot be decoded has an error here. It can still be acknowledged.
         (atoms::records(), records_term(env, batch)),
         (atoms::shard_id(), batch.shard_id().encode(env)),
         (atoms::redelivered(), batch.is_redelivered().encode(env)),
@@ -120,7 +120,7 @@ pub fn batch_term<'a>(env: Env<'a>, consumer: Term<'a>, batch: &ReceivedBatch) -
     map(env, pairs.map(|(name, value)| (name.encode(env), value)))
 }
 
-/// Sends to the owning process, until the consumer is over.
+/// Sends batches to the owner process until the consumer ends.
 ///
 /// The lock orders the messages of one consumer; nothing waits while it is held.
 pub struct OwnerSink(Mutex<Option<Owner>>);
@@ -152,17 +152,17 @@ impl ConsumerSink for OwnerSink {
         });
     }
 
-    /// They go to a function of the application, if it has one for them.
+    /// Events go to the `on_event` listener instead, if there is one.
     fn event(&self, _: ConsumerEvent) {}
 
     fn closed(&self, reason: Option<Error>) {
         self.with_owner(|owner| owner.closed(reason.as_ref()));
-        // Lets go of the consumer: the resource holds it and this sink holds the resource.
+        // Breaks the cycle: the resource holds the consumer, whose sink holds the resource.
         *self.0.lock() = None;
     }
 }
 
-/// `events` is the process that is told of events, or `undefined`.
+/// Starts a consumer. `events` is the listener process, or `undefined`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn subscribe<'a>(
     env: Env<'a>,
@@ -186,7 +186,7 @@ fn subscribe<'a>(
     })
 }
 
-/// Starts a consumer that the calling process owns; the answer is `{ok, Consumer}`.
+/// Starts a consumer that the calling process owns. The reply is `{ok, Consumer}`.
 pub fn attach<'a, F>(env: Env<'a>, begin: impl FnOnce(Owner) -> F) -> Term<'a>
 where
     F: Future<Output = Result<Consumer>> + Send + 'static,
@@ -224,7 +224,7 @@ fn with_consumer<'a>(
     }
 }
 
-/// Allows so many more batches.
+/// Adds `batches` to the demand.
 #[rustler::nif]
 fn grant<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, batches: u32) -> Term<'a> {
     with_consumer(env, &consumer, |consumer| {
@@ -233,7 +233,7 @@ fn grant<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, batches: u32
     })
 }
 
-/// Allows so many batches from now on, whatever was allowed before; -1 is without limit.
+/// Sets the demand to `batches`; -1 means unlimited.
 #[rustler::nif]
 fn set_granted<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, batches: i64) -> Term<'a> {
     with_consumer(env, &consumer, |consumer| {
@@ -247,7 +247,7 @@ fn ack<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, ids: Term<'a>)
     ack_all(env, &consumer, ids)
 }
 
-/// The same for a long list.
+/// Like `ack`, on a dirty scheduler.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn ack_many<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, ids: Term<'a>) -> NifResult<Term<'a>> {
     ack_all(env, &consumer, ids)
@@ -267,7 +267,7 @@ fn ack_batch<'a>(
     with_consumer(env, &consumer, |consumer| consumer.ack(&batch.0))
 }
 
-/// The same for a large batch.
+/// Like `ack_batch`, on a dirty scheduler.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn ack_large_batch<'a>(
     env: Env<'a>,
@@ -277,7 +277,7 @@ fn ack_large_batch<'a>(
     with_consumer(env, &consumer, |consumer| consumer.ack(&batch.0))
 }
 
-/// Returns a batch that is still in the mailbox of the owner; it counts as no attempt.
+/// Returns a batch that is still in the owner's mailbox. It does not count as a delivery attempt.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn return_unseen<'a>(
     env: Env<'a>,
@@ -303,7 +303,7 @@ fn stop_delivery<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> T
     })
 }
 
-/// Its name, state and counters.
+/// Returns the consumer's name, state and counters.
 #[rustler::nif]
 fn consumer_info<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> Term<'a> {
     match consumer.get() {

@@ -1,4 +1,4 @@
-//! Structs of Elixir that stand for one value: dates, times, decimals and sets.
+//! Converts Elixir structs that represent one value: dates, times, decimals and sets.
 
 use rustler::{Atom, Decoder, MapIterator, Term};
 
@@ -24,10 +24,10 @@ pub enum Content<'a> {
     Items(Box<MapIterator<'a>>),
 }
 
-/// `None` for any other map.
+/// Returns the value of a supported struct, or `None` for any other map.
 ///
 /// # Errors
-/// Why the struct has no such value.
+/// The reason, if the struct is malformed or out of range.
 pub fn content(map: Term<'_>) -> Option<Result<Content<'_>, &'static str>> {
     let name: Atom = field(map, atoms::struct_name())?;
     let text = if name == atoms::date() {
@@ -63,7 +63,7 @@ fn date(map: Term<'_>) -> Option<String> {
     Some(format!("{}{:04}-{month:02}-{day:02}", if year < 0 { "-" } else { "" }, year.unsigned_abs()))
 }
 
-/// With as many digits of the fraction as its precision says, and all that are not zero.
+/// Formats a time. The fraction has the struct's precision, extended to include all non-zero digits.
 fn time(map: Term<'_>) -> Option<String> {
     let [hour, minute, second] =
         [atoms::hour(), atoms::minute(), atoms::second()].map(|name| field::<u8>(map, name));
@@ -89,7 +89,7 @@ fn zone(map: Term<'_>) -> Option<String> {
     })
 }
 
-/// `1.10`; with an exponent where the point would be far from the digits.
+/// Formats a decimal as in `1.10`. Uses an exponent if that is positive or below -38.
 fn decimal(map: Term<'_>) -> Option<String> {
     let sign = if field::<i8>(map, atoms::sign())? < 0 { "-" } else { "" };
     let (coefficient, exponent): (u128, i32) = (field(map, atoms::coef())?, field(map, atoms::exp())?);

@@ -1,4 +1,4 @@
-//! Core errors as `{error, Map}`.
+//! Converts core errors to `{error, Map}`.
 
 use crate::maps::map;
 use hstreamdb::Error;

@@ -1,4 +1,4 @@
-//! Record ids as terms.
+//! Converts record ids to and from terms.
 
 use hstreamdb::RecordId;
 use rustler::{Atom, Encoder, Env, NifResult, Term};
@@ -18,10 +18,10 @@ pub fn id_terms<'a>(env: Env<'a>, ids: &[RecordId]) -> Vec<Term<'a>> {
     ids.iter().map(|id| terms.term(id)).collect()
 }
 
-/// Ids one after the other. Those of one batch share its numbers, which are too large for a word.
+/// Encodes a sequence of ids. The ids of a batch share their shard and batch terms, which are bignums.
 pub struct Ids<'a> {
     env: Env<'a>,
-    /// Shard and batch of the last one, and their terms.
+    /// The shard and batch of the previous id, and their terms.
     last: Option<((u64, u64), (Term<'a>, Term<'a>))>,
 }
 

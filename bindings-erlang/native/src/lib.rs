@@ -1,7 +1,7 @@
-//! The core client as an Erlang NIF: conversion only.
+//! The Erlang NIF library. It only converts between terms and the core client's types.
 //!
-//! Every function returns at once. What takes time runs on the core's runtime and answers the calling process
-//! with `{hstreamdb, Reference, Reply}`.
+//! Every function returns immediately. Longer work runs on the core's runtime and replies to the calling process with
+//! `{hstreamdb, Reference, Reply}`.
 
 mod call;
 mod callbacks;
@@ -23,8 +23,8 @@ mod rows;
 mod run;
 mod value;
 
-/// The VM fixes the thresholds of the C library's allocator. That one then returns every buffer of a batch to the system, and the next
-/// batch pays for new pages.
+/// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch
+/// would pay for new pages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

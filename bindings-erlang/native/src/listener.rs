@@ -1,4 +1,4 @@
-//! Processes that are told what happens: each runs one function of the application. What waits for it is bounded.
+//! Sends events to listener processes, each of which runs one application callback. Their backlog is bounded.
 
 use crate::reply::{runtime, send};
 use rustler::{Encoder, Env, LocalPid, Resource, ResourceArc, Term};
@@ -11,10 +11,10 @@ mod atoms {
     rustler::atoms! { hstreamdb_told, hstreamdb_over }
 }
 
-/// Messages that may wait in the process; more are dropped and counted, unless it must hear all.
+/// Maximum backlog of a listener. Further messages are dropped and counted, unless the listener is lossless.
 const CAPACITY: usize = 1024;
 
-/// What the process and its source share. Erlang has it as a reference.
+/// State shared by the listener process and its sender. Erlang sees it as a reference.
 pub struct Listener {
     process: LocalPid,
     hears_all: bool,
@@ -25,7 +25,7 @@ pub struct Listener {
 #[rustler::resource_impl]
 impl Resource for Listener {}
 
-/// The way to the process. When the last clone is dropped, it is told that nothing more comes.
+/// Sends to a listener process. Dropping the last clone tells the process to exit.
 #[derive(Clone)]
 pub struct ListenerSender(Arc<Source>);
 
@@ -38,24 +38,23 @@ impl ListenerSender {
         ListenerSender(Arc::new(Source(ResourceArc::new(listener))))
     }
 
-    /// The speaker to the process that `term` is, if it is one.
+    /// Returns a sender if `term` is a pid.
     pub fn from_term(term: Term<'_>) -> Option<Self> {
         term.decode().ok().map(|process| ListenerSender::new(process, false))
     }
 
-    /// The same to one that must hear all: nothing is dropped, and [`is_behind`](Self::is_behind) says when to make nothing new
-    /// to be told.
+    /// Like `from_term`, but lossless. Callers must apply back-pressure with [`is_behind`](Self::is_behind).
     pub fn of_all(term: Term<'_>) -> Option<Self> {
         term.decode().ok().map(|process| ListenerSender::new(process, true))
     }
 
-    /// Whether the process hears all and does not keep up.
+    /// Whether a lossless listener has reached its maximum backlog.
     pub fn is_behind(&self) -> bool {
         self.0.0.hears_all && self.0.0.waiting.load(Relaxed) >= CAPACITY
     }
 
-    /// Sends `{hstreamdb_told, Listener, Dropped, What}`: `Dropped` messages were left out before. Never waits; not for threads
-    /// of the VM.
+    /// Sends `{hstreamdb_told, Listener, Dropped, What}`, where `Dropped` counts the messages dropped before it. Never
+    /// blocks. Must not be called on a VM thread.
     pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) {
         let listener = &self.0.0;
         if listener.waiting.fetch_add(1, Relaxed) >= CAPACITY && !listener.hears_all {
@@ -70,7 +69,7 @@ impl ListenerSender {
 
 impl Drop for Source {
     fn drop(&mut self) {
-        // The last reference may go on a thread of the VM, where nothing can be sent this way.
+        // The last reference may be dropped on a VM thread, which cannot use `send`.
         let process = self.0.process;
         if let Ok(runtime) = runtime() {
             let _ = runtime.spawn_detached(async move {
@@ -80,7 +79,7 @@ impl Drop for Source {
     }
 }
 
-/// The process has dealt with a message.
+/// Reports that the process has handled a message.
 #[rustler::nif]
 fn heard(listener: ResourceArc<Listener>) -> bool {
     listener.waiting.fetch_sub(1, Relaxed) > 0

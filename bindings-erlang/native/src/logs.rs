@@ -1,4 +1,4 @@
-//! Log lines of the core, on their way to `logger`.
+//! Queues the core's log lines for `logger`.
 
 use crate::{
     errors::error_term,
@@ -16,7 +16,7 @@ mod atoms {
     rustler::atoms! { ok, closed }
 }
 
-/// Lines that may wait; then the oldest are dropped.
+/// Maximum number of queued lines. Older lines are dropped.
 const CAPACITY: usize = 1000;
 
 /// The queue of this VM.
@@ -46,7 +46,7 @@ fn next_log(env: Env<'_>) -> Term<'_> {
                 let level = value_term(env, Value::Word(sent.level.name()));
                 (atoms::ok(), (level, sent.target, sent.message)).encode(env)
             });
-            // The application was started again, and another process waits now.
+            // The application was restarted, so keep the line for the new process.
             if !is_there {
                 queue.put_back(line);
             }

@@ -1,4 +1,4 @@
-//! Options, passed through to the core untouched.
+//! Converts option maps for the core.
 
 use crate::value::value_from;
 use hstreamdb::{
@@ -7,7 +7,7 @@ use hstreamdb::{
 };
 use rustler::Term;
 
-/// Options by name, or why a value is not one.
+/// Options by name, or the error for an invalid value.
 pub type ParsedOptions = Result<Vec<(String, OptionValue)>>;
 
 /// The pairs of a map.
@@ -25,7 +25,7 @@ pub fn options_from(term: Term<'_>) -> ParsedOptions {
     pairs.into_iter().map(pair).collect()
 }
 
-/// The same options with texts that were given in parts, as lists of texts, in one. Options that are lists keep theirs.
+/// Joins each string that was passed as a list of parts. Options of list type are unchanged.
 pub fn whole(options: Value) -> Value {
     let Value::Map(pairs) = options else { return options };
     let pair = |(name, value): (Value, Value)| match (&name, value) {
@@ -53,7 +53,7 @@ fn joined(parts: Vec<Value>) -> Value {
     }
 }
 
-/// Hands every pair to a builder's `set`.
+/// Passes every pair to a builder's `set`.
 pub fn set_all<B>(
     builder: B,
     given: ParsedOptions,

@@ -1,4 +1,4 @@
-//! Producers: records go to the core's queue, one answer comes back for all records of a call.
+//! Producer NIFs. Each call queues its records in the core and gets one reply for all of them.
 
 use crate::{
     client::ClientResource,
@@ -27,9 +27,9 @@ mod atoms {
 /// A producer on the Erlang heap.
 pub struct ProducerResource {
     producer: Producer,
-    /// To the process that is told what became of records that no caller waits for.
+    /// The listener for the outcomes of records that no caller waits for.
     results: Option<ListenerSender>,
-    /// Calls that copy much now, and then hold the producer's lock for long.
+    /// Number of large appends in progress, which hold the producer's lock for a long time.
     large: AtomicUsize,
 }
 
@@ -37,7 +37,7 @@ pub struct ProducerResource {
 impl Resource for ProducerResource {}
 
 impl ProducerResource {
-    /// Runs what copies much, while small appends go to dirty schedulers.
+    /// Runs a large append. Meanwhile small appends move to dirty schedulers.
     fn post_large<T>(&self, post: impl FnOnce() -> T) -> T {
         self.large.fetch_add(1, Relaxed);
         let posted = post();
@@ -46,7 +46,8 @@ impl ProducerResource {
     }
 }
 
-/// `reports` is the process that is told of every batch, `results` the one for `append_untold/2`; or `undefined`.
+/// Opens a producer. `reports` receives batch reports and `results` the outcomes of `append_untold/2`. Each is a pid or
+/// `undefined`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn producer<'a>(
     env: Env<'a>,
@@ -72,9 +73,13 @@ fn producer<'a>(
     })
 }
 
-/// Hands over a few small records of two binaries each: `{ok, Reference}`, and the answer is `{ok, Ids}` or `{error, Map}`. Where they
-/// wait for room, it is `{wait, Admitted, Reference}` if `asks`: the answer to `Admitted` says whether they got some. `not_plain` says
-/// that there are other records among them. `busy` is for `append_large/3`: they would wait for another call, on an ordinary scheduler.
+/// Submits a few small records, each a pair of binaries. Returns one of:
+///
+/// - `{ok, Reference}`: the reply is `{ok, Ids}` or `{error, Map}`.
+/// - `{wait, Admitted, Reference}`, if `asks` and the buffer is full: the reply to `Admitted` says whether the records
+///   were accepted.
+/// - `not_plain`: a record has another form.
+/// - `busy`: the call would block a normal scheduler, so use `append_large/3`.
 #[rustler::nif]
 fn append<'a>(
     env: Env<'a>,
@@ -91,7 +96,7 @@ fn append<'a>(
     }
 }
 
-/// The same for records that take long to copy.
+/// Like `append`, on a dirty scheduler.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_large<'a>(
     env: Env<'a>,
@@ -107,7 +112,7 @@ fn append_large<'a>(
     }
 }
 
-/// The same for all records that `hstreamdb_term:record/1` makes.
+/// Like `append_large`, for any record that `hstreamdb_term:record/1` returns.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_converted<'a>(
     env: Env<'a>,
@@ -126,7 +131,7 @@ fn post<'a>(env: Env<'a>, asks: bool, post: impl FnOnce(Completion) -> Posted) -
     let tag = reply.tag();
     let posted = post(answer(reply));
     match posted.accepted() {
-        // The answer says the same and is not waited for.
+        // The reply has the same error, and the caller does not wait for it.
         Some(Err(error)) => error_term(env, &error),
         None if asks => {
             let admitted = start(env, async move { posted.wait().await }, ok);
@@ -146,7 +151,7 @@ fn answer(reply: Reply) -> Completion {
 }
 
 fn outcome_term(env: Env<'_>, outcome: AppendOutcome) -> Term<'_> {
-    // One error stands for all records, also for those that are stored.
+    // One error covers all records, including those that are stored.
     let applied = outcome.ids.iter().any(Option::is_some)
         || outcome.errors.iter().any(|(_, error)| error.may_have_been_applied());
     match outcome.into_result() {
@@ -155,7 +160,7 @@ fn outcome_term(env: Env<'_>, outcome: AppendOutcome) -> Term<'_> {
     }
 }
 
-/// Appends without a producer of the application's.
+/// Appends without a producer.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_batch<'a>(
     env: Env<'a>,
@@ -174,8 +179,8 @@ fn append_batch<'a>(
     start(env, append, outcome_term)
 }
 
-/// Hands records over that the caller does not wait for: the producer's process for results is told, once for the call, a list with
-/// the id or the error of each.
+/// Submits records without a reply. The producer's result listener receives one list per call, with the id or error of
+/// each record.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_untold<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
     let batch = match batch_from(records) {
@@ -185,7 +190,7 @@ fn append_untold<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, reco
     let results = producer.results.clone();
     if results.as_ref().is_some_and(ListenerSender::is_behind) {
         let behind = Error::new(ErrorKind::Overloaded, "append")
-            .with_message("the function that is told of records does not keep up");
+            .with_message("the producer's callback does not keep up");
         return error_term(env, &behind);
     }
     let done = Box::new(move |outcome: AppendOutcome| {

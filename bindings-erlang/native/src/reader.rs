@@ -1,4 +1,4 @@
-//! Readers of a shard, a stream or a key, and polled ones. A batch that finds no process to take it comes with the next read.
+//! NIFs for streaming and polled readers. If the caller stops waiting, the next read returns its batch.
 
 use crate::{
     client::ClientResource,
@@ -25,7 +25,7 @@ pub struct ReaderResource(Handout<Reader>);
 #[rustler::resource_impl]
 impl Resource for ReaderResource {}
 
-/// A reader that the server keeps.
+/// A polled, server-side reader.
 pub struct PolledResource(Handout<PolledReader>);
 
 #[rustler::resource_impl]
@@ -101,7 +101,7 @@ fn polled_reader<'a>(
     })
 }
 
-/// Answers with what is handed out; a caller that is gone by then leaves it to the next one.
+/// Replies with the result of `next`. If the caller has stopped waiting, the result is kept for the next call.
 pub fn give<'a>(
     env: Env<'a>,
     next: impl Future<Output = Result<Handed>> + Send + 'static,
@@ -125,7 +125,7 @@ pub fn give<'a>(
 #[rustler::nif]
 fn read<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>, timeout_ms: u64) -> Term<'a> {
     let reader = reader.0.clone();
-    // A call given up loses nothing: the batch goes to the next one.
+    // A timeout loses nothing: the next call returns the batch.
     let in_time = async move {
         tokio::time::timeout(Duration::from_millis(timeout_ms), reader.next()).await.map_err(|_| {
             Error::new(ErrorKind::Timeout, "read").with_message(format!("no batch within {timeout_ms} ms"))
@@ -146,7 +146,7 @@ fn batches_term<'a>(env: Env<'a>, batches: &[ReceivedBatch]) -> Term<'a> {
     (atoms::ok(), batches).encode(env)
 }
 
-/// Up to so many batches, each a list of records.
+/// Replies with up to `max_batches` batches, each a list of records.
 #[rustler::nif]
 fn read_polled<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>, max_batches: u32) -> Term<'a> {
     let reader = reader.0.clone();
@@ -164,7 +164,7 @@ fn position_fields(position: &StreamPosition, gaps: Vec<ReadGap>, gap_count: u64
     ]
 }
 
-/// How far it is, and what was missing.
+/// Returns the reader's position and gaps.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn reader_info<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>) -> Term<'a> {
     let (handout, reader) = (&reader.0, reader.0.source());
@@ -200,7 +200,7 @@ fn close_polled<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>) -> Term<'
     start(env, close, ok)
 }
 
-/// Up to so many batches of a polled reader that another process or client created.
+/// Replies with up to `max_batches` batches of a server-side reader that any client may have created.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn read_shard_reader<'a>(
     env: Env<'a>,

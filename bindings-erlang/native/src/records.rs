@@ -1,4 +1,4 @@
-//! Record lists and received batches as terms.
+//! Converts record lists and received batches to and from terms.
 
 use crate::{
     errors::error_term,
@@ -19,12 +19,12 @@ mod atoms {
     rustler::atoms! { ok, id, key, payload, kind, raw, hrecord, attributes, publish_time_ms, json }
 }
 
-/// Most bytes of a binary that lies on the heap of its process.
+/// Maximum size of a binary that is stored on the process heap.
 const ON_HEAP: usize = 64;
-/// A payload that an application keeps holds at most so many times its size in memory.
+/// A payload that the application retains keeps at most this multiple of its size in memory.
 const SHARED: usize = 8;
 
-/// A list of `{Key, Payload}`, two binaries each, where they lie; `None` if it is anything else or a key is not UTF-8.
+/// Borrows a list of `{Key, Payload}` binaries. Returns `None` for any other term, or if a key is not UTF-8.
 pub fn plain_records(term: Term<'_>) -> Option<Vec<RecordView<'_>>> {
     // An improper list has no length.
     let mut records = Vec::with_capacity(term.list_length().ok()?);
@@ -35,8 +35,8 @@ pub fn plain_records(term: Term<'_>) -> Option<Vec<RecordView<'_>>> {
     Some(records)
 }
 
-/// A list of `{Key, Payload}` and `{Key, Payload, Attributes}`, copied once into one buffer. A payload is a binary, a map for a
-/// structured record, `{json, Text}` of one, or `{hrecord, Bytes}` of one that was received.
+/// Copies a list of `{Key, Payload}` and `{Key, Payload, Attributes}` into one buffer. A payload is a binary or a
+/// structured record: a map, `{json, Text}`, or the received form `{hrecord, Bytes}`.
 pub fn batch_from(term: Term<'_>) -> Result<RecordBatch> {
     let list: ListIterator<'_> = term.decode().map_err(|_| malformed("a list of records is expected"))?;
     let mut records = Vec::new();
@@ -110,7 +110,7 @@ pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Term<'a> {
 /// `Codec` for a batch that cannot be decoded.
 pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Term<'a>>> {
     let content = batch.content()?;
-    // In the order in which maps have them: otherwise the VM would sort them for every record.
+    // In map key order, so that the VM does not sort them for every record.
     let names = [
         atoms::attributes(),
         atoms::id(),
@@ -124,7 +124,7 @@ pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Ter
     let publish_time = batch.publish_time_ms().encode(env);
     let none = Term::map_new(env);
     let mut ids = Ids::new(env);
-    // Neighbours often have the same key.
+    // Consecutive records often have the same key.
     let mut last_key = ("", "".encode(env));
     let term = |((id, record), payload): ((&RecordId, &RecordPlace), Term<'a>)| {
         let key = content.key_of(record);
@@ -143,8 +143,8 @@ pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Ter
     Ok(batch.ids().iter().zip(content.records()).zip(payload_terms(env, content)).map(term).collect())
 }
 
-/// The payloads, neighbours in one binary: to make and to free one for each takes the VM longer than to copy them. All of a batch in
-/// one would be faster still, but an application that keeps a single record would keep the batch.
+/// Builds the payload terms. Adjacent payloads share a binary, because allocating and freeing one each costs more than
+/// the copy. One binary per batch would be faster, but a single retained record would then keep the whole batch.
 fn payload_terms<'a>(env: Env<'a>, content: &BatchContent) -> Vec<Term<'a>> {
     let bytes = content.bytes();
     let payloads: Vec<&[u8]> =
@@ -162,7 +162,7 @@ fn payload_terms<'a>(env: Env<'a>, content: &BatchContent) -> Vec<Term<'a>> {
     terms
 }
 
-/// How many of the first payloads may share a binary, so that none holds more than [`SHARED`] allows.
+/// Returns how many of the first payloads can share a binary within the limit of [`SHARED`].
 fn neighbours(payloads: &[&[u8]]) -> usize {
     let (mut bytes, mut smallest) = (0, usize::MAX);
     let fits = |payload: &&&[u8]| {
@@ -196,7 +196,7 @@ fn binary_term<'a>(env: Env<'a>, bytes: &[u8]) -> Term<'a> {
     binary.into()
 }
 
-/// What a map is stored as.
+/// Encodes a map as a structured record.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn hrecord_encode<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
     match payload_from(fields) {
@@ -205,7 +205,7 @@ fn hrecord_encode<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
     }
 }
 
-/// The map of a payload. It may be nested deeper than the stack of a scheduler allows.
+/// Decodes a payload to a map. Runs on the runtime, because deep nesting could overflow a scheduler's stack.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn hrecord_decode<'a>(env: Env<'a>, payload: Binary<'a>) -> Term<'a> {
     let record = ReceivedRecord {

@@ -1,4 +1,4 @@
-//! The runtime, and answers from its threads to processes.
+//! The core's runtime, and replies from its threads to Erlang processes.
 
 use crate::errors::error_term;
 use hstreamdb::{
@@ -19,7 +19,7 @@ mod atoms {
 /// The runtime of this VM, started by the first call.
 ///
 /// # Errors
-/// When the operating system gives no threads.
+/// Fails if the operating system cannot create threads.
 pub fn runtime() -> Result<Arc<Runtime>> {
     static RUNTIME: OnceLock<Result<Arc<Runtime>>> = OnceLock::new();
     RUNTIME
@@ -27,33 +27,33 @@ pub fn runtime() -> Result<Arc<Runtime>> {
         .clone()
 }
 
-/// Sends a message that `build` makes; false when the process is gone. Not for threads of the VM.
+/// Sends the message that `build` creates. Returns false if the process has exited. Must not be called on a VM thread.
 pub fn send(to: &LocalPid, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) -> bool {
     OwnedEnv::new().send_and_clear(to, build).is_ok()
 }
 
 type Build = Box<dyn for<'a> FnOnce(Env<'a>) -> Term<'a> + Send>;
 
-/// Where the answer to a call goes.
+/// The delivery state of a call's reply.
 enum ReplyState {
-    /// To the process that waits.
+    /// This process is waiting.
     Caller(LocalPid),
-    /// No process waits: it is kept for one that begins to.
+    /// No process is waiting. The reply is kept until one does.
     Kept(Option<Build>),
-    /// It is on its way to a process.
+    /// The reply is being sent to this process.
     Sent(LocalPid),
-    /// It is in the mailbox, or was taken out of it.
+    /// The reply has reached the mailbox.
     Delivered,
 }
 
-/// A call on its way. Erlang has it as the reference that tags the answer.
+/// A pending call. Erlang sees it as the reference that tags the reply.
 pub struct Pending(Mutex<ReplyState>);
 
 #[rustler::resource_impl]
 impl Resource for Pending {}
 
 impl Pending {
-    /// The process gets the answer as a message, unless it is there already: then it stays until it is waited for.
+    /// Directs the reply to `process`. A reply that already exists is kept until it is awaited.
     pub fn send_to(&self, process: LocalPid) {
         let mut state = self.0.lock();
         if matches!(*state, ReplyState::Kept(None)) {
@@ -62,28 +62,28 @@ impl Pending {
     }
 }
 
-/// The one answer to a call.
+/// The single reply to a call.
 pub struct Reply(ResourceArc<Pending>);
 
 impl Reply {
-    /// For the calling process, with the reference to return to it.
+    /// Creates a reply for the calling process, and the reference to return to it.
     pub fn new(env: Env<'_>) -> (Reply, Term<'_>) {
         let pending = ResourceArc::new(Pending(Mutex::new(ReplyState::Caller(env.pid()))));
         let tag = pending.encode(env);
         (Reply(pending), tag)
     }
 
-    /// For a process that waits from [`Pending::send_to`] on, or from `wait_again/1`.
+    /// Creates a reply that is kept until [`Pending::send_to`] or `wait_again/1`.
     pub fn kept() -> Reply {
         Reply(ResourceArc::new(Pending(Mutex::new(ReplyState::Kept(None)))))
     }
 
-    /// What the caller has as the tag.
+    /// Returns the reference that tags the reply.
     pub fn tag(&self) -> ResourceArc<Pending> {
         self.0.clone()
     }
 
-    /// Sends `{hstreamdb, Tag, Term}`, or keeps it while the caller does not wait; false when the caller is gone.
+    /// Sends `{hstreamdb, Tag, Term}`, or keeps it while no process waits. Returns false if the caller has exited.
     pub fn answer(self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static) -> bool {
         let to = {
             let mut state = self.0.0.lock();
@@ -105,11 +105,11 @@ impl Reply {
 }
 
 impl Reply {
-    /// Answers with what a reader handed out. It counts as read when the caller has it, otherwise it goes to the next one.
+    /// Replies with a reader's batches. They count as read only if delivered; otherwise the next call returns them.
     pub fn hand(self, handed: Handed, encode: for<'a> fn(Env<'a>, &Handed) -> Term<'a>) {
         let to = {
             let mut state = self.0.0.lock();
-            // One that has stopped waiting loses nothing: the next call gets it.
+            // The caller has stopped waiting, so the batches are left for the next call.
             let ReplyState::Caller(to) = *state else { return };
             *state = ReplyState::Sent(to);
             to
@@ -128,7 +128,7 @@ fn deliver(
     is_there
 }
 
-/// The caller stops waiting. After true no answer comes; after false it is there or on its way at this moment.
+/// Stops waiting. True means that no reply will be sent; false means that it has been or is being sent.
 #[rustler::nif]
 fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
     let mut state = pending.0.lock();
@@ -138,7 +138,7 @@ fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
     matches!(*state, ReplyState::Kept(_))
 }
 
-/// The calling process waits, perhaps again: an answer that was kept is sent now. `delivered` says that no other one comes.
+/// Starts or resumes waiting, and sends a kept reply. Returns `delivered` if the reply was already sent.
 #[rustler::nif]
 fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
     let to = env.pid();
@@ -171,7 +171,7 @@ fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
     }
 }
 
-/// Runs `future` and answers the calling process with `encode(value)` or `{error, Map}`; returns the reference.
+/// Runs `future` and replies to the calling process with `encode(value)` or `{error, Map}`. Returns the reference.
 pub fn start<'a, T: Send + 'static>(
     env: Env<'a>,
     future: impl Future<Output = Result<T>> + Send + 'static,
@@ -191,7 +191,7 @@ pub fn start<'a, T: Send + 'static>(
     tag
 }
 
-/// Answer `ok`.
+/// Encodes the reply `ok`.
 pub fn ok(env: Env<'_>, (): ()) -> Term<'_> {
     atoms::ok().encode(env)
 }

@@ -1,4 +1,4 @@
-//! What clients, producers and consumers tell about themselves, as maps.
+//! Converts reports, events and metrics to maps.
 
 use crate::{errors::error_map, ids::id_terms, maps::map};
 use hstreamdb::{
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::value::value_term;
 
-/// A value on its way into a map.
+/// The value of a map entry.
 pub enum Field {
     Value(Value),
     Error(Error),
@@ -19,7 +19,7 @@ pub enum Field {
     List(Vec<Fields>),
 }
 
-/// Named values. Names become atoms, so they are those of the core only.
+/// Named values. The names become atoms, so they must be static.
 pub type Fields = Vec<(&'static str, Field)>;
 
 impl<T: Into<Value>> From<T> for Field {
@@ -57,7 +57,7 @@ fn micros(time: Duration) -> Field {
     Value::Id(u64::try_from(time.as_micros()).unwrap_or(u64::MAX)).into()
 }
 
-/// What became of a batch.
+/// The fields of a batch report.
 pub fn batch(report: &BatchReport<'_>) -> Fields {
     let parts = report.parts.iter().map(|part| {
         vec![
@@ -82,7 +82,7 @@ pub fn batch(report: &BatchReport<'_>) -> Fields {
     fields
 }
 
-/// What a close has to say.
+/// The fields of a producer's close report.
 pub fn close(report: CloseReport) -> Fields {
     let shards = report.shards.into_iter().map(|shard| {
         let mut fields = vec![
@@ -101,7 +101,7 @@ pub fn close(report: CloseReport) -> Fields {
     ]
 }
 
-/// How a consumer ended.
+/// The fields of a consumer's stop report.
 pub fn stop(report: StopReport) -> Fields {
     vec![
         ("clean", report.clean.into()),
@@ -128,7 +128,7 @@ pub fn consumer_stats(stats: ConsumerStats) -> Fields {
     ]
 }
 
-/// Something that happened to a consumer; what does not belong to the event is not in it.
+/// The fields of a consumer event. Those that do not apply are omitted.
 pub fn consumer_event(event: &ConsumerEvent) -> Fields {
     let mut fields = vec![("event", Value::Word(event.name()).into())];
     match event {
@@ -158,7 +158,7 @@ pub fn consumer_event(event: &ConsumerEvent) -> Fields {
     fields
 }
 
-/// Something that happened in a client's view of the cluster.
+/// The fields of a membership or connection event.
 pub fn client_event(event: ClientEvent) -> Fields {
     let (name, mut fields): (_, Fields) = match event {
         ClientEvent::NodeAdded(node) => ("node_added", vec![("node", node.into())]),
@@ -181,7 +181,7 @@ pub fn client_event(event: ClientEvent) -> Fields {
         ),
         ClientEvent::DiscoveryFailed(error) => ("discovery_failed", vec![("error", Field::Error(error))]),
         ClientEvent::Closed => ("closed", Vec::new()),
-        // What this version does not know.
+        // An event added in a later version of the core.
         _ => ("unknown", Vec::new()),
     };
     fields.push(("event", Value::Word(name).into()));
@@ -203,7 +203,7 @@ pub fn metrics(snapshot: MetricsSnapshot) -> Fields {
     counters.chain(gauges).chain(durations).collect()
 }
 
-/// Records that a reader passed over because they are not there any more.
+/// The fields of a gap that a reader skipped.
 pub fn gap(gap: ReadGap) -> Fields {
     let (first, last) = gap.batches.unzip();
     vec![

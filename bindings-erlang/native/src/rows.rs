@@ -1,4 +1,4 @@
-//! Push queries. Rows that find no process to take them come with the next read.
+//! NIFs for push queries. If the caller stops waiting, the next read returns its rows.
 
 use crate::{
     client::ClientResource,
@@ -33,11 +33,11 @@ fn query<'a>(env: Env<'a>, client: ResourceArc<ClientResource>, sql: String) -> 
     })
 }
 
-/// The rows that are there.
+/// Replies with the available rows.
 #[rustler::nif]
 fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64) -> Term<'a> {
     let query = rows.0.clone();
-    // A call given up loses nothing: the rows go to the next one.
+    // A timeout loses nothing: the next call returns the rows.
     let in_time = async move {
         tokio::time::timeout(Duration::from_millis(timeout_ms), query.read(u32::MAX)).await.map_err(|_| {
             Error::new(ErrorKind::Timeout, "read rows").with_message(format!("no row within {timeout_ms} ms"))

@@ -1,4 +1,4 @@
-//! Handlers of the application for whole batches: the core runs them, in a process, with retries.
+//! Runs batch handlers in an Erlang process. The core schedules them and retries failures.
 
 use crate::{
     client::ClientResource,
@@ -19,7 +19,7 @@ mod atoms {
     rustler::atoms! { ok, hstreamdb_handle }
 }
 
-/// A batch in the hands of the process. Should it die, the task fails with its last reference.
+/// A batch that the process is handling. If the process exits, the task fails when its last reference is dropped.
 pub struct Task {
     waiting: Mutex<Option<oneshot::Sender<Result<(), String>>>>,
     context: HandlerContext,
@@ -29,7 +29,7 @@ impl Task {
     fn end(&self, outcome: Result<(), String>) {
         let waiting = self.waiting.lock().take();
         if let Some(waiting) = waiting {
-            // The consumer may have given up on it.
+            // The consumer may have stopped waiting.
             let _ = waiting.send(outcome);
         }
     }
@@ -41,8 +41,9 @@ impl std::panic::RefUnwindSafe for Task {}
 #[rustler::resource_impl]
 impl Resource for Task {}
 
-/// Starts a consumer whose batches come as `{hstreamdb_handle, Consumer, Task, Batch, Tries}`, each to be answered by
-/// `handled/2`. `options` are the consumer's, `handling` those of the handlers.
+/// Starts a consumer that sends `{hstreamdb_handle, Consumer, Task, Batch,
+/// Tries}`. The process completes each task with `handled/2`. `options` are the consumer options and `handling` the
+/// handler options.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn run<'a>(
     env: Env<'a>,
@@ -92,14 +93,14 @@ async fn hand_over(owner: &Owner, batch: ReceivedBatch, context: HandlerContext)
     }
 }
 
-/// How it went: an empty text for success, which acknowledges the batch. `problem` is short.
+/// Completes a task. `problem` is a short error text, or empty for success, which acknowledges the batch.
 #[rustler::nif]
 fn handled<'a>(env: Env<'a>, task: ResourceArc<Task>, problem: String) -> Term<'a> {
     task.end(if problem.is_empty() { Ok(()) } else { Err(problem) });
     atoms::ok().encode(env)
 }
 
-/// Whether the handler may be called. If not, the consumer was stopped while the batch was in the mailbox, and the task is over.
+/// Returns whether the handler may be called. If the consumer has stopped since, it completes the task instead.
 #[rustler::nif]
 fn admit(task: ResourceArc<Task>) -> bool {
     let is_admitted = admit_handler(&task.context);

@@ -1,4 +1,4 @@
-//! Values of the core as terms, and terms as values.
+//! Converts the core's values to and from terms.
 
 use crate::{
     elixir::{self, Content},
@@ -20,10 +20,10 @@ mod atoms {
     rustler::atoms! { undefined, null, nil, record_id }
 }
 
-/// Lists and maps in each other: deeper than structured records go. The stack of a scheduler has 320 KiB.
+/// Maximum nesting of lists and maps. It exceeds the limit of structured records; a scheduler's stack has 320 KiB.
 const MAX_DEPTH: usize = 32;
 
-/// Maps have atoms as keys where the core names them, words are atoms, texts binaries.
+/// Encodes a value. Struct field names and words become atoms, and strings become binaries.
 pub fn value_term<'a>(env: Env<'a>, value: Value) -> Term<'a> {
     match value {
         Value::Bool(value) => value.encode(env),
@@ -47,17 +47,18 @@ pub fn value_term<'a>(env: Env<'a>, value: Value) -> Term<'a> {
             let names = spec.fields.iter().map(|field| atom(env, field.name));
             map(env, names.zip(values.into_iter().map(|value| value_term(env, value))))
         }
-        // What the core adds later is nothing to this version.
+        // Null, or a variant added in a later version of the core.
         _ => atoms::undefined().encode(env),
     }
 }
 
-/// Names of the core's tables only: atoms are never collected.
+/// Only for names from the core's tables, because atoms are never garbage-collected.
 fn atom<'a>(env: Env<'a>, name: &str) -> Term<'a> {
     Atom::from_str(env, name).map_or_else(|_| name.encode(env), |atom| atom.encode(env))
 }
 
-/// Rows of statements and the like: names and texts are binaries, nothing is `undefined`. Integers keep all their digits.
+/// Encodes JSON, such as a query row. Names and strings become binaries and null becomes `undefined`. Integers are
+/// exact.
 pub fn json_term(env: Env<'_>, json: Json) -> Term<'_> {
     match json {
         Json::Null => atoms::undefined().encode(env),
@@ -78,14 +79,15 @@ pub fn json_term(env: Env<'_>, json: Json) -> Term<'_> {
 }
 
 fn float_term(env: Env<'_>, number: f64) -> Term<'_> {
-    // Erlang has no other floats.
+    // Erlang has no NaN or infinity.
     if number.is_finite() { number.encode(env) } else { atoms::undefined().encode(env) }
 }
 
-/// `undefined`, `nil` and `null` are nothing; other atoms are texts. Dates, times and decimals of Elixir are texts, its sets lists.
+/// Decodes a term. `undefined`, `nil` and `null` become null, and other atoms become strings. Elixir dates, times and
+/// decimals become strings, and sets become lists.
 ///
 /// # Errors
-/// `InvalidArgument`, with the field, for what no call takes, such as a process id.
+/// `InvalidArgument`, with the field, for an unsupported term such as a pid.
 pub fn value_from(term: Term<'_>) -> Result<Value, Error> {
     nested(term, 0).map_err(|refusal| error_of("call", &refusal))
 }
