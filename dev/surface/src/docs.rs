@@ -1,4 +1,4 @@
-//! `docs/calls.md`: every call with its spelling in every language, and the options that some take. `docs/options.md`: all options.
+//! Generates `docs/calls.md` (every management call, in each language) and `docs/options.md` (every option).
 
 use crate::{
     node::POLLED,
@@ -68,7 +68,7 @@ pub fn files() -> Vec<GeneratedFile> {
             group = Some(call.group);
             let _ = write!(
                 page,
-                "\n## {}\n\n| Python, Erlang | Node | | Errors |\n| --- | --- | --- | --- |\n",
+                "\n## {}\n\n| Python, Erlang | Node | Description | Errors |\n| --- | --- | --- | --- |\n",
                 call.group.title()
             );
         }
@@ -98,7 +98,10 @@ pub fn files() -> Vec<GeneratedFile> {
         (OptionScope::Reader, "create_shard_reader"),
     ];
     for (scope, call) in scopes {
-        let _ = write!(page, "\nOf `{call}`:\n\n| Option | Default | |\n| --- | --- | --- |\n");
+        let _ = write!(
+            page,
+            "\nOptions of `{call}`:\n\n| Option | Default | Description |\n| --- | --- | --- |\n"
+        );
         for option in options(scope) {
             let default =
                 if option.default.is_empty() { String::new() } else { format!("`{}`", option.default) };
@@ -121,7 +124,7 @@ Options have the same names, units and defaults in every language. A client reje
 | Rust | `client.producer(\"orders\").batch_max_bytes(65536)`, or `set(\"batch_max_bytes\", ...)` on the builder |
 ";
 
-/// Every option with unit, range and default, by what it belongs to.
+/// Renders every option with its unit, range and default, grouped by scope.
 fn all_options() -> String {
     let mut page = OPTIONS_HEAD.to_owned();
     let scopes = [
@@ -148,7 +151,7 @@ fn all_options() -> String {
     for (scope, title, about) in scopes {
         let _ = write!(
             page,
-            "\n## {title}\n\n{about}\n\n| Option | Values | Default | |\n| --- | --- | --- | --- |\n"
+            "\n## {title}\n\n{about}\n\n| Option | Values | Default | Description |\n| --- | --- | --- | --- |\n"
         );
         for option in option_table().iter().filter(|option| option.scope == scope) {
             let default =
@@ -165,7 +168,7 @@ fn all_options() -> String {
     page
 }
 
-/// What an option takes, with its unit. Limits that stand for "any number" are left out.
+/// Describes an option's values and unit. Very large upper limits are omitted.
 fn values(option: &OptionSpec) -> String {
     const LARGE: i64 = u16::MAX as i64 * 2;
     match option.kind {
@@ -185,7 +188,7 @@ fn values(option: &OptionSpec) -> String {
     }
 }
 
-/// Options that a call takes: those of readers are for one that is polled.
+/// Returns the options of a call. For the reader scope, only those of a polled reader.
 fn options(scope: OptionScope) -> impl Iterator<Item = &'static OptionSpec> {
     let is_taken = move |option: &&OptionSpec| {
         option.scope == scope && (scope != OptionScope::Reader || POLLED.contains(&option.name))

@@ -1,4 +1,4 @@
-//! Erlang: functions with their specifications and texts, and the types of what they give.
+//! Generates the Erlang management calls, with their specs, documentation and result types.
 
 use crate::{
     output::GeneratedFile,
@@ -10,16 +10,16 @@ use hstreamdb::bindings::{
 use std::fmt::Write as _;
 
 const HEAD: &str = "%% Management calls of the module `hstreamdb', which includes this file.\n";
-/// Columns of a line of documentation behind its `%% `.
+/// Width of a documentation line after its `%% `.
 const WIDTH: usize = 115;
-/// Columns of a line.
+/// Maximum width of a line of code.
 const MAX_LINE_WIDTH: usize = 120;
 
-/// What a function gives where it is not what the table says: these are older than the table.
+/// A result that differs from the core's table, for compatibility with earlier releases.
 enum Answer {
-    /// `ok` instead of what was created.
+    /// `ok` instead of the created resource.
     Created,
-    /// Of each answer one field.
+    /// One field of each item.
     Field(&'static str),
 }
 
@@ -30,7 +30,7 @@ const ANSWERS: &[(&str, Answer)] = &[
     ("list_subscriptions", Answer::Field("id")),
 ];
 
-/// These take the prefix alone in place of the options, too.
+/// Calls that also accept a bare prefix instead of the options.
 const PREFIXED: &[&str] = &["list_streams", "list_subscriptions"];
 
 pub fn files() -> Vec<GeneratedFile> {
@@ -118,12 +118,12 @@ fn function(call: &CallSpec) -> String {
     )
 }
 
-/// Text, options and errors of a call.
+/// Renders the description, options and errors of a call.
 fn documentation(call: &CallSpec, answer: Option<&Answer>) -> String {
     let text = lines(call.doc).join(" ");
     let text = match answer {
-        Some(Answer::Created) => text.replace(" and gives it as it stands", ""),
-        Some(Answer::Field(name)) => format!("{text} Gives the `{name}` of each."),
+        Some(Answer::Created) => text.replace(" and returns it", ""),
+        Some(Answer::Field(name)) => format!("{text} Returns the `{name}` of each."),
         None => text,
     };
     let mut written = paragraph("@doc ", &text);
@@ -155,7 +155,7 @@ fn with_default(name: &str, default: &str) -> String {
     if default.is_empty() { format!("`{name}`") } else { format!("`{name}` ({default})") }
 }
 
-/// A paragraph of EDoc: names stand between a backquote and an apostrophe there.
+/// Renders an EDoc paragraph. EDoc quotes code with a backquote and an apostrophe.
 fn paragraph(begin: &str, text: &str) -> String {
     let quoted = text.split('`').enumerate().fold(String::new(), |mut all, (index, part)| {
         match index {
@@ -185,7 +185,7 @@ fn has_scope(call: &CallSpec) -> bool {
     scope(call).is_some()
 }
 
-/// `shard_id` as `ShardId`.
+/// Converts `shard_id` to `ShardId`.
 fn variable(name: &str) -> String {
     name.split('_').fold(String::new(), |all, part| {
         let (first, rest) = part.split_at(part.len().min(1));
@@ -193,7 +193,7 @@ fn variable(name: &str) -> String {
     })
 }
 
-/// What an argument is made into where Erlang has more than one form of it.
+/// Returns the expression that normalises an argument that has several forms in Erlang.
 fn converted(kind: ArgumentKind, variable: &str) -> String {
     let convert = match kind {
         ArgumentKind::Text | ArgumentKind::Word(_) | ArgumentKind::Node => "text",
@@ -253,7 +253,7 @@ fn type_of(spec: &StructSpec) -> String {
     format!("\n-type {name}() :: #{{\n{fields}\n}}.\n{text}%% <ul>\n{meanings}%% </ul>\n")
 }
 
-/// `QueryInfo` as `query_info`; `node()` is a type of Erlang.
+/// Converts `QueryInfo` to `query_info`. `Node` becomes `node_info`, because `node()` is a built-in type.
 fn type_name(spec: &StructSpec) -> String {
     if spec.name == "Node" {
         return "node_info".into();
@@ -267,7 +267,7 @@ fn type_name(spec: &StructSpec) -> String {
     })
 }
 
-/// Words of the language are quoted.
+/// Renders an atom, quoted if it is a reserved word.
 fn atom(name: &str) -> String {
     const RESERVED: &[&str] = &[
         "after", "and", "begin", "case", "catch", "cond", "div", "end", "fun", "if", "let", "maybe", "not",

@@ -1,5 +1,6 @@
-//! Writes what the languages offer of the core's tables of calls and options: classes, types, specifications, texts and the
-//! page that lists them. `--check` compares instead, and fails when a file is not as it would be written.
+//! Generates the bindings' management calls, types and options, and their reference pages, from the core's tables.
+//!
+//! With `--check` it writes nothing, and fails if a file is out of date.
 
 mod docs;
 mod erlang;
@@ -15,9 +16,12 @@ fn main() -> Result<()> {
     let check = match std::env::args().nth(1).as_deref() {
         None => false,
         Some("--check") => true,
-        Some(other) => bail!("{other:?} is unknown; --check is the only option"),
+        Some(other) => bail!("unknown argument {other:?}; --check is the only option"),
     };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("no folder above")?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .context("cannot find the repository root")?;
     let all = [docs::files(), erlang::files(), node::files(), python::files()];
     // One failure does not stop the other files.
     let problems: Vec<_> = all

@@ -1,4 +1,4 @@
-//! TypeScript: the class of managing calls, the interfaces of what they take and give, and those of all options.
+//! Generates the TypeScript class of management calls and the interfaces of their results and of all options.
 
 use crate::{
     output::GeneratedFile,
@@ -10,10 +10,10 @@ use hstreamdb::bindings::{
 };
 use std::fmt::Write as _;
 
-/// Widest line of the formatter.
+/// Prettier's line width.
 const WIDTH: usize = 120;
 
-/// The interfaces of options: scope, name, text.
+/// The option interfaces: scope, name and description.
 const INTERFACES: &[(OptionScope, &str, &str)] = &[
     (OptionScope::Client, "ClientOptions", "Options of `connect`."),
     (OptionScope::Stream, "StreamOptions", "Options of `createStream`."),
@@ -23,9 +23,9 @@ const INTERFACES: &[(OptionScope, &str, &str)] = &[
     (OptionScope::Handler, "HandlerOptions", "Options of `consumer.run` and `consumer.runRecords`."),
     (OptionScope::Reader, "ReaderOptions", "Options of the readers."),
 ];
-/// Set by the client itself, or given as an argument of its own.
+/// Options that the client sets itself or takes as a separate argument.
 const HIDDEN: &[&str] = &["url", "user_agent_lang"];
-/// What a polled reader takes of the options of readers.
+/// The reader options that apply to a polled reader.
 pub const POLLED: &[&str] = &["from", "timeout_ms", "reader_id"];
 
 pub fn files() -> Vec<GeneratedFile> {
@@ -37,40 +37,41 @@ pub fn files() -> Vec<GeneratedFile> {
 }
 
 const RESOURCES_HEAD: &str = "\
-/** What managing calls give. */
+/** Results of the management calls. */
 import type { HStreamError } from './errors.js'
 
-/** A row of a query: names and JSON values. */
+/** A result row of a query: JSON values by column name. */
 export interface Row {
   [name: string]: unknown
 }
 ";
 
 const CALLS_HEAD: &str = "\
-/** Calls that manage. */
+/** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
 import type { RecordId } from './record.js'
 ";
 
 const CALL_OPTIONS: &str = "
-/** What every call takes in its last argument. */
+/** Options that every call accepts in its last argument. */
 export interface CallOptions {
-  /** Aborting it ends the call, which then rejects with `CancelledError`. What was sent may have been applied. */
+  /** Aborting rejects the call with `CancelledError`. A request that was already sent may have been applied. */
   signal?: AbortSignal | undefined
-  /** Deadline of the call altogether, in milliseconds. Default: the client's `totalTimeoutMs`. */
+  /** Timeout for the whole call, in milliseconds. Default: the client's `totalTimeoutMs`. */
   timeoutMs?: number | undefined
 }
 ";
 
 const CLASS_HEAD: &str = "
 /**
- * Calls that manage streams, subscriptions and the rest of a cluster. Each can reject with `UnavailableError`, `TimeoutError`
- * and `ClosedError`, and with the errors that its text names. After `OutcomeUnknownError` the change may have been made; the
- * client has not repeated it.
+ * Calls that manage streams, subscriptions and other cluster resources.
+ *
+ * Each can reject with `UnavailableError`, `TimeoutError` or `ClosedError`, besides the errors that it documents. After
+ * `OutcomeUnknownError` the change may have been applied; the client has not retried it.
  */
 export abstract class Calls extends Emitter<ClientEvents> {
-  /** Runs a call of the table; `scope` says whose options the last argument has beside those of every call. @internal */
+  /** Runs a call from the core's table. `scope` names the additional options in `last`. @internal */
   protected abstract call<T>(name: string, placed: object, last: object | undefined, scope?: string): Promise<T>
 ";
 
@@ -109,7 +110,7 @@ fn calls() -> String {
     format!("{CALLS_HEAD}{import}{CALL_OPTIONS}{CLASS_HEAD}{methods}}}\n")
 }
 
-/// Everything with fields that calls take or give, each before what has it as a field.
+/// Returns every struct that a call takes or returns, each before the structs that contain it.
 pub fn structs() -> Vec<&'static StructSpec> {
     fn visit(shape: Shape, found: &mut Vec<&'static StructSpec>) {
         match shape {
@@ -161,7 +162,7 @@ fn method(file: &mut String, call: &CallSpec) {
     let named: Vec<_> =
         call.arguments.iter().filter(|argument| argument.is_named).map(named_member).collect();
     let last = match scope {
-        // Its own timeout is how long a read waits.
+        // A reader's `timeoutMs` is how long a read waits, not a limit for the call.
         Some(OptionScope::Reader) => "PolledReaderOptions & Pick<CallOptions, 'signal'>".to_owned(),
         Some(scope) => format!("{} & CallOptions", interface(scope)),
         None if named.is_empty() => "CallOptions".to_owned(),
@@ -198,7 +199,7 @@ fn parameter(argument: &ArgumentSpec) -> String {
     }
 }
 
-/// Undefined is said, for programs that are compiled with `exactOptionalPropertyTypes`.
+/// Includes `undefined`, for programs compiled with `exactOptionalPropertyTypes`.
 fn named_member(argument: &ArgumentSpec) -> String {
     format!("{}?: {} | undefined", camel(argument.name), taken(argument.kind))
 }
@@ -230,7 +231,7 @@ fn taken(kind: ArgumentKind) -> String {
     }
 }
 
-/// The type of an answer.
+/// The type of a result.
 fn given(shape: Shape) -> String {
     match shape {
         Shape::Nothing => "void".into(),
@@ -251,13 +252,13 @@ fn given(shape: Shape) -> String {
 }
 
 const OPTIONS_HEAD: &str = "\
-/** Options. */
+/** Options of clients, streams, subscriptions, producers, consumers, handlers and readers. */
 import type { StreamPosition } from './position.js'
 import type { RecordId } from './record.js'
 
 /**
- * A place in a stream: a record, its id as text, or the first record at or after a time: a Date, ISO 8601 text, or
- * milliseconds since 1970.
+ * A position in a stream: either end, a record id or its text, or the first record at or after a time. A time is a
+ * Date, ISO 8601 text, or milliseconds since 1970.
  */
 export type Offset = 'earliest' | 'latest' | RecordId | Date | number | (string & {})
 ";
@@ -287,7 +288,7 @@ fn options() -> String {
 fn option_doc(row: &OptionSpec) -> String {
     let is_name = |word: &str| word.contains('_') && option_table().iter().any(|row| row.name == word);
     let mut doc = String::new();
-    // Names stand in the table without quotes.
+    // The table has option names without backquotes.
     for part in row.doc.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_') {
         let word = part.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let spelled = if is_name(word) { format!("`{}`", camel(word)) } else { word.to_owned() };
@@ -319,7 +320,7 @@ fn option_type(row: &OptionSpec) -> String {
     }
 }
 
-/// A text as an editor shows it.
+/// Appends a JSDoc comment.
 fn comment(file: &mut String, indent: &str, text: &str) {
     let text = respell(text, camel).replace("*/", "* /");
     match lines(&text).as_slice() {

@@ -1,4 +1,4 @@
-//! Generated files: writes them, or checks that they are up to date.
+//! Writes generated files, or checks that they are up to date.
 
 use anyhow::{Context as _, Result, bail};
 use std::{fs, path::Path};

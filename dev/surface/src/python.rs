@@ -1,4 +1,4 @@
-//! Python: methods of the native client with their texts, their stubs, and the classes of what they give.
+//! Generates the Python management methods with their docstrings, their stubs, and their result classes.
 
 use crate::{
     node::{POLLED, structs},
@@ -11,26 +11,27 @@ use hstreamdb::bindings::{
 };
 use std::fmt::Write as _;
 
-/// Widest lines of the formatters.
+/// Line widths of rustfmt and ruff.
 const RUST_WIDTH: usize = 110;
 const PYTHON_WIDTH: usize = 120;
-/// Columns of a text in `help()`.
+/// Width of a docstring in `help()`.
 const TEXT_WIDTH: usize = 100;
 
-/// Results that are older than the table, with their types and texts; `result_of` of the binding makes them.
+/// Results that differ from the core's table for compatibility: call, type and description. The binding's `result_of`
+/// builds them.
 const RESULTS: &[(&str, &str, &str)] = &[
     (
         "get_subscription",
         "Tuple[resources.Subscription, Dict[int, int]]",
-        "with the subscription and, by shard, the last batch that is acknowledged with everything before it",
+        "with the subscription and, for each shard, the batch up to which all records are acknowledged",
     ),
     ("trim_shards", "Dict[int, RecordId]", "by shard"),
 ];
 
-/// Classes that are older than the table, and written by hand: tuples of fewer or other fields.
+/// Hand-written classes, whose fields differ from the core's table for compatibility.
 const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription"];
 
-/// What classes have besides their fields.
+/// Additional members of the generated classes.
 const MEMBERS: &[(&str, &str)] = &[
     (
         "Connector",
@@ -45,7 +46,7 @@ const MEMBERS: &[(&str, &str)] = &[
         r#"
     @property
     def is_complete(self) -> bool:
-        """Whether every node gave everything."""
+        """Whether every node returned all requested statistics."""
         return not self.failures and not self.refusals
 "#,
     ),
@@ -153,7 +154,7 @@ fn methods() -> String {
     file
 }
 
-/// What a call takes beside options, in the order of Python.
+/// Returns a call's parameters in Python's order, without its options.
 fn parameters(call: &CallSpec, spell: impl Fn(&ArgumentSpec) -> String, timeout: &str) -> Vec<String> {
     let of = |is_named| {
         let plain =
@@ -163,7 +164,7 @@ fn parameters(call: &CallSpec, spell: impl Fn(&ArgumentSpec) -> String, timeout:
     of(false).chain(["*".to_owned()]).chain(of(true)).chain([timeout.to_owned()]).collect()
 }
 
-/// Whose options a call takes.
+/// Returns the scope of a call's options.
 fn scope(call: &CallSpec) -> Option<OptionScope> {
     call.arguments.iter().find_map(|argument| match argument.kind {
         ArgumentKind::Options(scope) => Some(scope),
@@ -171,7 +172,7 @@ fn scope(call: &CallSpec) -> Option<OptionScope> {
     })
 }
 
-/// A definition of a class in one line, or with a line for each of its parameters.
+/// Renders a method signature on one line, or with one line per parameter.
 fn listed(head: &str, parameters: &[String], tail: &str, width: usize) -> String {
     let line = format!("    {head}{}{tail}\n", parameters.join(", "));
     if line.trim_end().chars().count() <= width {
@@ -181,7 +182,7 @@ fn listed(head: &str, parameters: &[String], tail: &str, width: usize) -> String
     format!("    {head}\n{each}    {tail}\n")
 }
 
-/// What `help()` shows.
+/// Renders the docstring of a call.
 fn documentation(call: &CallSpec) -> Vec<String> {
     let text = lines(call.doc).join(" ").replace("the table of statistics", "`stat_table()`");
     let mut text = wrap(&text, TEXT_WIDTH);
@@ -202,8 +203,8 @@ fn documentation(call: &CallSpec) -> Vec<String> {
         .iter()
         .map(|(kind, when)| format!("`{}` {when}", kind.class_name()).trim_end().to_owned());
     let mut errors: Vec<_> = errors.collect();
-    let every = if errors.is_empty() { "" } else { "as every call " };
-    errors.push(format!("{every}`UnavailableError`, `TimeoutError`, `ClosedError`"));
+    let every = if errors.is_empty() { "" } else { "or, like every call, " };
+    errors.push(format!("{every}`UnavailableError`, `TimeoutError` or `ClosedError`"));
     paragraph(format!("Raises {}.", errors.join("; ")));
     if let Some(scope) = scope(call) {
         text.extend([String::new(), "Options:".to_owned()]);
@@ -212,7 +213,7 @@ fn documentation(call: &CallSpec) -> Vec<String> {
     text
 }
 
-/// An option as it is written in a call, with its default, and its text.
+/// Renders an option as a keyword argument, with its default and description.
 fn option_text(option: &OptionSpec) -> Vec<String> {
     let default = match (option.kind, option.default) {
         (_, "") => String::new(),
@@ -229,7 +230,7 @@ fn option_text(option: &OptionSpec) -> Vec<String> {
     lines.map(|(index, line)| format!("{} {line}", if index == 0 { "-" } else { " " })).collect()
 }
 
-/// A default of the tables in Python.
+/// Converts a default from the tables to a Python literal.
 fn literal(default: &str) -> &str {
     match default {
         "true" => "True",
@@ -242,7 +243,7 @@ fn quoted(words: &[&str]) -> String {
     words.iter().map(|word| format!("`{word:?}`")).collect::<Vec<_>>().join(", ")
 }
 
-/// What can be given, where the name does not say it.
+/// Describes the accepted forms of an argument, if they are not obvious.
 fn form(argument: &ArgumentSpec) -> Option<String> {
     let forms = match argument.kind {
         ArgumentKind::Word(words) => quoted(words),
@@ -258,7 +259,7 @@ fn form(argument: &ArgumentSpec) -> Option<String> {
     Some(format!("`{}`: {forms}", argument.name))
 }
 
-/// Options of a call: those of readers are for one that is polled.
+/// Returns the options of a call. For the reader scope, only those of a polled reader.
 fn options(scope: OptionScope) -> impl Iterator<Item = &'static OptionSpec> {
     let is_taken = move |option: &&OptionSpec| scope != OptionScope::Reader || POLLED.contains(&option.name);
     option_table().iter().filter(move |option| option.scope == scope).filter(is_taken)
@@ -302,7 +303,7 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
         parameters.insert(0, "self".to_owned());
         match scope(call) {
             None => {}
-            // They take times, ids and positions.
+            // Reader options also accept times, ids and positions.
             Some(OptionScope::Reader) => parameters.push("**options: Option".to_owned()),
             Some(scope) => parameters.extend(
                 options(scope).map(|option| format!("{}: {} = ...", option.name, option_type(option))),
@@ -353,7 +354,7 @@ fn result(call: &CallSpec) -> String {
     older.map_or_else(|| shape_type(call.answer, "resources."), |(_, result, _)| (*result).to_owned())
 }
 
-/// The type of a value; classes of `hstreamdb.resources` stand behind `module`.
+/// Renders a type annotation. `module` is the prefix for the classes of `hstreamdb.resources`.
 fn shape_type(shape: Shape, module: &str) -> String {
     match shape {
         Shape::Nothing => "None".to_owned(),
@@ -396,7 +397,7 @@ fn classes() -> String {
             for line in wrap(&text, PYTHON_WIDTH - 7) {
                 let _ = writeln!(file, "    #: {line}");
             }
-            // Methods of tuples.
+            // These names shadow methods of `tuple`.
             let hides = match field.name {
                 "index" | "count" => {
                     "  # type: ignore[assignment]  # pyright: ignore[reportIncompatibleMethodOverride]"
@@ -424,7 +425,7 @@ fn class(spec: &StructSpec) -> &'static str {
     }
 }
 
-/// What has a class: the result of `get_subscription` is older than its struct.
+/// The structs that have a class. `get_subscription` returns a tuple instead of `SubscriptionDetails`.
 fn described() -> impl Iterator<Item = &'static StructSpec> {
     structs().into_iter().filter(|spec| spec.name != "SubscriptionDetails")
 }

@@ -1,11 +1,11 @@
-//! Texts of the tables in the spelling of a language.
+//! Adapts the text of the core's tables to each language: spelling of names and line wrapping.
 
-/// The lines of a text of the table, without the space that documentation comments begin with.
+/// Splits a doc comment into lines and removes their leading space.
 pub fn lines(doc: &str) -> Vec<String> {
     doc.trim_end().lines().map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned()).collect()
 }
 
-/// The text with every name in backquotes, such as `shard_id`, as `spell` has it. What is no such name stays.
+/// Applies `spell` to every snake-case name in backquotes, such as `shard_id`. Other text is unchanged.
 pub fn respell(text: &str, spell: impl Fn(&str) -> String) -> String {
     let is_name = |part: &str| {
         part.contains('_')
@@ -20,7 +20,7 @@ pub fn respell(text: &str, spell: impl Fn(&str) -> String) -> String {
     parts.collect::<Vec<_>>().join("`")
 }
 
-/// `shard_id` as `shardId`.
+/// Converts `shard_id` to `shardId`.
 pub fn camel(name: &str) -> String {
     let mut parts = name.split('_');
     let first = parts.next().unwrap_or_default().to_owned();
@@ -35,7 +35,7 @@ pub fn camel(name: &str) -> String {
     })
 }
 
-/// Words in lines of at most `width` columns; no word is broken.
+/// Wraps text to `width` columns without breaking words.
 #[allow(dead_code, reason = "for languages whose lines have a limit")]
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
