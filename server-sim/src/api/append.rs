@@ -1,4 +1,4 @@
-//! Appends as they come over the wire.
+//! The `Append` RPC.
 
 use super::capabilities::with_capabilities;
 use crate::error::{Class, Result, ServerError};
@@ -15,8 +15,8 @@ use std::str::FromStr;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response};
 
-/// [`wire::AppendRequest`] with the batch as it arrived: the log stores these bytes, and to take them apart and put them together again
-/// is to copy them.
+/// [`wire::AppendRequest`] with the batch left encoded. The log stores these bytes, so decoding and
+/// re-encoding would only copy them.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct AppendRequest {
     #[prost(string, tag = "1")]
@@ -27,7 +27,8 @@ pub(super) struct AppendRequest {
     records: Option<Bytes>,
 }
 
-/// A request that was taken apart on its way: not one of a client to this port.
+/// Handles a request that the generated service has already decoded. Requests on the client port bypass this
+/// and go straight to [`append`].
 pub(super) async fn append_decoded(
     node: &Access,
     request: Request<wire::AppendRequest>,
@@ -53,7 +54,7 @@ pub(super) async fn append(
     }
     let mut charge = None;
     if !short_ids {
-        // A small request may claim many records, and the answer names each.
+        // A small request can claim many records, and the response has an id for each.
         let ids = appended.records as usize * ID_BYTES;
         if ids > FREE_ANSWER {
             charge = Some(node.responses.reserve(ids).await);
@@ -71,7 +72,7 @@ pub(super) async fn append(
     Ok(response)
 }
 
-/// The producer's stamp: all three keys or none.
+/// Reads the producer stamp from the metadata, which must have all three keys or none.
 fn stamp(keys: &MetadataMap) -> Result<Option<ProducerStamp>> {
     let text = |key: &'static str| keys.get(key).map(|value| value.to_str().unwrap_or_default());
     let (id, epoch, sequence) = match (

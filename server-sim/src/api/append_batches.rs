@@ -1,4 +1,4 @@
-//! Batches for several shards in one call, for producers whose batches are small.
+//! The `AppendBatches` RPC: appends batches to several shards in one call, for producers with small batches.
 
 use super::append::malformed;
 use super::capabilities::with_capabilities;
@@ -13,12 +13,14 @@ use hstreamdb_proto::extension::{
 };
 use tonic::{Request, Response, Status};
 
-/// Most outcomes of one message: the text of an error has up to 4 KiB, and clients take messages of 4 MiB.
+/// Maximum outcomes per response message. An error text takes up to 4 KiB, and clients accept messages of up
+/// to 4 MiB.
 const MAX_OUTCOMES_PER_MESSAGE: usize = 256;
 
 pub(super) type Outcomes = BoxStream<'static, Result<AppendBatchesResponse, Status>>;
 
-/// Appends all batches at once. Outcomes that come together leave together; none waits for a slower one.
+/// Appends all batches concurrently. Outcomes that are ready together share a message; none waits for a
+/// slower append.
 pub(super) fn append_batches(
     node: &Access,
     request: Request<AppendBatchesRequest>,
@@ -57,7 +59,7 @@ async fn outcome(node: &Access, index: u32, batch: ShardBatch) -> AppendOutcome 
     }
 }
 
-/// The producer's stamp, which batches without an id do not have.
+/// Reads the producer stamp of a batch. Returns `None` if the batch has no producer id.
 fn stamp(batch: &ShardBatch) -> Result<Option<ProducerStamp>> {
     if batch.producer_id.is_empty() {
         return Ok(None);

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use tonic::Response;
 use tonic::metadata::{Ascii, MetadataValue};
 
-/// Announces what this server does beyond the published protocol.
+/// Adds the list of this server's extensions to the upstream protocol to the response metadata.
 pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
     static CAPABILITIES: LazyLock<MetadataValue<Ascii>> = LazyLock::new(|| {
         let names = [

@@ -1,4 +1,4 @@
-//! Who is there.
+//! The `Echo` and `DescribeCluster` RPCs.
 
 use super::capabilities::with_capabilities;
 use crate::cluster::{Member, MemberState, NodeId, Phase};
@@ -12,7 +12,7 @@ use hstreamdb_proto::api::{self as wire, NodeState};
 use hstreamdb_proto::metadata::CLUSTER_ID;
 use tonic::{Extensions, Request, Response};
 
-/// What `DescribeCluster` calls the protocol.
+/// The protocol version that `DescribeCluster` reports.
 const PROTOCOL_VERSION: &str = "0.1.0";
 
 pub(super) async fn echo(
@@ -21,7 +21,7 @@ pub(super) async fn echo(
 ) -> Result<Response<wire::EchoResponse>> {
     node.cluster()?;
     let msg = request.into_inner().msg;
-    // Short ones tell whether the node is alive, however short its memory is.
+    // Short echoes are liveness probes and must not wait for the memory budget.
     let charge = if msg.len() > FREE_ANSWER { Some(node.responses.reserve(msg.len()).await) } else { None };
     let mut response = with_capabilities(Response::new(wire::EchoResponse { msg }));
     if let Some(charge) = charge {
@@ -56,16 +56,17 @@ pub(super) async fn describe(
         server_nodes_status,
         cluster_up_time: node.bootstrap.up_time().as_secs(),
     }));
-    // Digits always fit in.
+    // Digits are always a valid metadata value.
     if let Ok(identity) = node.identity.to_string().parse() {
         response.metadata_mut().insert(CLUSTER_ID, identity);
     }
     Ok(response)
 }
 
-/// Every node that clients and operators are told of, the answering one first, with the state they are told.
+/// Returns the nodes and states reported to clients and operators, this node first.
 ///
-/// A node that said that it goes is not among them: listed as dead, it would alarm whoever checks that all nodes run.
+/// Nodes that left gracefully are omitted. Listing them as dead would fail health checks that expect all
+/// nodes to be running.
 pub(super) fn nodes(node: &NodeContext) -> Vec<(Member, NodeState)> {
     let members = node.members();
     let others = members.nodes.values().filter(|member| member.id != members.me);
@@ -77,8 +78,8 @@ fn state(state: MemberState, phase: Phase) -> Option<NodeState> {
     match (state, phase) {
         (MemberState::Left, _) => None,
         (MemberState::Down, _) => Some(NodeState::Dead),
-        // A suspect may be dead, a node that drains takes nothing new, and one without a lease mostly does not reach the
-        // store: nothing to begin anything at.
+        // None of these should get new work: a suspect may be dead, a draining node accepts none, and a node
+        // without a lease usually cannot reach the store.
         (MemberState::Suspect, _) | (MemberState::Alive, Phase::Draining | Phase::NoLease) => {
             Some(NodeState::Unavailable)
         }
@@ -87,9 +88,11 @@ fn state(state: MemberState, phase: Phase) -> Option<NodeState> {
     }
 }
 
-/// Whether clients that look at no state may use a node; `served` is whether any node serves. One that starts is among
-/// them: clients that never ask again would otherwise not know the nodes of a cluster that is just being founded. So are
-/// all nodes while the store is gone for all of them.
+/// Returns whether a node is offered to clients that ignore node states. `served` is true if any node is
+/// serving.
+///
+/// Starting nodes are included, because clients that never refresh would otherwise miss the nodes of a
+/// cluster that is bootstrapping. Nodes without a lease are included while no node can reach the store.
 fn usable(state: MemberState, phase: Phase, served: bool) -> bool {
     let may = match phase {
         Phase::Starting | Phase::Running => true,
@@ -99,7 +102,7 @@ fn usable(state: MemberState, phase: Phase, served: bool) -> bool {
     state == MemberState::Alive && may
 }
 
-/// Key of the listener a call came in through; `None` is the main one.
+/// Returns the key of the listener that received a call, or `None` for the main listener.
 pub(super) fn listener(extensions: &Extensions) -> Option<ListenerKey> {
     extensions.get::<Peer>().and_then(|peer| peer.listener.clone())
 }
@@ -116,10 +119,10 @@ fn at(member: &Member, address: &Address) -> wire::ServerNode {
     }
 }
 
-/// A node as a client of that listener reaches it.
+/// Returns the address of a node for clients of the listener `through`.
 ///
 /// # Errors
-/// [`Class::NodesNotFound`] if it has no address there.
+/// [`Class::NodesNotFound`] if the node has no address for that listener.
 pub(super) fn reached(node: &NodeContext, id: NodeId, through: Option<&str>) -> Result<wire::ServerNode> {
     let members = node.members();
     let found =

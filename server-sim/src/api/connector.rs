@@ -1,4 +1,4 @@
-//! The RPCs of connectors: names checked, messages translated.
+//! The connector RPCs: validates names and converts messages.
 
 use super::detached::run_detached;
 use super::peer::{Peer, forward};
@@ -17,18 +17,18 @@ use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use tonic::{Code, Request, Response, Status};
 
-/// Most bytes of a log in one answer.
+/// Maximum bytes of log text in one response.
 const MAX_LOG_BYTES: usize = 1 << 20;
 
-/// Refuses names that are none, and connectors that another node serves.
+/// Rejects invalid names, and connectors that another node serves.
 async fn to_change(node: &Access, name: &str) -> Result<()> {
     check_name(Class::InvalidConnectorName, name)?;
     node.connector(name).await?;
     placement::here(node, Kind::Connector, name).await
 }
 
-/// Answers when the program has accepted the configuration. A look-up cannot know which program is meant, so a node that does not
-/// have it passes the call on to one that does.
+/// Creates a connector and responds once the program has accepted the configuration. A lookup does not name
+/// the program, so a node that lacks it forwards the call to a node that has it.
 pub(super) async fn create(
     node: &Access,
     request: Request<wire::CreateConnectorRequest>,
@@ -46,7 +46,7 @@ pub(super) async fn create(
     }
 }
 
-/// The same on this node.
+/// Creates a connector on this node, without forwarding.
 pub(super) async fn create_here(
     node: &Access,
     request: wire::CreateConnectorRequest,
@@ -59,12 +59,12 @@ pub(super) async fn create_here(
     shown.await.map(|shown| Response::new(to_wire(shown))).map_err(status)
 }
 
-/// Another node, if it is known here.
+/// Returns the peer with this id, if this node knows it.
 fn other(node: &Access, id: Option<NodeId>, does: &'static str) -> Option<Peer> {
     Peer::find(node, id?, does)
 }
 
-/// All, in name order.
+/// Lists connectors in name order.
 pub(super) async fn list(
     node: &Access,
     _: wire::ListConnectorsRequest,
@@ -96,12 +96,12 @@ pub(super) async fn spec(
     }
 }
 
-/// The same of a program of this node.
+/// Returns the specification of a program installed on this node.
 pub(super) async fn spec_here(
     node: &Access,
     request: wire::GetConnectorSpecRequest,
 ) -> Result<Response<wire::GetConnectorSpecResponse>, Status> {
-    // Others may wait for the same answer.
+    // Detached, because other callers may be waiting for the same result.
     let spec = run_detached(node, async move |node| {
         node.programs()?.connectors.spec(&request.r#type, &request.target).await
     });
@@ -109,7 +109,7 @@ pub(super) async fn spec_here(
     Ok(Response::new(wire::GetConnectorSpecResponse { spec }))
 }
 
-/// Lines of the log of the last run, wherever that was.
+/// Returns log lines of the last run, from the node that ran it.
 pub(super) async fn logs(
     node: &Access,
     request: Request<wire::GetConnectorLogsRequest>,
@@ -140,7 +140,7 @@ pub(super) async fn logs(
     }
 }
 
-/// The same of the log that this node has.
+/// Returns lines of the log stored on this node.
 pub(super) async fn logs_here(
     node: &Access,
     request: wire::GetConnectorLogsRequest,
@@ -211,7 +211,7 @@ fn to_wire(shown: Shown) -> wire::Connector {
         offsets: status.offsets().into_iter().filter_map(structure).collect(),
         task_id: definition.task.clone(),
         node: node.map(|node| node.to_string()).unwrap_or_default(),
-        // What published servers say about its container.
+        // Upstream servers report the container status in this field.
         docker_status: status.line(now_ms()),
         image: program,
     }

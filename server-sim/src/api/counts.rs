@@ -1,20 +1,20 @@
-//! Counts that were negative in the client's program.
+//! Rejects counts that were negative in the client program.
 //!
-//! Languages without unsigned numbers send -1 as 4294967295. Here it is refused wherever it would be taken for a real count
-//! that stays. Where a huge number only means "as many as there are", as in reads, it still does.
+//! Languages without unsigned integers send -1 as 4294967295. The server rejects such a value wherever it
+//! would be stored as a real count. Where a huge number only means "no limit", as in reads, it is accepted.
 
 use crate::error::{Class, Result, ServerError};
 use hstreamdb_proto::api as wire;
 
-/// The number as it was before it was sent.
+/// Recovers the signed value that the client passed.
 pub(super) fn as_signed(count: u32) -> i32 {
     count.cast_signed()
 }
 
-/// Refuses a negative count.
+/// Rejects a negative count.
 ///
 /// # Errors
-/// `class`, with the name of the field and the number.
+/// `class`, with the field name and the value.
 pub(super) fn check(class: Class, field: &str, count: i32) -> Result<()> {
     if count < 0 {
         return Err(ServerError::new(class, format!("{field} is {count}; it cannot be negative")));
@@ -22,7 +22,7 @@ pub(super) fn check(class: Class, field: &str, count: i32) -> Result<()> {
     Ok(())
 }
 
-/// Checks what a new subscription counts.
+/// Validates the counts of a new subscription.
 ///
 /// # Errors
 /// [`Class::InvalidRequest`] for a negative number.

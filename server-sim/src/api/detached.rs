@@ -6,7 +6,7 @@ use crate::store::background;
 use std::future::Future;
 use tonic::Code;
 
-/// Runs a change to its end even if the caller hangs up half-way, so that memory and store agree.
+/// Runs a change to completion even if the caller disconnects, so that memory and store stay consistent.
 pub(super) async fn run_detached<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
     node: &Access,
     change: impl FnOnce(Access) -> F,
@@ -21,6 +21,8 @@ pub(super) async fn run_detached<T: Send + 'static, F: Future<Output = Result<T>
     };
     match background::spawn(change).await {
         Ok(outcome) => outcome,
-        Err(error) => Err(ServerError::plain(Code::Internal, format!("the call failed inside: {error}"))),
+        Err(error) => {
+            Err(ServerError::plain(Code::Internal, format!("the call failed inside the server: {error}")))
+        }
     }
 }

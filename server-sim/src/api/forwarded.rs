@@ -1,4 +1,4 @@
-//! What this node does for clients that came to other nodes.
+//! Serves client calls that other nodes forward to this node.
 
 use super::fetch::fetch_forwarded;
 use super::forwarded_identity::verify_identity;
@@ -12,14 +12,14 @@ use hstreamdb_proto::internal::{Figures, FiguresRequest};
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Serves the calls that other nodes pass on to this one, each for the caller that the other node introduces.
+/// The service for forwarded calls. Each call runs as the caller that the forwarding node identifies.
 #[derive(Debug)]
 pub struct ForwardedCalls {
     node: Arc<NodeContext>,
 }
 
 impl ForwardedCalls {
-    /// At this node.
+    /// Creates the service for `node`.
     pub fn new(node: Arc<NodeContext>) -> Self {
         ForwardedCalls { node }
     }

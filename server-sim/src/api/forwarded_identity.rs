@@ -1,10 +1,11 @@
-//! What a node tells another one about the caller of a call that it passes on.
+//! Passes the caller's identity along with a forwarded call.
 //!
-//! The other node is told name and rights, signed with the key that stands beside its lease in the metadata store. So the caller's
-//! token stays with the node to which it was sent, and only nodes of the cluster can make such calls.
+//! The forwarding node sends the caller's name and rights, signed with the key stored next to the receiving
+//! node's lease in the metadata store. The caller's token never leaves the node that received it, and only
+//! cluster members can make such calls.
 //!
-//! Earlier releases send and expect the token itself. It goes only to the address that the store has for the node, and it
-//! counts only as long as such a node is in the cluster.
+//! Earlier releases send and expect the token itself. The token is sent only to the address that the store
+//! has for the node, and is accepted only while such a node is in the cluster.
 
 use crate::auth::Principal;
 use crate::cluster::NodeId;
@@ -18,14 +19,14 @@ use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Who calls, and the signature at the end.
+/// Metadata key for the caller's identity, followed by the signature.
 const CALLER: &str = "x-hstream-caller-bin";
 const AUTHORIZATION: &str = "authorization";
 
-/// Puts the caller into the metadata of a call to another node, in place of the token.
+/// Replaces the token with the caller's signed identity in the metadata of a call to another node.
 ///
 /// # Errors
-/// Why the call cannot be made, as a clause.
+/// The reason why the call cannot be made, as a clause.
 pub(crate) fn attach_identity(
     node: &NodeContext,
     to: NodeId,
@@ -46,7 +47,7 @@ pub(crate) fn attach_identity(
     }
 }
 
-/// The metadata with which nodes of this process call one of them, for a caller who may do everything.
+/// Builds metadata with full rights for a call between nodes of this process.
 pub(crate) fn in_process_metadata(to: NodeId) -> MetadataMap {
     let mut keys = MetadataMap::new();
     keys.insert_bin(CALLER, encode(&CallKey::own(), to, &Principal::anybody()));
@@ -60,15 +61,16 @@ fn encode(key: &CallKey, to: NodeId, caller: &Principal) -> BinaryMetadataValue 
     BinaryMetadataValue::from_bytes(&content)
 }
 
-/// Which node the caller is introduced to is a part of what is signed: nodes of one process share a key.
+/// Returns the bytes to sign. They include the receiving node, because nodes of one process share a key.
 fn signed(to: NodeId, content: &[u8]) -> Vec<u8> {
     [&to.0.to_be_bytes(), content].concat()
 }
 
-/// The caller as another node introduces them to this one.
+/// Verifies and returns the caller's identity sent by another node.
 ///
 /// # Errors
-/// UNAUTHENTICATED for a call that no node of the cluster has made, or one of an earlier release without a valid token.
+/// UNAUTHENTICATED if the call is not from a cluster member, or is from an earlier release and has no valid
+/// token.
 pub(super) fn verify_identity(node: &NodeContext, keys: &MetadataMap) -> Result<Principal, Status> {
     let refused = || {
         let text = "this port is for nodes of the cluster; clients call the other one";
@@ -92,7 +94,7 @@ fn read(key: &CallKey, me: NodeId, header: &[u8]) -> Option<Principal> {
     Principal::from_text(std::str::from_utf8(content).ok()?)
 }
 
-/// Lets calls of other nodes through.
+/// Interceptor that admits only calls from other nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct VerifyForwarded(pub(crate) Arc<NodeContext>);
 

@@ -1,4 +1,6 @@
-//! Which node serves what. Whether it exists is not asked, as on published servers, and so neither is a right to it.
+//! The lookup RPCs, which find the node that serves a resource.
+//!
+//! As on upstream servers, they do not check that the resource exists, so they need no right to it.
 
 use super::cluster::reached;
 use super::placement;
@@ -76,20 +78,20 @@ pub(super) async fn resource(
     check_lookup_id(class, &request.res_id)?;
     let through = through.as_deref();
     let id = match kind {
-        // It is what its query knows.
+        // A view is the state of its query, so the query's owner serves it.
         Kind::View => {
             let query = node.as_server().queries.view(&request.res_id).await?.id.clone();
             placement::owner(node, Kind::Query, &query).await?
         }
-        // Served by every node: what is told spreads load, and LookupShard tells the same.
+        // Every node serves every shard. The result only spreads load, and matches LookupShard.
         Kind::Shard => placement::stateless(node, through, &request.res_id).await?,
         _ => placement::owner(node, kind, &request.res_id).await?,
     };
     if kind == Kind::Subscription { consumed(node, id, through) } else { reached(node, id, through) }
 }
 
-/// Where a client finds a subscription that `owner` serves. If that node does not have the client's listener it is this one,
-/// which passes consumers on.
+/// Returns the address at which a client consumes a subscription that `owner` serves. If the owner lacks the
+/// client's listener, returns this node, which relays the consumer.
 fn consumed(node: &NodeContext, owner: NodeId, through: Option<&str>) -> Result<wire::ServerNode> {
     reached(node, owner, through).or_else(|_| reached(node, node.me(), through))
 }

@@ -1,5 +1,6 @@
-//! The wire: one file per family of calls, translating between messages and the domain. Errors of the
-//! domain become gRPC statuses through [`hstream_streams::status`].
+//! The gRPC API: converts between protocol messages and the domain, with one file per group of RPCs.
+//!
+//! [`hstream_streams::status`] converts domain errors to gRPC statuses.
 
 mod admin;
 mod append;

@@ -1,4 +1,4 @@
-//! What this node counts about what it serves, as a page asks for it that shows the whole cluster.
+//! Collects this node's statistics for the console's cluster-wide views.
 
 use super::stats::series;
 use crate::auth::Right;
@@ -17,16 +17,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Rates are taken over this time: short enough to show what happens, long enough to stand still where nothing does.
+/// Rates are averaged over this interval: short enough to show changes, long enough to be steady under
+/// constant load.
 const RATE_INTERVAL: [Duration; 1] = [Duration::from_secs(10)];
 
-/// How long the store may take to tell something. A page shows the rest without it.
+/// Timeout for store reads. After it, the console shows the remaining statistics.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Everything that this node serves, or one subscription with its consumers and shards.
+/// Returns statistics for everything this node serves, or for one subscription with its consumers and shards.
 ///
 /// # Errors
-/// What is wrong with the subscription that is asked for.
+/// Any error from looking up the requested subscription.
 pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Result<Figures> {
     if !request.subscription.is_empty() {
         let subscriptions = vec![subscription(node, &request.subscription).await?];
@@ -46,11 +47,11 @@ pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Res
     })
 }
 
-/// The same for another node, which shows each of its readers what they may see.
+/// Like [`of_node`], for another node, which filters the result by each user's rights.
 ///
 /// # Errors
-/// As [`of_node`]; [`Class::PermissionDenied`](crate::error::Class::PermissionDenied) for readers with fewer rights, whom earlier
-/// releases send themselves.
+/// Those of [`of_node`]. [`Class::PermissionDenied`](crate::error::Class::PermissionDenied) for callers with
+/// fewer rights; earlier releases forward the user's own token.
 pub(super) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<Figures> {
     node.everything(Right::Describe)?;
     of_node(node, request).await
@@ -120,14 +121,14 @@ async fn subscription(node: &NodeContext, id: &str) -> Result<SubscriptionFigure
     Ok(SubscriptionFigures { shards: shards.collect(), consumers, ..traffic(behind, &stats) })
 }
 
-/// None if the store does not tell in time who runs them.
+/// Returns the connectors that run on this node, or none if the store does not respond in time.
 async fn connectors(node: &NodeContext) -> Vec<ConnectorFigures> {
     let shown = timeout(STORE_TIMEOUT, node.as_server().connectors.list()).await;
     let shown = shown.ok().and_then(Result::ok).unwrap_or_default();
     shown.iter().filter(|shown| shown.node == Some(node.me())).map(connector).collect()
 }
 
-/// What a connector does, as this node knows it.
+/// Returns the status of a connector as known to this node.
 pub(crate) fn connector(shown: &Shown) -> ConnectorFigures {
     let status = &shown.status;
     let (records, bytes) = status.delivered();

@@ -1,4 +1,4 @@
-//! On whose behalf a consumer's call comes.
+//! Reads the origin and options of a consumer's call from its metadata.
 
 use crate::connection::Peer;
 use crate::listener::ListenerKey;
@@ -7,42 +7,42 @@ use std::net::SocketAddr;
 use tonic::Request;
 use tonic::metadata::{KeyAndValueRef, MetadataMap};
 
-/// The client that a proxy calls for.
+/// Header with the address of the client behind a proxy.
 const FORWARDED_FOR: &str = "x-forwarded-for";
-/// Its software.
+/// Header with the user agent of the client behind a proxy.
 const PROXY_AGENT: &str = "proxy-agent";
 const USER_AGENT: &str = "user-agent";
 
-/// Longest mark of a consumer, in bytes; it is kept as long as the consumer is there.
+/// Maximum length of a consumer instance id in bytes. The node stores it while the consumer is attached.
 const MAX_INSTANCE_BYTES: usize = 64;
 
-/// What belongs to one connection and means nothing on the next one.
+/// Headers that apply to one connection and are not forwarded.
 const HOP_BY_HOP_HEADERS: [&str; 4] = ["te", "content-type", "content-length", USER_AGENT];
-/// The same, by how it begins: deadlines and encodings are agreed on anew.
+/// Prefix of further headers that are not forwarded: each hop negotiates its own deadline and encoding.
 const HOP_BY_HOP_PREFIXES: &str = "grpc-";
 
-/// Who calls, as `ListConsumers` shows it, and what the call asks for beyond its messages.
+/// The caller as `ListConsumers` shows it, and the options requested in the call's metadata.
 #[derive(Debug)]
 pub(super) struct Origin {
     pub(super) uri: String,
     pub(super) user_agent: String,
-    /// Whether it asked to be told which checkpoints are durable.
+    /// Whether the consumer wants confirmations of durable checkpoints.
     pub(super) confirm: bool,
-    /// The incarnation of the subscription its acknowledgements are for.
+    /// The subscription incarnation that the consumer's acknowledgements apply to.
     pub(super) incarnation: Option<u64>,
-    /// What tells the consumer from others of its name.
+    /// Distinguishes the consumer from others with the same name.
     pub(super) instance: Option<String>,
-    /// Batches the consumer takes before it allows more.
+    /// Initial credit: the number of batches that the consumer accepts before it grants more.
     pub(super) credit: Option<u64>,
-    /// Records the consumer takes in this call; with 0 it only acknowledges.
+    /// Maximum records to deliver in this call. With 0, the consumer only acknowledges.
     pub(super) record_limit: Option<u64>,
-    /// Whether the consumer understands ids in short.
+    /// Whether the consumer understands record ids encoded as runs.
     pub(super) short_ids: bool,
-    /// Whether the consumer reports which records its application has.
+    /// Whether the consumer reports which records its application has received.
     pub(super) reports: bool,
-    /// The listener it came in through; `None` is the main one.
+    /// The listener that received the call; `None` is the main listener.
     pub(super) listener: Option<ListenerKey>,
-    /// As they came.
+    /// The metadata as received.
     keys: MetadataMap,
 }
 
@@ -50,7 +50,7 @@ impl Origin {
     pub(super) fn of<T>(request: &Request<T>) -> Self {
         let keys = request.metadata();
         let text = |key: &str| keys.get(key).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        // A proxy in front says on whose behalf it calls.
+        // A proxy names the original client in these headers.
         let peer = request.extensions().get::<Peer>();
         Origin {
             uri: text(FORWARDED_FOR).or_else(|| peer.map(|peer| in_grpc(peer.address))).unwrap_or_default(),
@@ -73,7 +73,7 @@ impl Origin {
         }
     }
 
-    /// The metadata for the next node: what the client sent, its token included, and where it is.
+    /// Builds the metadata for the next node: the client's metadata, including its token, plus its address.
     pub(super) fn forwarded_metadata(&self) -> MetadataMap {
         let mut keys = MetadataMap::with_capacity(self.keys.len() + 2);
         for entry in self.keys.iter() {
@@ -91,7 +91,7 @@ impl Origin {
                 }
             }
         }
-        // Both came out of metadata or are an address, so they fit in again.
+        // Both values came from metadata or are an address, so they are valid metadata values.
         for (key, text) in [(FORWARDED_FOR, &self.uri), (PROXY_AGENT, &self.user_agent)] {
             if let Ok(value) = text.parse() {
                 keys.insert(key, value);
@@ -101,7 +101,7 @@ impl Origin {
     }
 }
 
-/// The peer of a connection in gRPC's notation.
+/// Formats a peer address in gRPC notation.
 fn in_grpc(address: SocketAddr) -> String {
     let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
     format!("{family}:{address}")

@@ -1,4 +1,4 @@
-//! Another node of the cluster to which a client's call is passed on.
+//! Forwards a client's call to another node of the cluster.
 
 use super::forwarded_identity::attach_identity;
 use super::origin::Origin;
@@ -14,18 +14,18 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-/// A node as it was when a call was passed on to it.
+/// A node, with the generation and address that it had when the call was forwarded.
 pub(super) struct Peer {
     pub(super) node: Access,
     id: NodeId,
     generation: u64,
     internal: SocketAddr,
-    /// What it does for the call: "serves the subscription".
+    /// The node's role in the call, for error messages, such as "serves the subscription".
     does: &'static str,
 }
 
 impl Peer {
-    /// Another node, if it is known here.
+    /// Returns the peer with this id, unless it is unknown or gone.
     pub(super) fn find(node: &Access, id: NodeId, does: &'static str) -> Option<Peer> {
         let members = node.members();
         let member = members.get(id).filter(|member| !members.is_gone(member.id))?;
@@ -37,10 +37,10 @@ impl Peer {
         Peer { node: node.clone(), id, generation, internal, does }
     }
 
-    /// Calls to its internal port.
+    /// Returns a client for the node service on the peer's internal port.
     ///
     /// # Errors
-    /// Why there can be none, as a sentence.
+    /// The reason why the peer is unreachable, as a sentence.
     pub(super) fn client(&self) -> Result<PeerClient, String> {
         let channel = self
             .node
@@ -51,10 +51,10 @@ impl Peer {
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
     }
 
-    /// Calls as clients have them, on its internal port.
+    /// Returns a client for the public API on the peer's internal port.
     ///
     /// # Errors
-    /// Why there can be none, as a sentence.
+    /// The reason why the peer is unreachable, as a sentence.
     fn as_client(&self) -> Result<HStreamApiClient<Channel>, String> {
         let channel = self
             .node
@@ -65,10 +65,10 @@ impl Peer {
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
     }
 
-    /// Metadata of a call to it on behalf of the caller.
+    /// Builds the metadata for a call to the peer on behalf of the caller.
     ///
     /// # Errors
-    /// Why there can be none, as a sentence.
+    /// The reason why the peer is unreachable, as a sentence.
     pub(super) fn identity_metadata(&self, origin: &Origin) -> Result<MetadataMap, String> {
         let mut keys = origin.forwarded_metadata();
         attach_identity(&self.node, self.id, self.internal, self.node.caller(), &mut keys)
@@ -76,7 +76,7 @@ impl Peer {
         Ok(keys)
     }
 
-    /// Resolves with why once nothing more can be heard from it, or this node stops.
+    /// Resolves with a reason when the peer goes down or restarts, or this node stops.
     pub(super) async fn lost(&self) -> String {
         let mut members = self.node.members.clone();
         let another = |members: &Members| {
@@ -87,14 +87,14 @@ impl Peer {
         tokio::select! {
             () = self.node.stop.cancelled() => "the server is stopping".to_owned(),
             told = gone => match told {
-                true => self.unreachable_reason("it is down, or has begun anew"),
-                // No news comes any more; the stop follows.
+                true => self.unreachable_reason("it is down or has restarted"),
+                // Membership updates have ended, so this node is about to stop.
                 false => std::future::pending().await,
             },
         }
     }
 
-    /// Why a call has failed on the way to it, if it did; otherwise the status is its own answer.
+    /// Describes a transport failure. Returns `None` if the status is the peer's own response.
     pub(super) fn transport_failure(&self, status: &Status) -> Option<String> {
         status.source().is_some().then(|| self.unreachable_reason(status.message()))
     }
@@ -104,14 +104,14 @@ impl Peer {
     }
 }
 
-/// Calls to the internal port of another node.
+/// A client for the internal port of another node.
 pub(super) type PeerClient = NodeClient<Channel>;
 
-/// Passes a call on, with what its client sent along, and its answer back.
+/// Forwards a call with its client's metadata, and returns the peer's response.
 ///
 /// # Errors
-/// What the other node says. UNAVAILABLE without a body, with which clients do not take it for certain that nothing was done, if the
-/// node cannot be reached.
+/// The peer's error. If the peer is unreachable, UNAVAILABLE without a JSON body, which tells clients that
+/// the call may have been applied.
 pub(super) async fn forward<T, R, F: Future<Output = Result<Response<R>, Status>>>(
     to: &Peer,
     request: Request<T>,
@@ -120,10 +120,10 @@ pub(super) async fn forward<T, R, F: Future<Output = Result<Response<R>, Status>
     pass(to, to.client(), request, call).await
 }
 
-/// The same for a call that the other node answers as to a client.
+/// Like [`forward`], for a call of the public API.
 ///
 /// # Errors
-/// As [`forward`].
+/// Those of [`forward`].
 pub(super) async fn forward_as_client<T, R, F: Future<Output = Result<Response<R>, Status>>>(
     to: &Peer,
     request: Request<T>,

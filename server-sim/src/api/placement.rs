@@ -1,4 +1,4 @@
-//! Where things are served, and whether that is here.
+//! Finds the node that serves a resource, and checks whether it is this node.
 
 use crate::cluster::ownership::{ClaimError, Kind};
 use crate::cluster::{Members, NodeId, Phase};
@@ -6,13 +6,14 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::context::NodeContext;
 use std::time::Duration;
 
-/// How long a call waits for a node that is starting. Published clients give up before that, or never.
+/// Maximum time a call waits for this node to start. Upstream clients either give up sooner or never.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The node for what every node can serve, among those that have the listener the call came in through.
+/// Picks a node for a resource that any node can serve, among the nodes that have the listener `through`.
 ///
 /// # Errors
-/// [`Class::ServerNotAvailable`] if this node stops, does not get ready in time, or no node takes anything.
+/// [`Class::ServerNotAvailable`] if this node is stopping or is not ready in time, or if no node accepts
+/// work.
 pub(super) async fn stateless(node: &NodeContext, through: Option<&str>, key: &str) -> Result<NodeId> {
     ready(node).await?;
     let members = node.members();
@@ -20,11 +21,12 @@ pub(super) async fn stateless(node: &NodeContext, through: Option<&str>, key: &s
     node.ownership.stateless(key, reached).ok_or_else(|| ClaimError::NoTaker.into())
 }
 
-/// The node that serves a resource, or would. One that is stored and there is told at once, otherwise once this node is
-/// ready: before that it may not know who else is there.
+/// Returns the node that serves a resource, or would serve it. A stored owner that is still present is
+/// returned immediately. Otherwise this waits until the node is ready, because it may not know the other
+/// members before.
 ///
 /// # Errors
-/// Those of [`stateless`]; what the store reports.
+/// Those of [`stateless`], and store errors.
 pub(super) async fn owner(node: &NodeContext, kind: Kind, id: &str) -> Result<NodeId> {
     if !is_ready(node) {
         if let Some(stored) = node.ownership.stored_owner_of(kind, id).await? {
@@ -35,19 +37,19 @@ pub(super) async fn owner(node: &NodeContext, kind: Kind, id: &str) -> Result<No
     Ok(node.ownership.owner_of(kind, id).await?)
 }
 
-/// Refuses what another node serves.
+/// Rejects a resource that another node serves.
 ///
 /// # Errors
-/// [`Class::WrongServer`], with which clients look it up again; those of [`owner`].
+/// [`Class::WrongServer`], which makes clients repeat the lookup; those of [`owner`].
 pub(super) async fn here(node: &NodeContext, kind: Kind, id: &str) -> Result<()> {
     if node.is_isolated() {
-        // Who owns it now this node does not see.
+        // An isolated node cannot know the current owner.
         return Err(wrong_node(kind));
     }
     if owner(node, kind, id).await? == node.me() { Ok(()) } else { Err(wrong_node(kind)) }
 }
 
-/// What published servers say of something that another node serves.
+/// Builds the upstream error for a resource that another node serves.
 pub(super) fn wrong_node(kind: Kind) -> ServerError {
     let what = match kind {
         Kind::Subscription => "Subscription",
@@ -61,18 +63,18 @@ pub(super) fn wrong_node(kind: Kind) -> ServerError {
     ServerError::new(Class::WrongServer, format!("{what} is bound to a different node"))
 }
 
-/// Whether this node may place things, and is counted among those on which things are placed.
+/// Returns whether this node may place resources and is itself a candidate for placement.
 fn is_ready(node: &NodeContext) -> bool {
     node.bootstrap.is_ready()
         && (node.config.cluster.seed_nodes.is_empty() || has_begun(&node.members.borrow()))
 }
 
-/// Gossip learns from this node that it serves a moment after it does.
+/// Returns whether gossip shows this node as started. This lags slightly behind the node itself.
 fn has_begun(members: &Members) -> bool {
     members.get(members.me).is_some_and(|me| me.phase != Phase::Starting)
 }
 
-/// Waits until it may.
+/// Waits until [`is_ready`] holds.
 async fn ready(node: &NodeContext) -> Result<()> {
     if is_ready(node) {
         return Ok(());
@@ -81,7 +83,7 @@ async fn ready(node: &NodeContext) -> Result<()> {
     let waiting = async {
         node.bootstrap.ready().await;
         if !node.config.cluster.seed_nodes.is_empty() {
-            // Nobody tells any more when the node stops.
+            // The channel closes when the node stops.
             let _ = node.members.clone().wait_for(has_begun).await;
         }
     };
@@ -90,7 +92,7 @@ async fn ready(node: &NodeContext) -> Result<()> {
         waited = tokio::time::timeout(READY_TIMEOUT, waiting) => match waited {
             Ok(()) => Ok(()),
             Err(_) if !node.bootstrap.is_founded() => {
-                refused("the cluster is not founded yet: say `hstream init` to one of its nodes")
+                refused("the cluster is not bootstrapped yet: run `hstream init` against one of its nodes")
             }
             Err(_) => refused("this node has not joined its cluster yet; try another node"),
         },

@@ -57,13 +57,13 @@ pub(super) async fn push_query(
             Ok(true) => close_query(&node, id).await,
             other => other.map(drop),
         };
-        // A client that has left needs no answer.
+        // Sending fails if the client has disconnected.
         let _ = sender.send(outcome.map(|()| None)).await;
     });
     Ok(begin(tell_gaps, responses(receiver)))
 }
 
-/// Takes the client's messages until the last one; true if that closes the query.
+/// Applies the client's acknowledgements until its stream ends. Returns true if the client closes the query.
 async fn acknowledgements(requests: &mut Streaming<PushQueryRequest>, results: &PushResults) -> Result<bool> {
     let broken = |status: tonic::Status| ServerError::new(Class::StreamReadError, status.message());
     while let Some(request) = requests.message().await.map_err(broken)? {
@@ -75,7 +75,7 @@ async fn acknowledgements(requests: &mut Streaming<PushQueryRequest>, results: &
     Ok(false)
 }
 
-/// The resume token is the right to close: a caller that may no longer read can still clean up.
+/// Closes a query. The resume token is sufficient, so a caller that lost the read right can still clean up.
 async fn close_query(node: &Access, id: PushId) -> Result<()> {
     run_detached(node, async move |node| node.cluster()?.as_server().queries.close_push(&id).await).await
 }

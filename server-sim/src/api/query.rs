@@ -1,4 +1,4 @@
-//! The RPCs of queries: names checked, messages translated.
+//! The query RPCs: validates names and converts messages.
 
 use super::detached::run_detached;
 use super::peer::{Peer, forward_as_client};
@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// The queries of a server that has SQL.
+/// Returns the query manager, or an error if the server has no SQL engine.
 pub(super) fn queries(node: &Access) -> Result<&Arc<Queries>> {
     node.cluster()?;
     let queries = &node.as_server().queries;
@@ -65,7 +65,8 @@ pub(super) async fn create_in_namespace(
     }
 }
 
-/// `CREATE OR REPLACE` is about the query that fills the stream, whatever name it comes under: the node that serves that one answers.
+/// Returns the peer that must handle a `CREATE OR REPLACE`, if any. The statement applies to the query that
+/// writes the stream, regardless of the requested query name, so that query's owner handles it.
 async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer>> {
     let queries = queries(node)?;
     check_name(Class::InvalidQueryId, &new.id)?;
@@ -83,7 +84,7 @@ async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer
     }
 }
 
-/// Creates a query on this node, or gives the one another statement that it replaces.
+/// Creates a query on this node, or replaces the statement of an existing one.
 pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Query> {
     let shown = run_detached(node, async move |node| {
         let queries = queries(&node)?;
@@ -93,7 +94,7 @@ pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Qu
     shown.await.map(|shown| to_wire(&shown))
 }
 
-/// All, in name order.
+/// Lists queries in name order.
 pub(super) async fn list(node: &Access, _: wire::ListQueriesRequest) -> Result<wire::ListQueriesResponse> {
     queries(node)?;
     Ok(wire::ListQueriesResponse { queries: node.visible_queries().await.iter().map(to_wire).collect() })
@@ -129,7 +130,7 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> 
     run_detached(node, async move |node| node.query(&id).await?.delete(&id).await).await
 }
 
-/// The view that a SELECT reads, for clients that look for its node.
+/// Returns the view that a SELECT reads, so that clients can look up its node.
 pub(super) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Result<wire::ParseSqlResponse> {
     let engine = queries(node)?.context().engine()?;
     match engine.read(&request.sql).map_err(|error| invalid_sql(&error))? {
@@ -164,7 +165,7 @@ fn to_wire(shown: &QueryDetails) -> wire::Query {
     }
 }
 
-/// The message in JSON, with what it has no fields for.
+/// Converts a query to JSON, with progress fields that the protobuf message lacks.
 pub(super) fn to_json(shown: &QueryDetails) -> Value {
     let (query, report) = (to_wire(shown), &shown.report);
     let dropped = report.dropped.iter().map(|(reason, dropped)| {
@@ -173,7 +174,7 @@ pub(super) fn to_json(shown: &QueryDetails) -> Value {
     serde_json::json!({
         "id": query.id,
         "status": state(shown).as_str_name(),
-        // As protobuf writes numbers of 64 bits.
+        // The protobuf JSON mapping encodes 64-bit integers as strings.
         "createdTime": query.created_time.to_string(),
         "queryText": query.query_text,
         "sources": query.sources,

@@ -1,5 +1,5 @@
-//! The service with what the generated one does not do: Append is answered before its batch is decoded, and there are calls that
-//! the published protocol does not have.
+//! Wraps the generated gRPC service to handle `Append` without decoding its batch, and to add the RPCs that
+//! the upstream protocol lacks.
 
 use super::append::{self, AppendRequest};
 use super::append_batches::{Outcomes, append_batches};
@@ -25,12 +25,12 @@ use tonic_prost::ProstCodec;
 
 const APPEND: &str = "/hstream.server.HStreamApi/Append";
 
-/// The generated service, but for the calls that append and those of our own.
+/// Handles `Append` and the extension RPCs, and delegates all others to the generated service.
 #[derive(Debug, Clone)]
 pub(crate) struct RawService {
     api: Api,
     others: HStreamApiServer<Api>,
-    /// Longest request in bytes.
+    /// Maximum request size in bytes.
     max_request_bytes: usize,
 }
 

@@ -1,8 +1,10 @@
-//! How a call ends: in its time, and with a text that its client can read.
+//! A layer that enforces call deadlines and re-encodes error messages.
 //!
-//! The gRPC specification has `%XX` in a `grpc-message` for `%` and for what lies outside of 0x20 to 0x7E. tonic encodes
-//! more, and published Erlang clients do not decode. tonic also answers CANCELLED to a call whose `grpc-timeout` is over;
-//! its clock runs outside of every layer, so the one here is a little ahead of it.
+//! The gRPC specification percent-encodes only `%` and bytes outside 0x20 to 0x7E in `grpc-message`. tonic
+//! encodes more, and upstream Erlang clients do not decode.
+//!
+//! tonic also responds with CANCELLED when `grpc-timeout` expires. Its timer runs outside all layers, so the
+//! timer in this layer fires slightly earlier.
 
 use crate::error::ServerError;
 use bytes::Bytes;
@@ -20,16 +22,16 @@ use tower::{Layer, Service};
 
 const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
-/// What is encoded besides bytes above 0x7E, which always are.
+/// Bytes to percent-encode, in addition to those above 0x7E.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// So much earlier than tonic, whose timer counts in milliseconds.
+/// Lead over tonic's timer, which has millisecond resolution.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(2);
-/// A call that waits for a store that nodes share is answered this part of its time earlier, and at most so much: published
-/// clients try again after UNAVAILABLE, not when their own time is up.
+/// A call that waits for a shared store fails this fraction of its timeout early, at most `STORE_MARGIN`.
+/// Upstream clients retry after UNAVAILABLE, but not after their own deadline.
 const STORE_MARGIN_DIVISOR: u32 = 10;
 const STORE_MARGIN: Duration = Duration::from_millis(500);
-/// Calls that may last as long as their client wants, or wait for records or programs and not for the store.
+/// Calls that last as long as the client wants, or that wait for records or programs rather than the store.
 const LONG_RUNNING_CALLS: [&str; 13] = [
     "PushQuery",
     "ReadShard",
@@ -46,10 +48,10 @@ const LONG_RUNNING_CALLS: [&str; 13] = [
     "DeleteConnector",
 ];
 
-/// Gives every call its end.
+/// Applies the deadline and the error message encoding to every call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ResponseLayer {
-    /// Whether what a call waits for is mostly a store that other nodes reach, too.
+    /// Whether the node uses a store that it shares with other nodes.
     pub(crate) shared_store: bool,
 }
 
@@ -61,7 +63,7 @@ impl<S> Layer<S> for ResponseLayer {
     }
 }
 
-/// See [`ResponseLayer`].
+/// The service that [`ResponseLayer`] creates.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseService<S> {
     inner: S,
@@ -101,7 +103,7 @@ where
     }
 }
 
-/// When a call is answered at the latest, and with what.
+/// The deadline of a call, and the status to return when it expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct CallDeadline {
     time: Duration,
@@ -121,7 +123,7 @@ impl CallDeadline {
 
     fn status(self) -> Status {
         if self.waits_for_store {
-            // Without a JSON body, which would say that nothing was done.
+            // No JSON body, because a body tells clients that the call was not applied.
             let text =
                 "the store did not answer before the deadline of this call; the change may have been applied";
             return status(ServerError::plain(Code::Unavailable, text));
@@ -130,7 +132,7 @@ impl CallDeadline {
     }
 }
 
-/// Reads a `grpc-timeout`: at most eight digits and a unit.
+/// Parses a `grpc-timeout`: at most eight digits and a unit.
 fn timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -151,13 +153,13 @@ fn timeout(text: &str) -> Option<Duration> {
 fn write_plainly(headers: &mut HeaderMap) {
     let Some(message) = headers.get_mut(MESSAGE) else { return };
     let text: Vec<u8> = percent_decode(message.as_bytes()).collect();
-    // Nothing but printable ASCII is left, so this cannot fail.
+    // Only printable ASCII remains, so this cannot fail.
     if let Ok(plain) = HeaderValue::from_str(&percent_encode(&text, ENCODED).to_string()) {
         *message = plain;
     }
 }
 
-/// A body whose trailers say an error's text as the specification has it.
+/// A body that re-encodes the error message in its trailers according to the gRPC specification.
 struct PlainTrailers {
     inner: Body,
 }
@@ -245,7 +247,7 @@ mod tests {
         for (method, timeout, expected) in [("Append", "5S", 4500), ("LookupShard", "1000m", 900)] {
             let (status, after) = end(method, timeout, true).await;
             assert_eq!((status.code(), after), (Code::Unavailable, Duration::from_millis(expected)));
-            // Clients take a refusal with a body for "nothing was done".
+            // Clients treat an error with a body as "not applied".
             assert_eq!(ErrorBody::parse(status.message()), None);
         }
         assert_eq!(end("ReadShard", "5S", true).await.0.code(), Code::DeadlineExceeded);

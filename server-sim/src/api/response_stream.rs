@@ -8,8 +8,8 @@ use hstream_streams::status::status;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
-/// A response stream out of what a task sends. A task that vanished without a word is an error: a read that
-/// ends with OK says that everything was read.
+/// Converts a task's messages to a response stream. If the task ends without an end marker, the stream fails,
+/// because OK would mean that everything was read.
 pub(super) fn responses<T: Send + 'static>(
     receiver: mpsc::Receiver<Result<Option<(T, Charge)>>>,
 ) -> BoxStream<'static, Result<T, Status>> {

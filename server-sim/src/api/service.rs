@@ -14,19 +14,19 @@ use hstreamdb_proto::api::h_stream_api_server::HStreamApi;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Implements the service over a node.
+/// The `HStreamApi` service of one node.
 #[derive(Debug, Clone)]
 pub struct Api {
     node: Arc<NodeContext>,
 }
 
 impl Api {
-    /// The service of this node.
+    /// Creates the service for `node`.
     pub fn new(node: Arc<NodeContext>) -> Self {
         Api { node }
     }
 
-    /// The node as the caller of a request may use it.
+    /// Returns access to the node with the rights of the request's caller.
     pub(super) fn of<T>(&self, request: &Request<T>) -> Access {
         Access::of(&self.node, request.extensions())
     }
@@ -80,7 +80,7 @@ macro_rules! service {
                     &self,
                     request: Request<wire::$passed_request>,
                 ) -> Result<Response<$passed_response>, Status> {
-                    // Its errors may be another node's statuses.
+                    // The handler returns a `Status`, which may come from another node.
                     let node = self.of(&request);
                     $passed_handler(&node, request).await
                 }
@@ -102,7 +102,7 @@ macro_rules! service {
                 &self,
                 request: Request<Streaming<wire::StreamingFetchRequest>>,
             ) -> Result<Response<Self::StreamingFetchStream>, Status> {
-                // Its errors may be another node's statuses.
+                // The handler returns a `Status`, which may come from another node.
                 let node = self.of(&request);
                 $fetch(&node, request).await
             }

@@ -1,4 +1,4 @@
-//! Polled readers.
+//! The shard reader RPCs: named readers that clients poll.
 
 use super::detached::run_detached;
 use super::placement;
@@ -28,7 +28,7 @@ pub(super) async fn create(
     let offset = Offset::of_shard(request.shard_offset)?
         .ok_or_else(|| ServerError::new(Class::InvalidShardOffset, "the offset is missing"))?;
     let Resources { readers, log, .. } = node.shard(Right::Read, request.shard_id)?;
-    // The id is looked at before the shard, as published servers do; creating looks again.
+    // Check the id before the shard, as upstream servers do. `create` checks it again.
     readers.check_free(&request.reader_id).await?;
     let start = Offset::start(Some(offset), &**log, request.shard_id).await?;
     let reader = NewReader {
@@ -62,7 +62,7 @@ pub(super) async fn read(
     let request = request.into_inner();
     let Resources { readers, .. } = node.reader(&request.reader_id).await?;
     let revoked = async {
-        // Most polls are answered at once, and need not look up their shard.
+        // Most polls complete immediately and need not look up their shard.
         tokio::time::sleep(LONG_POLL).await;
         match readers.shard_of(&request.reader_id).await {
             Ok(shard) => node.revoked(move |node| node.shard(Right::Read, shard).map(drop)).await,
@@ -72,7 +72,7 @@ pub(super) async fn read(
     let (received_records, charge) = tokio::select! {
         error = revoked => return Err(error),
         outcome = readers.poll(&request.reader_id, request.max_records) => outcome.map_err(wrong_node)?,
-        // A poll may wait long; nothing is lost by answering "nothing yet".
+        // A poll may wait a long time. An empty response loses nothing.
         () = node.stop.cancelled() => (Vec::new(), None),
     };
     let mut response = Response::new(wire::ReadShardResponse { received_records });
@@ -98,7 +98,7 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteShardReaderReques
     run_detached(node, delete).await.map_err(wrong_node)
 }
 
-/// Says it as published servers do.
+/// Replaces a `WrongServer` error with the upstream text.
 fn wrong_node(error: ServerError) -> ServerError {
     match error.class() {
         Some(Class::WrongServer) => placement::wrong_node(Kind::ShardReader),

@@ -1,4 +1,4 @@
-//! `ExecuteQuery`: every statement of the dialect, on whatever node it arrives.
+//! The `ExecuteQuery` RPC: runs any SQL statement, forwarding it to the owning node if necessary.
 
 use super::peer::{Peer, forward_as_client};
 use super::query::{create_here, queries};
@@ -17,7 +17,7 @@ use hstreamdb_proto::api::{self as wire, RecordId, TaskStatusPb};
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
 
-/// How long a stream keeps records unless the statement says otherwise, in seconds.
+/// Default retention of a stream created by SQL, in seconds.
 const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 
 pub(super) async fn execute(
@@ -49,7 +49,7 @@ fn read(node: &Access, text: &str) -> Result<Statement> {
     engine.read(text).map_err(|error| invalid_sql(&error))
 }
 
-/// The other node that serves what a statement changes, if one does.
+/// Returns the peer that owns the statement's target, or `None` if this node runs the statement.
 async fn elsewhere(node: &Access, statement: &Statement, text: &str) -> Result<Option<Peer>> {
     let (kind, id) = match statement {
         Statement::Drop { kind: Kind::Query, name, .. }
@@ -73,7 +73,7 @@ async fn elsewhere(node: &Access, statement: &Statement, text: &str) -> Result<O
     Ok(Peer::find(node, owner, "serves it").filter(|_| owner != node.me()))
 }
 
-/// The other node that serves a view, if one does. What is said of a missing one is found out here.
+/// Returns the peer that serves a view, if any. This node reports a missing view itself.
 async fn of_view(node: &Access, name: &str) -> Result<Option<Peer>> {
     match view::node_of(node, name).await {
         Err(error) if error.class() == Some(Class::ViewNotFound) => Ok(None),
@@ -81,7 +81,8 @@ async fn of_view(node: &Access, name: &str) -> Result<Option<Peer>> {
     }
 }
 
-/// The rows of the answer: each has one member that says what it is, as published servers have it.
+/// Runs a statement. As on upstream servers, each result row has one field, whose name identifies the
+/// content.
 async fn run(node: &Access, statement: Statement, text: String) -> Result<Vec<Value>, Status> {
     let done = |outcome: Result<()>| outcome.map(|()| Vec::new()).map_err(status);
     match statement {
@@ -132,17 +133,18 @@ async fn run(node: &Access, statement: Statement, text: String) -> Result<Vec<Va
             Ok(vec![json!({"explain": text})])
         }
         Statement::Select { emits: true, .. } => {
-            let text = "SELECT … EMIT CHANGES goes on for ever: `hstream sql`, client.query and POST /v1/sql read it";
+            let text =
+                "SELECT … EMIT CHANGES never ends: run it with `hstream sql`, client.query or POST /v1/sql";
             Err(status(ServerError::new(Class::InvalidSqlStatement, text)))
         }
         Statement::Select { query, .. } => selected(node, &query).await.map_err(status),
     }
 }
 
-/// The one member of each row in the answer to a `SELECT` from a view, as published servers have it.
+/// Name of the single field of each row that a `SELECT` from a view returns, as on upstream servers.
 pub(crate) const VIEW_ROW: &str = "SELECTVIEW";
 
-/// The rows of a view.
+/// Reads the rows of a view.
 async fn selected(node: &Access, query: &Query) -> Result<Vec<Value>> {
     let name = query.sources.concat();
     match view::rows(node, &name, query).await {
@@ -151,7 +153,7 @@ async fn selected(node: &Access, query: &Query) -> Result<Vec<Value>> {
             if !is_stream {
                 return Err(error);
             }
-            let text = format!("{name} is a stream: end the statement with EMIT CHANGES to read what comes");
+            let text = format!("{name} is a stream: end the statement with EMIT CHANGES to read new records");
             Err(ServerError::new(Class::InvalidSqlStatement, text))
         }
         rows => Ok(rows?.into_iter().map(|row| json!({VIEW_ROW: json_of(row)})).collect()),
@@ -171,7 +173,7 @@ fn stream_of(name: String, options: &Options) -> wire::Stream {
     }
 }
 
-/// Makes a query that is called as the stream that it fills, or a little longer if that name is taken.
+/// Creates a query named after its result stream, with a random suffix if that name is taken.
 async fn created(node: &Access, sql: String, result: String, label: &str) -> Result<Vec<Value>> {
     let id = match queries(node)?.get(&result).await {
         Ok(_) => format!("{result}_{:06x}", rand::random::<u32>() & 0xff_ffff),

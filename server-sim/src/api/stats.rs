@@ -1,4 +1,4 @@
-//! Statistics: counters and rates of this node, and the names by which they are asked for.
+//! The statistics RPCs: this node's counters and rates, by their protocol names.
 
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
@@ -10,24 +10,24 @@ use hstreamdb_proto::api::{self as wire, stat_type::Stat};
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// More than there are statistics.
+/// Maximum distinct statistics per request, which is more than exist.
 const MAX_KINDS: usize = 64;
-/// Most intervals of one question.
+/// Maximum intervals per request.
 const MAX_INTERVALS: usize = 64;
 
-/// A counter of connectors.
+/// Reads one counter of a connector.
 pub(super) type ConnectorCounter = fn(&Counted) -> u64;
 
-/// Counters of connectors by name.
+/// Connector counters by name.
 pub(super) const CONNECTOR_COUNTERS: &[(&str, ConnectorCounter)] = Counted::COUNTERS;
 
-/// Counters of parts that this server does not have: no object of theirs exists, so nothing is counted.
+/// Upstream counters that this server accepts but does not track.
 pub(super) const QUERY_COUNTERS: &[&str] =
     &["total_input_records", "total_output_records", "total_execute_errors"];
 pub(super) const VIEW_COUNTERS: &[&str] = &["total_execute_queries"];
 
 pub(super) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result<wire::GetStatsResponse> {
-    // Asked for twice is answered once, which also bounds the answer.
+    // Remove duplicates, which also bounds the response size.
     let mut wanted: Vec<Stat> = Vec::new();
     for stat in request.stats.into_iter().filter_map(|kind| kind.stat) {
         if wanted.contains(&stat) {
@@ -61,7 +61,7 @@ pub(super) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result
     Ok(response)
 }
 
-/// The counter of every object.
+/// Returns the value of a counter for every resource.
 fn values(node: &Access, stat: Stat) -> Result<Vec<(String, u64)>, String> {
     fn known<T>(number: i32, family: &str, known: Result<T, impl Sized>) -> Result<T, String> {
         known.map_err(|_| format!("there is no {family} statistic {number}"))
@@ -123,36 +123,36 @@ fn subscription_counter(stat: wire::SubscriptionStats) -> &'static str {
     }
 }
 
-/// The counter of that name.
+/// Finds a counter by name.
 pub(super) fn counter<T>(counters: &[(&str, Counter<T>)], name: &str) -> Option<Counter<T>> {
     counters.iter().find(|(known, _)| *known == name).map(|(_, counter)| *counter)
 }
 
-/// The counter of connectors of that name.
+/// Finds a connector counter by name.
 pub(super) fn connector_counter(name: &str) -> Option<ConnectorCounter> {
     CONNECTOR_COUNTERS.iter().find(|(known, _)| *known == name).map(|(_, counter)| *counter)
 }
 
-/// A counter of every connector that this node runs.
+/// Returns a counter for every connector that this node runs.
 pub(super) fn of_connectors(node: &Access, counter: ConnectorCounter) -> Vec<(String, u64)> {
-    // Whose connectors they are is only known from the store, and what is counted of them is for operators.
+    // Only operators see these counters: filtering by a caller's rights would need a store read.
     let counted = node.everything(Right::Manage).map(|resources| resources.connectors.counted());
     counted.unwrap_or_default().into_iter().map(|counted| (counted.name.clone(), counter(&counted))).collect()
 }
 
-/// The time series of that name or alias.
+/// Finds a time series by name or alias.
 pub(super) fn series(series: &[(&str, usize)], name: &str) -> Option<usize> {
     series.iter().find(|(known, _)| *known == name).map(|(_, series)| *series)
 }
 
-/// A counter of every stream; one that nothing was counted about has 0.
+/// Returns a counter for every stream, with 0 for streams that have no statistics.
 pub(super) fn of_streams(node: &Access, counter: Counter<StreamStats>) -> Vec<(String, u64)> {
     let streams = node.visible_streams("").into_iter();
     let value = |id| node.stats.find_stream(id).map_or(0, |stats| counter(&stats));
     streams.map(|stream| (stream.name.clone(), value(stream.id))).collect()
 }
 
-/// A counter of every subscription.
+/// Returns a counter for every subscription.
 pub(super) fn of_subscriptions(node: &Access, counter: Counter<SubscriptionStats>) -> Vec<(String, u64)> {
     node.visible_subscription_stats().map(|(id, stats)| (id, counter(&stats))).collect()
 }
@@ -215,7 +215,7 @@ fn intervals(intervals: Option<wire::StatsIntervalVals>) -> Result<Option<Vec<Du
     Ok(Some(intervals))
 }
 
-/// Refuses intervals that no window covers.
+/// Rejects intervals that the recorded time series do not cover.
 ///
 /// # Errors
 /// [`Class::InvalidStatsInterval`].
@@ -233,18 +233,18 @@ pub(super) fn check_intervals(intervals: &[Duration]) -> Result<()> {
 
 fn invalid_interval(interval: String) -> ServerError {
     let text = format!(
-        "an interval of {interval} is not possible: 1 to {} ms are remembered",
+        "an interval of {interval} is not possible: it must be 1 to {} ms",
         LONGEST_INTERVAL.as_millis()
     );
     ServerError::new(Class::InvalidStatsInterval, text)
 }
 
-/// What a client sent, shortened for an error.
+/// Quotes and truncates client input for an error message.
 pub(super) fn quote(text: &str) -> String {
     format!("{:?}", text.chars().take(80).collect::<String>())
 }
 
-/// Names in a sentence.
+/// Joins names with commas.
 pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.into_iter().collect::<Vec<_>>().join(", ")
 }

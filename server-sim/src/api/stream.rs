@@ -1,4 +1,4 @@
-//! Streams and shards.
+//! The stream and shard RPCs.
 
 use super::counts::{self, as_signed};
 use super::detached::run_detached;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Code, Request, Response};
 
-/// Longest wait of a deletion for the subscriptions that end with the stream.
+/// Maximum time a deletion waits for the subscriptions that end with the stream.
 const SUBSCRIPTION_CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn create(node: &Access, request: Request<wire::Stream>) -> Result<Response<wire::Stream>> {
@@ -24,7 +24,8 @@ pub(super) async fn create(node: &Access, request: Request<wire::Stream>) -> Res
     create_chosen(node, request.into_inner(), is_chosen).await.map(Response::new)
 }
 
-/// Creates a stream. `is_chosen` tells whether one copy is meant: released clients send 1 also if their user has not chosen.
+/// Creates a stream. `is_chosen` is true if the user chose the replication factor: released clients also send
+/// 1 as their default.
 pub(super) async fn create_chosen(
     node: &Access,
     request: wire::Stream,
@@ -67,7 +68,8 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteStreamRequest) ->
             Err(error) if error.class() == Some(Class::StreamNotFound) && request.ignore_non_exist => Ok(()),
             Err(error) => Err(error),
             Ok(deleted) => {
-                // Programs look next which subscriptions are there. What takes longer goes on without this call.
+                // Programs often list subscriptions next. Cleanup that takes longer continues in the
+                // background.
                 let deleted = HashSet::from([deleted]);
                 let _ = timeout(SUBSCRIPTION_CLEANUP_TIMEOUT, subscriptions.end_finished_of(&deleted)).await;
                 Ok(())
@@ -106,7 +108,7 @@ pub(super) async fn list_shards(
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let Resources { streams, .. } = node.stream(Right::Describe, &request.stream_name)?;
     let Some(stream) = streams.find(&request.stream_name).await? else {
-        // Plain text and UNAVAILABLE: published clients depend on both.
+        // Upstream clients depend on both the plain text and UNAVAILABLE.
         let text = format!("stream {} is not found", request.stream_name);
         return Err(ServerError::plain(Code::Unavailable, text));
     };
@@ -122,7 +124,7 @@ pub(super) async fn list_shards(
             is_active: true,
         })
         .collect();
-    // By the decimal text of the range, as published servers list them.
+    // Sort by the decimal text of the range, as upstream servers do.
     shards.sort_by_cached_key(|shard| format!("{}-{}", shard.start_hash_range_key, shard.end_hash_range_key));
     Ok(wire::ListShardsResponse { shards })
 }

@@ -1,4 +1,4 @@
-//! Streaming reads.
+//! The streaming read RPCs: by shard, by stream and by key.
 
 use super::capabilities::with_capabilities;
 use super::response_stream::responses;
@@ -21,7 +21,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 pub(super) type Responses<T> = Response<BoxStream<'static, Result<T, Status>>>;
 
-/// Responses that wait for a slow client; each may take 4 MiB.
+/// Number of responses buffered for a slow client. Each may take 4 MiB.
 pub(super) const BUFFERED_RESPONSES: usize = 1;
 
 pub(super) async fn shard(
@@ -72,7 +72,7 @@ pub(super) async fn stream(
     for shard in &stream.shards {
         match ShardRange::resolve(&**log, shard.id, from, until).await {
             Ok(range) => shards.push((shard.id, range)),
-            // Nothing to read there, but perhaps elsewhere.
+            // The range is empty in this shard, but may not be in others.
             Err(error) if error.class() == Some(Class::ConflictShardReaderOffset) => {}
             Err(error) => return Err(error),
         }
@@ -81,7 +81,7 @@ pub(super) async fn stream(
     Ok(start(node, plan, short_ids, |received_records| wire::ReadStreamResponse { received_records }))
 }
 
-/// Several shards, each from a place of its own, in one call.
+/// Reads several shards in one call, each from its own position.
 pub(super) async fn shards(
     node: &Access,
     request: Request<ReadShardsRequest>,
@@ -102,7 +102,7 @@ pub(super) async fn shards(
         let Resources { log, .. } = node.shard(Right::Read, read.shard_id)?;
         match ShardRange::resolve(&**log, read.shard_id, from, until).await {
             Ok(range) => shards.push((read.shard_id, range)),
-            // The end lies before the beginning: nothing to read there, but perhaps elsewhere.
+            // The end precedes the start in this shard, but may not in others.
             Err(error) if error.class() == Some(Class::ConflictShardReaderOffset) => {}
             Err(error) => return Err(error),
         }
@@ -144,7 +144,7 @@ pub(super) async fn by_key(
     Ok(begin(tell_gaps, responses(receiver)))
 }
 
-/// Reads what the caller may read: the shards of the plan were checked when it was made.
+/// Starts the read task. The caller's right to each shard was checked when the plan was built.
 fn start<R: Send + 'static>(
     node: &Access,
     plan: ReadPlan,
@@ -156,7 +156,7 @@ fn start<R: Send + 'static>(
     let shards: Vec<ShardId> = plan.shards.iter().map(|(shard, _)| *shard).collect();
     let ended = node.ends_read(move |node| {
         let mut checks = shards.iter().map(|shard| node.shard(Right::Read, *shard).map(drop));
-        // A shard that is gone must not hide a refusal for another one.
+        // A deleted shard must not hide a permission error for another shard.
         checks
             .find(|check| matches!(check, Err(error) if error.class() == Some(Class::PermissionDenied)))
             .unwrap_or(Ok(()))
@@ -173,7 +173,7 @@ fn start<R: Send + 'static>(
     begin(tell_gaps, responses(receiver))
 }
 
-/// The batches with the ids in the form that the client understands.
+/// Converts record ids to the encoding that the client understands.
 pub(super) fn with_ids(received: Vec<wire::ReceivedRecord>, short_ids: bool) -> Vec<wire::ReceivedRecord> {
     if short_ids { received } else { received.into_iter().map(with_each_id).collect() }
 }
@@ -182,7 +182,7 @@ pub(super) fn asks<T>(request: &Request<T>, key: &str) -> bool {
     request.metadata().get(key).is_some_and(|value| value == "1")
 }
 
-/// The response's head; whoever asked is told that gaps will be told.
+/// Builds the response, and confirms gap reporting in its metadata if the client requested it.
 pub(super) fn begin<T>(tell_gaps: bool, messages: BoxStream<'static, Result<T, Status>>) -> Responses<T> {
     let mut response = Response::new(messages);
     if tell_gaps {
@@ -191,7 +191,7 @@ pub(super) fn begin<T>(tell_gaps: bool, messages: BoxStream<'static, Result<T, S
     with_capabilities(response)
 }
 
-/// Plain text and INTERNAL for an unknown stream, as published servers answer these calls.
+/// Finds a stream. An unknown stream gives INTERNAL with plain text, as on upstream servers.
 async fn named<'a>(node: &'a Access, name: &str) -> Result<(Arc<Stream>, &'a Arc<dyn LogStore>)> {
     let missing = || ServerError::plain(Code::Internal, format!("stream {name} is not found"));
     let Resources { streams, log, .. } = node.stream(Right::Read, name)?;

@@ -1,9 +1,9 @@
-//! JSON as protobuf has it.
+//! Converts between JSON values and protobuf `Struct` messages.
 
 use prost_types::value::Kind;
 use serde_json::Value;
 
-/// The message of a JSON object; `None` for another value.
+/// Converts a JSON object to a `Struct`. Returns `None` for other values.
 pub(super) fn structure(value: Value) -> Option<prost_types::Struct> {
     match value {
         Value::Object(members) => {
@@ -29,7 +29,7 @@ fn wire_value(value: Value) -> prost_types::Value {
     prost_types::Value { kind: Some(kind) }
 }
 
-/// The JSON object of a message.
+/// Converts a `Struct` to a JSON object.
 pub(super) fn json_of(structure: prost_types::Struct) -> Value {
     let members = structure.fields.into_iter().map(|(name, value)| (name, json_value(value)));
     Value::Object(members.collect())

@@ -1,4 +1,4 @@
-//! The RPCs of subscriptions: names checked, messages translated.
+//! The subscription RPCs: validates names and converts messages.
 
 use super::placement;
 use crate::auth::Right;
@@ -21,16 +21,16 @@ use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-/// Longest name of a consumer in bytes. The node keeps it as long as the consumer is there.
+/// Maximum length of a consumer name in bytes. The node stores it while the consumer is attached.
 const MAX_CONSUMER_NAME: usize = 1024;
 
-/// Longest wait for the first message of a fetch.
+/// Maximum wait for the first message of a fetch.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// `CreateSubscription`: the request plus its creation time.
+/// Handles `CreateSubscription`. Returns the request with its creation time set.
 ///
 /// # Errors
-/// For names, metadata and offsets that are none; those of [`Subscriptions::create`].
+/// Fails if a name, the metadata or the offset is invalid, and with the errors of [`Subscriptions::create`].
 pub async fn create(
     subscriptions: &Arc<Subscriptions>,
     keys: &MetadataMap,
@@ -60,7 +60,8 @@ pub(super) async fn create_at(
     create(subscriptions, &keys, request).await.map(Response::new)
 }
 
-/// For a new one. Records that cannot be delivered are written to another stream.
+/// Checks the rights needed to create a subscription: read on its stream, and write on its dead-letter
+/// stream.
 fn subscriptions_of<'a>(
     node: &'a Access,
     keys: &MetadataMap,
@@ -72,7 +73,7 @@ fn subscriptions_of<'a>(
     Ok(&node.stream(Right::Read, &request.stream_name)?.subscriptions)
 }
 
-/// What the request's metadata ask for beyond the message.
+/// Reads the redelivery policy from the request metadata.
 fn policy(keys: &MetadataMap) -> Result<PolicyChange> {
     let malformed = |key: &str, form: &str| {
         ServerError::new(Class::InvalidRequest, format!("metadata {key} must be {form}"))
@@ -101,14 +102,14 @@ fn policy(keys: &MetadataMap) -> Result<PolicyChange> {
     Ok(PolicyChange { redeliver_on_disconnect, max_deliveries, dead_letter_stream })
 }
 
-/// As created, with the durable checkpoints; its incarnation is in the metadata.
+/// Returns a subscription with its durable checkpoints. The response metadata carries its incarnation.
 pub(super) async fn get(
     node: &Access,
     request: Request<GetSubscriptionRequest>,
 ) -> Result<Response<GetSubscriptionResponse>> {
     let id = request.into_inner().id;
     let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
-    // Whether it exists is known everywhere, and needs no other node.
+    // Every node knows whether the subscription exists, so check that before its owner.
     let definition = subscriptions.get(&id)?;
     placement::here(node, Kind::Subscription, &id).await?;
     let offsets = subscriptions.checkpoints(&id).await?;
@@ -121,12 +122,12 @@ pub(super) async fn get(
     Ok(response)
 }
 
-/// All, in name order.
+/// Lists subscriptions in name order.
 pub(super) async fn list(node: &Access, _: ListSubscriptionsRequest) -> Result<ListSubscriptionsResponse> {
     Ok(listed(node, ""))
 }
 
-/// Those whose id starts with the prefix, which must be a valid name.
+/// Lists the subscriptions whose id starts with the prefix, which must be a valid name.
 pub(super) async fn list_with_prefix(
     node: &Access,
     request: ListSubscriptionsWithPrefixRequest,
@@ -142,7 +143,7 @@ fn listed(node: &Access, prefix: &str) -> ListSubscriptionsResponse {
     ListSubscriptionsResponse { subscription }
 }
 
-/// An error only for callers who may see no subscription at all.
+/// Returns whether a subscription exists. Fails only for callers that may not see any subscription.
 pub(super) async fn check_exist(
     node: &Access,
     request: CheckSubscriptionExistRequest,
@@ -153,7 +154,7 @@ pub(super) async fn check_exist(
     Ok(CheckSubscriptionExistResponse { exists })
 }
 
-/// Those attached right now.
+/// Lists the consumers that are currently attached.
 pub(super) async fn list_consumers(
     node: &Access,
     request: ListConsumersRequest,
@@ -171,7 +172,8 @@ pub(super) async fn delete(node: &Access, request: DeleteSubscriptionRequest) ->
     let Resources { subscriptions, .. } = node.subscription(Right::Read, &id)?;
     subscriptions.get(&id)?;
     match placement::here(node, Kind::Subscription, &id).await {
-        // Until a node has claimed it, nodes that know different members disagree on where it belongs. Any of them may delete it then.
+        // Until a node claims the subscription, nodes with different member lists disagree about its owner.
+        // Any of them may delete it then.
         Err(error) if error.class() == Some(Class::WrongServer) && !node.is_isolated() => {
             if node.ownership.stored_owner_of(Kind::Subscription, &id).await?.is_some() {
                 return Err(error);
@@ -182,7 +184,7 @@ pub(super) async fn delete(node: &Access, request: DeleteSubscriptionRequest) ->
     subscriptions.delete(&id, request.force).await
 }
 
-/// The first message of a consumer names its subscription, later ones acknowledge.
+/// Receives a consumer's first message, which names its subscription. Later messages acknowledge records.
 pub(super) async fn first_message<S>(requests: &mut S) -> Result<StreamingFetchRequest>
 where
     S: Stream<Item = Result<StreamingFetchRequest, Status>> + Send + Unpin,
@@ -195,7 +197,7 @@ where
     Ok(first)
 }
 
-/// The first message of a call with a stream of requests.
+/// Receives the first message of a client-streaming call, with a timeout.
 pub(super) async fn first_of<T>(requests: &mut (impl Stream<Item = Result<T, Status>> + Unpin)) -> Result<T> {
     match tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.next()).await {
         Ok(Some(Ok(first))) => Ok(first),
@@ -210,12 +212,13 @@ pub(super) async fn first_of<T>(requests: &mut (impl Stream<Item = Result<T, Sta
     }
 }
 
-/// `StreamingFetch` of a subscription that is served from here.
+/// Handles `StreamingFetch` for a subscription that this node serves.
 ///
-/// The returned stream ends with OK after the consumer closed its side and everything it acknowledged is durable.
+/// The returned stream ends with OK once the consumer has closed its side and all its acknowledgements are
+/// durable.
 ///
 /// # Errors
-/// For a call that does not begin as it should; those of [`Subscriptions::fetch`].
+/// Fails if the first message is missing or invalid, and with the errors of [`Subscriptions::fetch`].
 pub async fn streaming_fetch<S>(
     subscriptions: &Arc<Subscriptions>,
     mut requests: S,

@@ -1,4 +1,4 @@
-//! Trimming: by stream, by shard, by record ids.
+//! The trim RPCs: by stream, by shard and by record id.
 
 use super::detached::run_detached;
 use crate::auth::Right;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response};
 
-/// Shards of one call that are trimmed side by side.
+/// Maximum number of shards that one call trims concurrently.
 const MAX_CONCURRENT_TRIMS: usize = 8;
 
 pub(super) async fn stream(node: &Access, request: wire::TrimStreamRequest) -> Result<()> {
@@ -28,7 +28,7 @@ pub(super) async fn stream(node: &Access, request: wire::TrimStreamRequest) -> R
         if point == Offset::Latest {
             log.catch_up(&shards).await?;
         }
-        // Side by side they share their waits for the disk.
+        // Concurrent trims share disk syncs.
         let trims = shards.into_iter().map(|shard| trim(&**log, shard, point));
         futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect().await
     })
@@ -52,19 +52,20 @@ fn no_point() -> ServerError {
     ServerError::new(Class::InvalidTrimPoint, "the trim point is missing")
 }
 
-/// Trims up to and including what the point means.
+/// Trims a shard up to and including `point`.
 async fn trim(log: &dyn LogStore, shard: ShardId, point: Offset) -> Result<()> {
     let up_to = match point {
         Offset::Earliest => return Ok(()),
         Offset::Latest => log.tail(shard)?,
         Offset::Record(id) => id.batch_id,
-        // The first batch at or after the time goes, too: published clients expect that of these two calls.
+        // The first batch at or after the time is also trimmed. Upstream clients expect that of `TrimStream`
+        // and `TrimShard`.
         Offset::Time(ms) => log.find_kept(shard, ms).await?,
     };
     Ok(log.trim(shard, up_to).await?)
 }
 
-/// Trims before records, or before the time that the metadata has. Both leave what they name.
+/// Trims before the given records, or before the time in the metadata. Both bounds are exclusive.
 pub(super) async fn shards(
     node: &Access,
     request: Request<wire::TrimShardsRequest>,
@@ -85,15 +86,15 @@ pub(super) async fn shards(
     Ok(Response::new(wire::TrimShardsResponse { trim_points }))
 }
 
-/// The time of a trim; one before 1970 is before every record.
+/// Parses a trim time. A time before 1970 precedes every record.
 fn time(value: &MetadataValue<Ascii>) -> Result<u64> {
     let ms = value.to_str().ok().and_then(|text| text.parse::<i64>().ok());
     let ms = ms.ok_or_else(|| ServerError::new(Class::InvalidTrimPoint, "the time is not a number"))?;
     Ok(u64::try_from(ms).unwrap_or(0))
 }
 
-/// Trims the shards that `named` has, or all, up to the first batch appended at `ms` or later. That batch stays, and so does all that is
-/// appended meanwhile.
+/// Trims the shards in `named`, or all shards if it is empty, before the first batch appended at or after
+/// `ms`. That batch and any concurrent appends remain.
 async fn before_time(
     node: &Access,
     name: String,
@@ -130,7 +131,7 @@ async fn before_time(
     .await
 }
 
-/// Trims each shard up to the batch of the earliest of its records here, which stays.
+/// Trims each shard before the batch of its earliest record in `ids`.
 async fn before_records(
     node: &Access,
     name: &str,
@@ -145,12 +146,12 @@ async fn before_records(
     let Resources { log, streams, .. } = node.stream(Right::Manage, name)?;
     let missing = || ServerError::plain(Code::Internal, format!("stream {name} is not found"));
     let stream = streams.find(name).await?.ok_or_else(missing)?;
-    // What another node has stored may be named here before this one has heard of it.
+    // The ids may name batches that another node stored and this node has not seen yet.
     let unheard = points.iter().any(|(shard, id)| log.tail(*shard).is_ok_and(|tail| id.batch_id > tail));
     if unheard {
         log.catch_up(&points.keys().copied().collect::<Vec<_>>()).await?;
     }
-    // Everything is checked before anything is trimmed.
+    // Validate all ids before trimming any shard.
     let mut trims: Vec<(ShardId, Lsn)> = Vec::with_capacity(points.len());
     for (shard, id) in &points {
         if stream.shard(*shard).is_none() {

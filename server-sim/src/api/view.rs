@@ -1,4 +1,4 @@
-//! The RPCs of views, each of which is what a query knows.
+//! The view RPCs. A view is the state of a query.
 
 use super::detached::run_detached;
 use super::peer::{Peer, forward_as_client};
@@ -15,7 +15,7 @@ use hstreamdb_proto::api as wire;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-/// All, in name order.
+/// Lists views in name order.
 pub(super) async fn list(node: &Access, _: wire::ListViewsRequest) -> Result<wire::ListViewsResponse> {
     queries(node)?;
     let mut views: Vec<wire::View> =
@@ -30,7 +30,7 @@ pub(super) async fn get(node: &Access, request: wire::GetViewRequest) -> Result<
     Ok(to_wire(&node.visible_query(&id).await?))
 }
 
-/// Clients come to any node: the one that runs the query does it.
+/// Deletes a view. Clients may call any node, which forwards the call to the query's owner.
 pub(super) async fn delete(
     node: &Access,
     request: Request<wire::DeleteViewRequest>,
@@ -56,12 +56,12 @@ pub(super) async fn delete(
     }
 }
 
-/// Deletes a view that this node serves, also if its query runs.
+/// Deletes a view that this node serves. With `runs`, its query may still be running.
 pub(super) async fn delete_here(node: &Access, id: String, runs: bool) -> Result<()> {
     run_detached(node, async move |node| node.query(&id).await?.delete_view(&id, runs).await).await
 }
 
-/// The other node that serves a query, if one does.
+/// Returns the peer that serves a query, or `None` if this node does.
 async fn owner(node: &Access, id: &str) -> Result<Option<Peer>> {
     let owner = placement::owner(node, Kind::Query, id).await?;
     Ok(Peer::find(node, owner, "serves the view").filter(|_| owner != node.me()))
@@ -105,7 +105,7 @@ fn answer(results: Vec<prost_types::Struct>) -> Response<wire::ExecuteViewQueryR
     Response::new(wire::ExecuteViewQueryResponse { results })
 }
 
-/// What is asked for, and of which view.
+/// Parses a SELECT and returns it with the name of its view.
 fn read(node: &Access, sql: &str, namespace: &str) -> Result<(Query, String)> {
     let engine = queries(node)?.context().engine()?;
     match engine.read(sql).map_err(|error| invalid_sql(&error))? {
@@ -120,13 +120,13 @@ fn read(node: &Access, sql: &str, namespace: &str) -> Result<(Query, String)> {
     }
 }
 
-/// The other node that serves a view, if one does.
+/// Returns the peer that serves a view, or `None` if this node does.
 pub(super) async fn node_of(node: &Access, view: &str) -> Result<Option<Peer>> {
     let id = queries(node)?.view(view).await?.id.clone();
     owner(node, &id).await
 }
 
-/// The rows of a view that this node serves.
+/// Reads the rows of a view that this node serves.
 pub(super) async fn rows(node: &Access, view: &str, select: &Query) -> Result<Vec<prost_types::Struct>> {
     let id = queries(node)?.view(view).await?.id.clone();
     let rows = node.view_rows(&id).await?.select(view, select).await?;
@@ -141,7 +141,7 @@ pub(super) fn to_wire(shown: &QueryDetails) -> wire::View {
         status: state(shown) as i32,
         created_time: i64::try_from(definition.created_ms / 1000).unwrap_or(i64::MAX),
         sql: definition.sql.clone(),
-        // As on published servers without schemas.
+        // Empty, as on upstream servers without schemas.
         schema: Vec::new(),
         query_name: definition.id.clone(),
     }

@@ -1,4 +1,4 @@
-//! Connectors, for operators.
+//! The `connector` admin commands.
 
 use super::super::{cluster, placement};
 use super::output::CommandOutput;
@@ -13,11 +13,11 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Connector {
-    /// All connectors
+    /// List all connectors
     List,
-    /// One connector
+    /// Show one connector
     Describe(ConnectorArg),
-    /// Run a connector again
+    /// Resume a connector
     Resume(ConnectorArg),
     /// Delete a connector
     Delete(ConnectorArg),
@@ -25,7 +25,7 @@ pub(super) enum Connector {
 
 #[derive(Debug, Args)]
 pub(super) struct ConnectorArg {
-    /// The connector's name
+    /// Connector name
     #[arg(short, long)]
     id: String,
 }
@@ -66,14 +66,16 @@ impl Connector {
     }
 }
 
-/// Refuses connectors of other nodes, and says where they are: no client looks up again for an operator.
+/// Rejects a connector that another node owns. The error names that node, because clients do not repeat the
+/// lookup for admin commands.
 async fn here(node: &Access, id: &str) -> Result<()> {
     let owner = placement::owner(node, Kind::Connector, id).await?;
     if owner == node.me() {
         return Ok(());
     }
     let there = cluster::reached(node, owner, None)?;
-    let text = format!("connector {id} is on node {owner}: say it to {}:{}", there.host, there.port);
+    let text =
+        format!("connector {id} is on node {owner}: send the command to {}:{}", there.host, there.port);
     Err(ServerError::new(Class::WrongServer, text))
 }
 

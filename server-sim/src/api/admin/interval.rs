@@ -1,11 +1,11 @@
-//! Intervals as operators write them: `500ms`, `10s`, `1min`, `1h`.
+//! Parses the intervals of admin commands: `500ms`, `10s`, `1min`, `1h`.
 
 use hstreamdb_proto::written::span;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A time span that is written as it was read.
+/// A duration that is displayed with its original spelling.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Interval {
     text: String,

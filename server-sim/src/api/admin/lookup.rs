@@ -1,4 +1,4 @@
-//! Which node serves what.
+//! The `lookup` admin command, which finds the node that serves a resource.
 
 use super::super::lookup;
 use super::output::CommandOutput;
@@ -10,14 +10,14 @@ use hstreamdb_proto::api::{LookupResourceRequest, ResourceType};
 
 #[derive(Debug, Args)]
 pub(super) struct Lookup {
-    /// What kind of thing
+    /// Resource type
     #[arg(ignore_case = true)]
     kind: Kind,
-    /// Its name or id
+    /// Resource name or id
     id: String,
 }
 
-/// Kinds of things that are served by one node.
+/// Resource types that a single node serves.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(super) enum Kind {
     Stream,

@@ -1,4 +1,4 @@
-//! What is stored about resources.
+//! The `meta` admin commands, which show the stored metadata of resources.
 
 use super::output::CommandOutput;
 use super::sub;
@@ -13,33 +13,33 @@ use std::sync::Arc;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Meta {
-    /// Everything of a kind
+    /// List all entries of a resource type
     List {
-        /// The kind
+        /// Resource type
         #[arg(short, long, ignore_case = true)]
         resource: ListKind,
     },
-    /// One entry
+    /// Show one entry
     Get(ResourceArg),
-    /// Where everything is stored
+    /// Show the location of the metadata store
     Info,
-    /// The node that a resource was given to
+    /// Show the node that a resource is assigned to
     GetTask(ResourceArg),
-    /// Remove what deleted connectors left
+    /// Remove data left by deleted connectors
     CleanConnectors,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct ResourceArg {
-    /// The kind
+    /// Resource type
     #[arg(short, long, ignore_case = true)]
     resource: Kind,
-    /// Its id
+    /// Resource id
     #[arg(short, long)]
     id: String,
 }
 
-/// Kinds that can be listed.
+/// Resource types that `meta list` accepts.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(super) enum ListKind {
     Subscription,
@@ -50,7 +50,7 @@ pub(super) enum ListKind {
     ConnectorInfos,
 }
 
-/// Kinds that can be asked for one by one.
+/// Resource types that `meta get` and `meta get-task` accept.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(super) enum Kind {
     Subscription,
@@ -111,8 +111,8 @@ fn subscription(node: &Access, id: &str) -> Result<Arc<Definition>> {
     node.subscription(Right::Describe, id)?.subscriptions.get(id)
 }
 
-/// The node that a resource belongs to, once one has begun to serve it. A node that is alone owns everything and stores
-/// nothing about that.
+/// Returns the stored owner of a resource, which is set when a node first serves it. A standalone node owns
+/// everything and stores no owners.
 async fn task(node: &Access, kind: Kind, id: String) -> Result<CommandOutput> {
     let kind = match kind {
         Kind::Subscription => Owned::Subscription,
@@ -153,7 +153,7 @@ fn infos<'a>(connectors: impl Iterator<Item = &'a Shown>) -> CommandOutput {
     CommandOutput::table(["Task ID", "Connector Name", "Type", "Target", "Status"], connectors.map(row))
 }
 
-/// A table, unless nothing is in it.
+/// Replaces an empty table with "Not Found".
 fn found(answer: CommandOutput) -> CommandOutput {
     match &answer {
         CommandOutput::Table { rows, .. } if rows.is_empty() => CommandOutput::not_found(),

@@ -1,7 +1,7 @@
-//! `SendAdminCommand`: the operator's command line.
+//! `SendAdminCommand`: parses and runs admin commands.
 //!
-//! A command is a line of words that begins with `server`. Each family of commands is a file: its grammar as a
-//! `clap` enum, and what its commands do. A new command is a variant and a match arm there.
+//! A command is a command line that begins with `server`. Each command group has one file, with its grammar
+//! (a `clap` enum) and its implementation. To add a command, add a variant and a match arm there.
 
 mod connector;
 mod interval;
@@ -26,12 +26,12 @@ use clap::{Parser, Subcommand};
 use hstreamdb_proto::api as wire;
 use tonic::Code;
 
-/// Longest command in bytes.
+/// Maximum command length in bytes.
 const MAX_COMMAND: usize = 16 * 1024;
-/// Most words of a command.
+/// Maximum number of words in a command.
 const MAX_WORDS: usize = 256;
 
-/// Commands for one node.
+/// Admin commands for one node.
 #[derive(Debug, Parser)]
 #[command(name = "server", disable_version_flag = true, color = clap::ColorChoice::Never, term_width = 120)]
 struct Line {
@@ -41,40 +41,40 @@ struct Line {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Counters, rates and latencies of this node
+    /// Show the counters, rates and latencies of this node
     Stats(stats::Stats),
-    /// Set all counters of this node to 0
+    /// Reset all counters of this node to 0
     ResetStats,
-    /// Which node serves a resource
+    /// Show the node that serves a resource
     Lookup(lookup::Lookup),
-    /// Streams
+    /// Manage streams
     #[command(subcommand)]
     Stream(stream::Stream),
-    /// Subscriptions
+    /// Manage subscriptions
     #[command(subcommand, visible_alias = "subscription")]
     Sub(sub::Sub),
-    /// Views
+    /// List views
     #[command(subcommand)]
     View(view::View),
-    /// Queries
+    /// Manage queries
     #[command(subcommand)]
     Query(query::Query),
-    /// Connectors
+    /// Manage connectors
     #[command(subcommand)]
     Connector(connector::Connector),
-    /// What is stored about resources
+    /// Show the stored metadata of resources
     #[command(subcommand)]
     Meta(meta::Meta),
-    /// State of the nodes of the cluster
+    /// Show the state of each node in the cluster
     Status,
-    /// Take a dead node that does not come back out of the list; one that starts again is listed again
+    /// Remove a dead node from the member list; it is listed again if it restarts
     Forget {
-        /// Its number
+        /// Node id
         id: u32,
     },
     /// Bootstrap the cluster
     Init,
-    /// Whether the cluster is ready
+    /// Check whether the cluster is ready
     Ready,
 }
 
@@ -109,10 +109,10 @@ async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> R
     }
 }
 
-/// The command, or the help that was asked for.
+/// Returns the parsed command, or the help text if the line asks for help.
 ///
 /// # Errors
-/// Plain text and INTERNAL, as published servers answer: what is wrong and how the command is used.
+/// INTERNAL with a plain-text reason and usage, as on upstream servers.
 fn parse(line: &str) -> Result<std::result::Result<Command, String>> {
     let unusable = |text: String| ServerError::plain(Code::Internal, text);
     if line.len() > MAX_COMMAND {

@@ -1,4 +1,4 @@
-//! The nodes of the cluster: their states, `init` and `ready`.
+//! The `status`, `forget`, `init` and `ready` admin commands.
 
 use super::output::CommandOutput;
 use crate::api::cluster;
@@ -27,7 +27,7 @@ fn state_name(state: NodeState) -> &'static str {
     }
 }
 
-/// A dead node does not come back: the others list it no more.
+/// Removes a dead node from the member list of all nodes.
 pub(super) async fn forget(node: &Access, id: NodeId) -> Result<CommandOutput> {
     node.everything(Right::Manage)?;
     let refused = |text: String| Err(ServerError::plain(Code::FailedPrecondition, text));
@@ -36,14 +36,14 @@ pub(super) async fn forget(node: &Access, id: NodeId) -> Result<CommandOutput> {
         Some(MemberState::Down) => node.gossip.write_off(id).await,
         Some(MemberState::Left) => {}
         Some(MemberState::Alive | MemberState::Suspect) => {
-            return refused(format!("node {id} is not dead: stop it, then it is listed no more"));
+            return refused(format!("node {id} is not dead: stop it to remove it from the list"));
         }
         None => return refused(format!("there is no node {id} in this cluster")),
     }
     Ok(CommandOutput::ok())
 }
 
-/// Founds the cluster, or finds it founded.
+/// Bootstraps the cluster. Also succeeds if it is already bootstrapped.
 pub(super) async fn init(node: &Access) -> Result<CommandOutput> {
     node.everything(Right::Manage)?;
     node.bootstrap.init().await.map_err(|error| {

@@ -1,15 +1,15 @@
-//! What a command answers, as JSON text.
+//! The output of an admin command and its JSON encoding.
 
 use serde_json::json;
 
-/// The answer to a command that was carried out.
+/// The output of a command that ran.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CommandOutput {
-    /// Rows under headers.
+    /// A table with column headers.
     Table { headers: Vec<String>, rows: Vec<Vec<String>> },
-    /// A sentence.
+    /// A plain-text message.
     Plain(String),
-    /// Why there is no answer.
+    /// An error message.
     Error(String),
 }
 

@@ -1,4 +1,4 @@
-//! Queries.
+//! The `query` admin commands.
 
 use super::output::CommandOutput;
 use crate::api::query::{self, state};
@@ -10,19 +10,19 @@ use hstreamdb_proto::api::{ResumeQueryRequest, TaskStatusPb};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Query {
-    /// All queries
+    /// List all queries
     List,
-    /// Whether a query runs
+    /// Show whether a query is running
     Status(QueryArg),
-    /// One query
+    /// Show one query
     Describe(QueryArg),
-    /// Run a query again
+    /// Resume a query
     Resume(QueryArg),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct QueryArg {
-    /// The query's id
+    /// Query id
     #[arg(short, long)]
     id: String,
 }

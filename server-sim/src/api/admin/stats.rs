@@ -1,4 +1,4 @@
-//! Statistics as tables.
+//! The `stats` and `reset-stats` admin commands.
 
 use super::super::stats::{
     CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_COUNTERS, check_intervals, connector_counter, counter, names,
@@ -16,15 +16,16 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(super) struct Stats {
-    /// What it is counted for
+    /// Category of the statistic
     #[arg(ignore_case = true)]
     category: Category,
-    /// Name of the counter, the time series or the histogram
+    /// Name of the counter, time series or histogram
     name: String,
-    /// Time over which a rate is taken, as 500ms, 10s or 1min, at most 10min; repeatable [default: 1min 5min 10min]
+    /// Interval over which a rate is averaged, such as 500ms, 10s or 1min, at most 10min; repeatable
+    /// [default: 1min 5min 10min]
     #[arg(short, long, value_name = "INTERVAL")]
     intervals: Vec<Interval>,
-    /// Part of all durations of a histogram, 0 to 1; repeatable [default: 0.5 0.75 0.95 0.99]
+    /// Quantile of a histogram, from 0 to 1; repeatable [default: 0.5 0.75 0.95 0.99]
     #[arg(short, long, value_name = "PART", value_parser = parse_part)]
     percentiles: Vec<f64>,
 }
@@ -110,7 +111,7 @@ impl Stats {
         })
     }
 
-    /// A table with a column per interval.
+    /// Builds a table with one column per interval.
     fn rates(
         &self,
         of: &str,
@@ -124,7 +125,7 @@ impl Stats {
         check_intervals(&durations)?;
         let columns = intervals.iter().map(|interval| format!("{}_{interval}", self.name));
         let row = |(object, rates): (String, Vec<f64>)| {
-            // Rounded down, as published servers do.
+            // Round down, as upstream servers do.
             std::iter::once(object).chain(rates.iter().map(|rate| (*rate as u64).to_string())).collect()
         };
         Ok(CommandOutput::Table {
@@ -148,7 +149,7 @@ fn counters(of: &str, name: &str, values: Vec<(String, u64)>) -> CommandOutput {
     CommandOutput::table([of, name], values.into_iter().map(|(object, value)| [object, value.to_string()]))
 }
 
-/// The table of a part that this server does not have.
+/// Returns an empty table for an upstream counter that this server does not track.
 fn none_exist(of: &str, name: &str, known: &[&str]) -> CommandOutput {
     if known.contains(&name) { counters(of, name, Vec::new()) } else { unknown(name, known.iter().copied()) }
 }
@@ -161,7 +162,7 @@ fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> CommandO
     CommandOutput::Error(format!("there is no statistic {}; there are {}", quote(name), names(known)))
 }
 
-/// `p99`, `p99.9`.
+/// Formats a quantile as `p99` or `p99.9`.
 fn percent(part: f64) -> String {
     format!("p{}", (part * 1e8).round() / 1e6)
 }

@@ -1,4 +1,4 @@
-//! Streams.
+//! The `stream` admin commands.
 
 use super::super::stream as calls;
 use super::output::CommandOutput;
@@ -10,34 +10,34 @@ use hstreamdb_proto::api as wire;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Stream {
-    /// All streams
+    /// List all streams
     List,
     /// Create a stream
     Create {
-        /// Its name
+        /// Stream name
         name: String,
-        /// Copies of each record [default: as many as the server is set to]
+        /// Number of replicas of each record [default: the server's setting]
         #[arg(short, long, allow_negative_numbers = true)]
         replication_factor: Option<u32>,
-        /// Seconds for which records are kept; 0 is for ever
+        /// Retention in seconds; 0 keeps records forever
         #[arg(short, long, allow_negative_numbers = true, default_value_t = 604_800)]
         backlog_duration: u32,
         /// Number of shards
         #[arg(short, long, allow_negative_numbers = true, default_value_t = 1)]
         shards: u32,
     },
-    /// Streams that cannot be reached or lack copies of their records, why, and what to do
+    /// List unreachable or under-replicated streams, with the cause and the remedy
     Check,
-    /// One stream
+    /// Show one stream
     Describe {
-        /// Its name
+        /// Stream name
         name: String,
     },
     /// Delete a stream
     Delete {
-        /// Its name
+        /// Stream name
         name: String,
-        /// Even if subscriptions read it
+        /// Delete the stream even if it has subscriptions
         #[arg(short, long)]
         force: bool,
     },

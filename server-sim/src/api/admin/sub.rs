@@ -1,4 +1,4 @@
-//! Subscriptions.
+//! The `sub` admin commands.
 
 use super::super::{counts, subscription as calls};
 use super::output::CommandOutput;
@@ -16,35 +16,35 @@ use tonic::metadata::MetadataMap;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Sub {
-    /// All subscriptions
+    /// List all subscriptions
     List,
     /// Create a subscription
     Create {
-        /// Its id
+        /// Subscription id
         id: String,
-        /// The stream it reads
+        /// Stream to subscribe to
         #[arg(long)]
         stream: String,
-        /// Seconds until a record that was not acknowledged is delivered again
+        /// Seconds before an unacknowledged record is redelivered
         #[arg(long, default_value_t = 60, allow_negative_numbers = true)]
         ack_timeout: i32,
-        /// Most records in flight
+        /// Maximum number of unacknowledged records
         #[arg(long, default_value_t = 10_000, allow_negative_numbers = true)]
         max_unacked_records: i32,
-        /// Where it begins
+        /// Start position
         #[arg(long, value_enum, ignore_case = true, default_value_t = Offset::Latest)]
         offset: Offset,
     },
-    /// One subscription
+    /// Show one subscription
     Describe {
-        /// Its id
+        /// Subscription id
         id: String,
     },
     /// Delete a subscription
     Delete {
-        /// Its id
+        /// Subscription id
         id: String,
-        /// Even if consumers are attached
+        /// Delete the subscription even if consumers are attached
         #[arg(short, long)]
         force: bool,
     },
@@ -53,7 +53,7 @@ pub(super) enum Sub {
     /// Delete all subscriptions
     #[command(name = "deleteall")]
     DeleteAll {
-        /// Even if consumers are attached
+        /// Also delete subscriptions that have consumers attached
         #[arg(short, long)]
         force: bool,
     },
@@ -108,7 +108,7 @@ impl Sub {
             }
             Sub::DeleteAll { force } => {
                 let mut outcome = Ok(CommandOutput::ok());
-                // One that has to stay is no reason to keep the others.
+                // If one deletion fails, still delete the others.
                 let Resources { subscriptions, .. } = node.everything(Right::Read)?;
                 for definition in subscriptions.with_prefix("") {
                     match subscriptions.delete(&definition.id, force).await {
@@ -123,7 +123,7 @@ impl Sub {
     }
 }
 
-/// Everything an operator may want to know about subscriptions.
+/// Builds a table with the settings of each subscription.
 pub(super) fn describe(
     node: &Access,
     definitions: impl IntoIterator<Item = Arc<Definition>>,
@@ -145,7 +145,7 @@ pub(super) fn describe(
     CommandOutput::table(headers, definitions.into_iter().map(row))
 }
 
-/// When a subscription was created, in RFC 3339.
+/// Formats the creation time of a subscription as RFC 3339.
 fn created(definition: &Definition) -> String {
     timestamp(definition.created_ms).to_string()
 }

@@ -1,5 +1,4 @@
-//! What operators can do with subscriptions beyond the published commands: see how far they are, move them, and
-//! change their redelivery policy.
+//! The `sub lag`, `sub seek` and `sub policy` admin commands, which upstream servers do not have.
 
 use super::output::CommandOutput;
 use crate::auth::Right;
@@ -13,31 +12,31 @@ use hstreamdb_proto::written::time::{self, Zone};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SubExtension {
-    /// How far a subscription is behind the end of each shard
+    /// Show the lag of a subscription in each shard
     Lag {
-        /// Its id
+        /// Subscription id
         id: String,
     },
-    /// Move a subscription to another position; what was acknowledged does not count any more
+    /// Move a subscription to another position, discarding its acknowledgements
     Seek {
-        /// Its id
+        /// Subscription id
         id: String,
-        /// earliest, latest, a time such as 2026-01-31T13:00:00Z (in UTC unless it says otherwise), milliseconds since 1970, a span
-        /// back from now such as -2h, or a record id (other shards then stay)
+        /// earliest, latest, a time such as 2026-01-31T13:00:00Z (UTC by default), milliseconds since 1970, a
+        /// relative time such as -2h, or a record id (moves only that record's shard)
         #[arg(long, value_parser = position, allow_hyphen_values = true)]
         to: Position,
-        /// Even if consumers are attached: they are sent away and come back to the new position
+        /// Seek even if consumers are attached: they are disconnected and reconnect at the new position
         #[arg(short, long)]
         force: bool,
     },
-    /// Show the redelivery policy of a subscription, or change what is given of it
+    /// Show the redelivery policy of a subscription, or change the given settings
     Policy {
-        /// Its id
+        /// Subscription id
         id: String,
-        /// Whether what a departed consumer has goes to others at once
+        /// Whether the unacknowledged records of a disconnected consumer are redelivered immediately
         #[arg(long)]
         redeliver_on_disconnect: Option<bool>,
-        /// Deliveries of a record before it goes to the dead-letter stream; 0 lifts the limit
+        /// Maximum deliveries of a record before it goes to the dead-letter stream; 0 removes the limit
         #[arg(long)]
         max_deliveries: Option<u32>,
         /// The dead-letter stream
@@ -54,7 +53,7 @@ fn position(text: &str) -> std::result::Result<Position, String> {
     if text.eq_ignore_ascii_case("latest") {
         return Ok(Position::Latest);
     }
-    // Before record ids, which a date could be.
+    // Try times first, because a date also parses as a record id.
     if let Some(time) = time::parse(text, Zone::Utc) {
         let ms = u64::try_from(time?);
         return ms.map(Position::Time).map_err(|_| "no record is from before 1970".to_owned());
@@ -93,7 +92,7 @@ impl SubExtension {
                 let rows = first
                     .into_iter()
                     .map(|first| [first.shard_id.to_string(), first.batch_id.to_string(), first.to_string()]);
-                // The second column is for programs that were written before there was the third.
+                // The second column remains for programs written before the third was added.
                 Ok(CommandOutput::table(["Shard ID", "First Batch", "First Record"], rows))
             }
             SubExtension::Policy { id, redeliver_on_disconnect, max_deliveries, dead_letter_stream } => {

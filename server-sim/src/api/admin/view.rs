@@ -1,4 +1,4 @@
-//! Views.
+//! The `view` admin commands.
 
 use super::output::CommandOutput;
 use crate::api::view::to_wire;
@@ -8,7 +8,7 @@ use hstreamdb_proto::api::TaskStatusPb;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum View {
-    /// All views
+    /// List all views
     List,
 }
 

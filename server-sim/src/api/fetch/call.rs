@@ -14,10 +14,10 @@ use hstreamdb_proto::metadata;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Batches for a consumer.
+/// The stream of batches sent to a consumer.
 pub(in crate::api) type Responses = BoxStream<'static, Result<StreamingFetchResponse, Status>>;
 
-/// The messages of a consumer.
+/// The stream of requests from a consumer.
 pub(super) type Requests = BoxStream<'static, Result<StreamingFetchRequest, Status>>;
 
 /// A consumer's call with its first message.
@@ -72,7 +72,7 @@ impl Call {
     }
 }
 
-/// What makes every client look the subscription up again.
+/// Builds the status that makes every client look up the subscription again.
 pub(super) fn unavailable(text: impl Into<String>) -> Status {
     status(ServerError::new(Class::ServerNotAvailable, text.into()))
 }

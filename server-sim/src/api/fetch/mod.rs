@@ -1,7 +1,7 @@
-//! `StreamingFetch`: at the owner of the subscription, wherever its consumer came.
+//! The `StreamingFetch` RPC: routes a consumer to the owner of its subscription.
 //!
-//! No status makes all published clients look a subscription up again, so a consumer that came to another node is passed
-//! on: this node opens the same call at the owner and hands everything through, both ways.
+//! No status makes all upstream clients repeat the lookup. A node that does not own the subscription
+//! therefore opens the same call on the owner and relays messages in both directions.
 
 mod call;
 mod relay;
@@ -22,7 +22,8 @@ use hstream_streams::status::status;
 use hstreamdb_proto::api::StreamingFetchRequest;
 use tonic::{Request, Response, Status, Streaming};
 
-/// A call of a client. It ends when the client loses the right to read, also if the client takes no more responses.
+/// Handles a client's call. The call ends when the client loses the read right, even if the client has
+/// stopped reading responses.
 pub(super) async fn fetch(
     node: &Access,
     request: Request<Streaming<StreamingFetchRequest>>,
@@ -32,7 +33,7 @@ pub(super) async fn fetch(
         return route(node, call).await;
     }
     let id = call.first.subscription_id.clone();
-    // The first message may come long after the token was accepted.
+    // The first message may arrive long after the token was accepted.
     let node = &node.current().map_err(status)?;
     let stream = node.subscription(Right::Read, &id).and_then(|resources| resources.subscriptions.get(&id));
     let stream = stream.map_err(status)?.stream_name.clone();
@@ -41,17 +42,18 @@ pub(super) async fn fetch(
     Ok(route(node, call).await?.map(|responses| until_revoked(responses, revoked)))
 }
 
-/// The responses until the right is revoked, and then the reason.
+/// Yields the responses until the right is revoked, then the error.
 fn until_revoked(responses: Responses, revoked: Shared<BoxFuture<'static, ServerError>>) -> Responses {
     let reason = revoked.clone();
     let last = futures::stream::once(async move { reason.peek().cloned() });
     responses.take_until(revoked).chain(last.filter_map(async |reason| Some(Err(status(reason?))))).boxed()
 }
 
-/// Serves a call here, or passes it on to the owner.
+/// Serves a call on this node, or relays it to the owner.
 async fn route(node: &Access, call: Call) -> Result<Response<Responses>, Status> {
     let id = &call.first.subscription_id;
-    // Whether it exists is known everywhere; where it is may have to wait for this node to be ready.
+    // Check existence first: every node knows it, whereas finding the owner may wait until this node is
+    // ready.
     let Resources { subscriptions, .. } = node.subscription(Right::Read, id).map_err(status)?;
     subscriptions.get(id).map_err(status)?;
     placement::owner(node, Kind::Subscription, id).await.map_err(status)?;
@@ -62,8 +64,8 @@ async fn route(node: &Access, call: Call) -> Result<Response<Responses>, Status>
     }
 }
 
-/// A call that another node passed on. It is never passed on again: two nodes that disagree about the owner would send it
-/// to and fro.
+/// Handles a call that another node relayed. It is never relayed again, because two nodes that disagree about
+/// the owner would loop.
 pub(super) async fn fetch_forwarded(
     node: &Access,
     request: Request<Streaming<StreamingFetchRequest>>,

@@ -1,8 +1,8 @@
-//! A consumer's call, passed on to the owner of its subscription.
+//! Relays a consumer's call to the owner of its subscription.
 //!
-//! One message at a time is under way in each direction, and what goes to the consumer is charged to the memory for
-//! deliveries, so a consumer that does not read holds up its owner and nobody else. The call ends when either side does,
-//! and as soon as the owner is found dead.
+//! One message is in flight in each direction, and messages for the consumer are charged to the delivery
+//! memory budget. A consumer that stops reading therefore applies back-pressure only to its own call on the
+//! owner. The call ends when either side ends it, or as soon as the owner is declared dead.
 
 use super::super::peer::Peer;
 use super::call::{Call, Requests, Responses, unavailable};
@@ -19,19 +19,20 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-/// How long the owner may take until it serves: it may have to wait until the one before it certainly does not.
+/// Time allowed for the owner to start serving. It may have to wait until the previous owner has certainly
+/// stopped.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long the owner may take to read the last requests of a consumer that has gone.
+/// Time allowed for the owner to read the last requests of a disconnected consumer.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How the end of the call comes to the consumer, or a message with what it is charged.
+/// A message with its memory charge, or the status that ends the consumer's call.
 type Relayed = Result<(StreamingFetchResponse, Charge), Status>;
 
 pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Response<Responses>, Status> {
     let place = node.peers.place().ok_or_else(|| {
         unavailable(
-            "this node passes on as many consumers as it can; look the subscription up and call its node",
+            "this node is at its limit of relayed consumers; look the subscription up and call its node",
         )
     })?;
     let Some(member) = node.members().get(owner).cloned() else {
@@ -66,7 +67,7 @@ pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Re
     Ok(response)
 }
 
-/// What the consumer sends, up to the last message that came before it broke off.
+/// Yields the consumer's requests, up to the last one received before it disconnected.
 fn forward(
     first: StreamingFetchRequest,
     rest: Requests,
@@ -85,8 +86,8 @@ fn forward(
     futures::stream::iter([first]).chain(rest)
 }
 
-/// Passes on what the owner sends, until either side ends. Dropping `messages` cancels the call at the owner, and with it what
-/// is on its way there.
+/// Relays the owner's responses until either side ends. Dropping `messages` cancels the call on the owner,
+/// including requests still in flight.
 async fn pass_back(
     owner: Peer,
     mut messages: Streaming<StreamingFetchResponse>,
@@ -100,7 +101,7 @@ async fn pass_back(
                 Ok(Some(message)) => message,
                 Ok(None) => return,
                 Err(status) => {
-                    // Fails if nobody listens.
+                    // Fails if the consumer has disconnected.
                     let _ = sender.send(Err(client_status(&owner, status))).await;
                     return;
                 }
@@ -120,7 +121,8 @@ async fn pass_back(
             return;
         }
     }
-    // The consumer may have acknowledged just before it went. The owner ends the call when it has read that.
+    // The consumer may have acknowledged records just before it disconnected. The owner ends the call after
+    // reading those acknowledgements.
     let read = async { while let Ok(Some(_)) = messages.message().await {} };
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, read).await;
 }
@@ -139,7 +141,7 @@ fn responses(receiver: mpsc::Receiver<Relayed>) -> Responses {
     .boxed()
 }
 
-/// What the owner said, as it was said; what the way to it did is ours to tell.
+/// Passes on the owner's status unchanged, and converts a transport failure to UNAVAILABLE.
 fn client_status(owner: &Peer, status: Status) -> Status {
     owner.transport_failure(&status).map_or(status, unavailable)
 }
