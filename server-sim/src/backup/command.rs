@@ -1,10 +1,10 @@
 //! The `backup` and `restore` commands.
 
-/// What the program does instead of serving.
+/// A command that the program runs instead of serving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Command {
-    /// Copy the store into a new folder while nodes serve
+    /// Copy the store to a new folder while the nodes keep serving
     Backup,
-    /// Put a backup into a store without data
+    /// Restore a backup to an empty store
     Restore,
 }

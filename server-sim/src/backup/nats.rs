@@ -1,4 +1,4 @@
-//! Backing up and restoring a store on NATS, and what the commands say meanwhile.
+//! Backs up and restores a NATS store, and prints progress.
 
 use super::command::Command;
 use crate::query::{QuiesceRequest, journals};
@@ -15,15 +15,16 @@ use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// A pass that takes less has left little behind it.
+/// A copy pass shorter than this leaves little new data, so no further pass is needed.
 const SHORT_PASS: Duration = Duration::from_secs(2);
-/// Passes at most: what comes faster than it is copied is copied behind the moment.
+/// Maximum number of copy passes. Data that arrives faster than it is copied is copied after the snapshot
+/// point.
 const MAX_PASSES: usize = 10;
 /// Time that nodes get to quiesce their queries in the first attempt.
 const FIRST_QUIESCE_DELAY: Duration = Duration::from_millis(50);
-/// The same in the last attempt.
+/// Time that nodes get to quiesce their queries in the last attempt.
 const MAX_QUIESCE_DELAY: Duration = Duration::from_secs(2);
-/// How often the commands say how far they are.
+/// Interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn run(command: Command, folder: &Path, store: &JetStreamOptions) -> Result<(), String> {
@@ -79,7 +80,7 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
     Ok(())
 }
 
-/// Finds a moment in which all queries stand still, and copies everything up to there.
+/// Takes a snapshot point at which all queries are quiesced, and copies everything up to it.
 async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
     let meta = backup.meta();
     let mut backoff = Backoff::new(FIRST_QUIESCE_DELAY, MAX_QUIESCE_DELAY);
@@ -89,11 +90,11 @@ async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
         let since = Instant::now();
         let moment = if has_queries {
             let requested = QuiesceRequest::new(meta.clone()).await?;
-            // Nodes do not answer: the journals show whether it was long enough.
+            // Nodes do not confirm the request. Their journals show whether the delay was long enough.
             sleep(delay).await;
             let moment = backup.moment(is_number_of_run).await;
             requested.withdraw().await?;
-            print_line(&format!("queries stood still for {:.2} s", since.elapsed().as_secs_f32()));
+            print_line(&format!("queries were suspended for {:.2} s", since.elapsed().as_secs_f32()));
             moment?
         } else {
             backup.moment(is_number_of_run).await?
@@ -143,7 +144,7 @@ async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String
     for warning in warnings {
         print_line(&format!("warning: {warning}"));
     }
-    print_line(&format!("done: {streams} streams of NATS were made; start the nodes with this --store"));
+    print_line(&format!("done: {streams} NATS streams were created; start the nodes with this --store"));
     Ok(())
 }
 
@@ -159,7 +160,7 @@ async fn report_progress(progress: &Progress) -> std::convert::Infallible {
     }
 }
 
-/// Writing fails if the reader of the output has gone.
+/// Prints a line, ignoring errors such as a closed pipe.
 fn print_line(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

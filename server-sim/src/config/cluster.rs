@@ -1,4 +1,4 @@
-//! What flags and file say about the cluster.
+//! Cluster settings from flags and the configuration file.
 
 use super::file::{Gossip, Server};
 use super::secret::Secret;
@@ -9,45 +9,48 @@ use clap::builder::BoolishValueParser;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Leases in milliseconds: shorter ones lapse at every hiccup of a disk, longer ones hold up whoever takes over.
+/// Allowed lease durations in milliseconds. Shorter leases expire on every disk stall; longer ones delay
+/// failover.
 const LEASE_MS: std::ops::RangeInclusive<u64> = 500..=600_000;
-/// The default over a store that is replicated: when one of its servers dies nothing can be renewed until another one leads,
-/// which takes 4 to 10 seconds, and a healthy node should not lose everything it serves by that.
+/// Default lease with a replicated store. When a store server dies, leases cannot be renewed until a new
+/// leader is elected, which takes 4 to 10 seconds. A healthy node should keep its resources through that.
 const REPLICATED_STORE_LEASE: Duration = Duration::from_secs(10);
-/// Longest name of a cluster or a copy in bytes.
+/// Maximum length of a cluster name or copy name in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Flags about the cluster.
+/// Cluster flags.
 #[derive(Debug, clap::Args)]
 pub(super) struct ClusterFlags {
-    /// Where to look for other nodes, this one included if it founds the cluster with them [default: none, a node alone]
+    /// Nodes to contact to join the cluster; include this node if it bootstraps the cluster with them
+    /// [default: none, a standalone node]
     #[arg(long, value_name = "HOST[:INTERNAL-PORT],...", env = "HSTREAM_SEED_NODES")]
     seed_nodes: Option<String>,
-    /// Host name or address that other nodes are told [default: the advertised address]
+    /// Host name or address advertised to other nodes [default: the advertised address]
     #[arg(long, value_name = "HOST", env = "HSTREAM_GOSSIP_ADDRESS")]
     gossip_address: Option<String>,
-    /// Nodes of another name are strangers [default: hstream]
+    /// Cluster name; nodes with a different name are rejected [default: hstream]
     #[arg(long, value_name = "NAME", env = "HSTREAM_CLUSTER_NAME")]
     cluster_name: Option<String>,
-    /// Found the cluster as soon as all seeds are up, without `hstream init`
+    /// Bootstrap the cluster as soon as all seed nodes are up, without `hstream init`
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     auto_init: Option<bool>,
-    /// What authenticates gossip: 16 bytes or more in hexadecimal or base64, the same on every node; better in
-    /// the environment or a file than on a command line [default: nodes do not prove who they are]
+    /// Key that authenticates gossip: at least 16 bytes in hexadecimal or base64, the same on every node.
+    /// Prefer the environment or a file to the command line [default: gossip is not authenticated]
     #[arg(long, value_name = "KEY", env = "HSTREAM_GOSSIP_KEY", hide_env_values = true)]
     gossip_key: Option<Secret>,
-    /// File with that key
+    /// File that contains the gossip key
     #[arg(long, value_name = "FILE", env = "HSTREAM_GOSSIP_KEY_PATH")]
     gossip_key_path: Option<PathBuf>,
-    /// How long a node may serve what it owns without having renewed its lease [default: 3000, with --store 10000]
+    /// Time for which a node may serve its resources without renewing its lease
+    /// [default: 3000, with --store 10000]
     #[arg(long, value_name = "MILLISECONDS")]
     lease_ms: Option<u64>,
 }
 
-/// Brings both together; `internal_port` is this node's, and `shared` whether it has a --store.
+/// Merges flags and file. `internal_port` is this node's port, and `shared` is true with `--store`.
 ///
 /// # Errors
-/// One sentence: which setting is wrong, and why.
+/// A one-sentence message that names the invalid setting and the reason.
 pub(super) fn cluster(
     flags: ClusterFlags,
     file: &mut Server,
@@ -66,12 +69,12 @@ pub(super) fn cluster(
     check_name("--cluster-name", &cluster_name)?;
     let gossip_address = flags.gossip_address.or(file.gossip_address.take());
     if let Some(address) = &gossip_address {
-        // It has the port that is put in only if it has none of its own.
+        // An address without a port takes whichever default port is passed in.
         let host_alone =
             [1, 2].iter().all(|&port| Seed::parse(address, port).is_ok_and(|seed| seed.port() == port));
         if !host_alone {
             return Err(format!(
-                "--gossip-address: {address:?} is no host name or address; the port goes into --internal-port"
+                "--gossip-address: {address:?} is not a host name or address; set the port with --internal-port"
             ));
         }
     }
@@ -103,10 +106,10 @@ pub(super) fn cluster(
     Ok(cluster)
 }
 
-/// Checks what a `flag` names a cluster or a copy of it.
+/// Validates the cluster name or copy name given with `flag`.
 ///
 /// # Errors
-/// One sentence with the flag and what a name may be.
+/// A one-sentence message with the flag and the rules for names.
 pub(super) fn check_name(flag: &str, name: &str) -> Result<(), String> {
     let fits = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     if name.is_empty() || name.len() > MAX_NAME_BYTES || !name.chars().all(fits) {
@@ -119,7 +122,7 @@ pub(super) fn check_name(flag: &str, name: &str) -> Result<(), String> {
 
 fn settings(file: Gossip) -> GossipSettings {
     let default = GossipSettings::default();
-    // As published servers have it.
+    // Microseconds, as on upstream servers.
     let micros = |given: Option<u64>, default| given.map_or(default, Duration::from_micros);
     GossipSettings {
         probe_interval: micros(file.probe_interval, default.probe_interval),

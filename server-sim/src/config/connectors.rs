@@ -1,7 +1,7 @@
-//! What flags and file say about connectors.
+//! Connector settings from flags and the configuration file.
 //!
-//! Deployments of published servers name container images and a network for them. These keys and flags are taken whatever
-//! they hold: the server starts, says what has become of them, and tells the users who ask for such a connector.
+//! Upstream deployments configure container images and a container network. The server accepts those keys and
+//! flags with any value and logs that it ignores them. Users who request such a connector get an explanation.
 
 use crate::io::measure::{self, DURATION, SIZE};
 use crate::io::registry::{self, ConnectorKind, NoProgram, Program, Registry};
@@ -13,16 +13,16 @@ const SECTION: &str = "hserver.hstream-io";
 const KEYS: &str = "tasks-path, max-running, sources, sinks";
 const PROGRAM_KEYS: &str =
     "command, protocol, environment, memory, disk, answer-within, end-within, stall, max-running";
-/// Longest name of a program's target.
+/// Maximum length of a program's target name.
 const MAX_TARGET_LEN: usize = 80;
 
-/// Flags about connectors.
+/// Connector flags.
 #[derive(Debug, clap::Args)]
 pub(super) struct ConnectorFlags {
-    /// Allow a program as a connector, as "source faker /opt/faker/bin/source-faker"; repeatable
+    /// Register a program as a connector, such as "source faker /opt/faker/bin/source-faker"; repeatable
     #[arg(long = "io-connector", value_name = "source|sink NAME COMMAND")]
     connectors: Vec<String>,
-    /// Where connectors have their working folders [default: io in --data-dir; with --store hstream-io]
+    /// Directory for the working folders of connectors [default: io in --data-dir; with --store hstream-io]
     #[arg(long = "io-tasks-path", value_name = "DIRECTORY")]
     tasks_path: Option<PathBuf>,
     #[arg(long = "io-tasks-network", hide = true)]
@@ -31,19 +31,19 @@ pub(super) struct ConnectorFlags {
     images: Vec<String>,
 }
 
-/// What is told about settings that do no harm.
+/// Non-fatal findings about the settings.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
-    /// Names of flags and keys that do nothing here.
+    /// Names of flags and keys that this server ignores.
     pub(super) meaningless: Vec<String>,
-    /// Sentences.
+    /// Warning messages.
     pub(super) warnings: Vec<String>,
 }
 
-/// Brings both together; programs of flags replace those of the file.
+/// Merges flags and file. A program given by a flag replaces the file's program of the same name.
 ///
 /// # Errors
-/// One sentence: which setting is wrong, and what to write.
+/// A one-sentence message that names the invalid setting and the expected form.
 pub(super) fn registry(
     flags: ConnectorFlags,
     file: Option<Value>,
@@ -53,7 +53,7 @@ pub(super) fn registry(
     match file {
         None | Some(Value::Null) => {}
         Some(Value::Object(section)) => read_section(section, &mut registry, notices)?,
-        Some(_) => notices.warnings.push(format!("{SECTION} is no section and is IGNORED; it has {KEYS}")),
+        Some(_) => notices.warnings.push(format!("{SECTION} is not a section and is IGNORED; it has {KEYS}")),
     }
     if let Some(path) = flags.tasks_path {
         registry.tasks_path = Some(path);
@@ -115,7 +115,7 @@ fn read_section(
             "tasks-path" => match value {
                 Value::String(path) if !path.is_empty() => registry.tasks_path = Some(path.into()),
                 Value::Null => {}
-                _ => notices.warnings.push(format!("{name} is no path and is IGNORED")),
+                _ => notices.warnings.push(format!("{name} is not a path and is IGNORED")),
             },
             "max-running" => registry.max_running = count(&value).ok_or_else(|| must_be(&name, COUNT))?,
             "sources" => read_programs(ConnectorKind::Source, value, registry)?,
@@ -168,7 +168,7 @@ fn must_be(name: &str, what: &str) -> String {
 fn read_program(kind: ConnectorKind, name: &str, target: String, entry: Value) -> Result<Program, String> {
     let mut settings = match entry {
         Value::Object(settings) => settings,
-        // The command alone.
+        // Short form: only the command.
         command => Map::from_iter([("command".to_owned(), command)]),
     };
     let command = settings.remove("command").and_then(command);
@@ -185,7 +185,7 @@ fn read_program(kind: ConnectorKind, name: &str, target: String, entry: Value) -
             "protocol" => return Err(format!("{name}: the only protocol is airbyte")),
             "environment" => {
                 program.environment = environment(&value)
-                    .ok_or_else(|| must_be(&name, "variables with a text each, as {REGION: eu}"))?;
+                    .ok_or_else(|| must_be(&name, "a map of variables to strings, such as {REGION: eu}"))?;
             }
             "memory" | "disk" => {
                 let size = measure::size(&value).filter(|size| *size > 0);
@@ -202,12 +202,12 @@ fn read_program(kind: ConnectorKind, name: &str, target: String, entry: Value) -
     Ok(program)
 }
 
-/// `command` is not empty.
+/// Builds a program from `command`, which must not be empty.
 fn program(kind: ConnectorKind, target: String, command: Vec<String>) -> Program {
     let mut words = command.into_iter();
     let path = PathBuf::from(words.next().unwrap_or_default());
     let found = registry::find(&path);
-    // It may be installed later, and then be named from another folder.
+    // The program may be installed later and started from another working directory.
     let absolute = || match path.components().count() {
         1 => path.clone(),
         _ => std::path::absolute(&path).unwrap_or(path.clone()),
@@ -220,13 +220,13 @@ fn check_target(target: &str) -> Result<(), String> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if target.is_empty() || target.len() > MAX_TARGET_LEN || !target.chars().all(fits) {
         return Err(format!(
-            "{target:?} is no name for a program; one has 1 to {MAX_TARGET_LEN} letters, digits, dashes, underscores and dots"
+            "{target:?} is not a valid program name; use 1 to {MAX_TARGET_LEN} letters, digits, dashes, underscores and dots"
         ));
     }
     Ok(())
 }
 
-/// A text, split like a shell does, or a list of words.
+/// Reads a command from a list of words, or from a string that is split as in a shell.
 fn command(value: Value) -> Option<Vec<String>> {
     let words = match value {
         Value::String(text) => shlex::split(&text)?,
@@ -237,7 +237,7 @@ fn command(value: Value) -> Option<Vec<String>> {
     (has_file && !words.iter().any(|word| word.contains('\0'))).then_some(words)
 }
 
-/// YAML makes numbers and truths of words that look like some.
+/// Reads a scalar as text. YAML parses unquoted words as numbers or booleans where it can.
 fn word(value: &Value) -> Option<String> {
     match value {
         Value::String(word) => Some(word.clone()),

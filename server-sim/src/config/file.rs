@@ -1,4 +1,4 @@
-//! The configuration file: YAML with the keys of published servers.
+//! Parses the YAML configuration file, which uses the keys of upstream servers.
 
 use super::http::{HostName, HttpPort};
 use super::secret::Secret;
@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-/// Some releases of the original have other keys for TLS. A server that ignored them would speak plaintext.
+/// Hint for the different TLS keys of some upstream releases. Ignoring those keys would leave the server on
+/// plaintext.
 const TLS_KEYS: &str = "TLS is set with enable-tls, tls-key-path, tls-cert-path and tls-ca-path here";
 
-/// The whole file. Keys that are not listed are refused.
+/// The whole file. Unknown keys are rejected.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct File {
@@ -26,7 +27,7 @@ pub(super) struct File {
     pub(super) hstore: Store,
     #[serde(deserialize_with = "or_default")]
     pub(super) store: Shared,
-    /// Another front end of the original.
+    /// The Kafka front end of the upstream server.
     kafka: IgnoredKey,
 }
 
@@ -62,7 +63,7 @@ macro_rules! section {
 }
 
 section! {
-    /// Everything but storage.
+    /// All settings except storage.
     Server in "hserver"
     {
         id: u32,
@@ -111,7 +112,7 @@ section! {
 }
 
 section! {
-    /// How fast nodes notice what happens to others; times in microseconds.
+    /// Failure detection and gossip settings. Times are in microseconds.
     Gossip in "hserver.gossip"
     {
         gossip_fanout: u32,
@@ -130,7 +131,7 @@ section! {
 }
 
 section! {
-    /// Storage.
+    /// Settings of the embedded store.
     Store in "hstore"
     {
         data_dir: PathBuf,
@@ -146,7 +147,7 @@ section! {
 }
 
 section! {
-    /// A store that several nodes share.
+    /// Settings of a store that several nodes share.
     Shared in "store"
     {
         url: Secret,
@@ -163,7 +164,7 @@ section! {
     meaningless {}
 }
 
-/// One address below a listener key.
+/// One address of a listener key.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Listener {
@@ -171,7 +172,7 @@ pub(super) struct Listener {
     port: u16,
 }
 
-/// Whether a key that does nothing here was there, whatever its value.
+/// Records whether an ignored key was present, with any value.
 #[derive(Debug, Default)]
 struct IgnoredKey(bool);
 
@@ -181,7 +182,7 @@ impl<'de> Deserialize<'de> for IgnoredKey {
     }
 }
 
-/// A section without content is written as a key without value.
+/// Deserialises an empty section, which YAML writes as a key without a value, as its default.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
@@ -192,7 +193,7 @@ impl File {
     /// Reads the file at `path`.
     ///
     /// # Errors
-    /// One sentence with the path and, unless the file cannot be read, the line.
+    /// A one-sentence message with the path and, for a parse error, the line.
     pub(super) fn read(path: &Path) -> Result<File, String> {
         let text = encoding::read(path)
             .map_err(|error| format!("cannot read the configuration file {}: {error}", path.display()))?;
@@ -200,7 +201,7 @@ impl File {
     }
 
     pub(super) fn parse(text: &str) -> Result<File, String> {
-        // An empty document is a file in which nothing is configured.
+        // An empty document is a valid file with no settings.
         let parsed = serde_saphyr::from_str::<Option<File>>(text);
         parsed.map(Option::unwrap_or_default).map_err(|error| {
             let error = error.without_snippet();
@@ -221,7 +222,7 @@ impl File {
         })
     }
 
-    /// Keys that are there and do nothing here.
+    /// Returns the keys that are present but ignored.
     pub(super) fn meaningless(&self) -> Vec<String> {
         let kafka = self.kafka.0.then(|| "kafka".to_owned());
         let gossip = self.hserver.gossip.iter().flat_map(Gossip::meaningless);
@@ -230,17 +231,17 @@ impl File {
     }
 }
 
-/// The key of a line; never its value, which may be a secret.
+/// Returns the key of a line without its value, which may be a secret.
 fn key_in(line: &str) -> Option<&str> {
     let (key, _) = line.trim_start_matches([' ', '\t', '-']).split_once(':')?;
     Some(key)
 }
 
 impl Server {
-    /// The extra listeners, in the order of their keys.
+    /// Returns the extra listeners, ordered by key.
     ///
     /// # Errors
-    /// The entry that is wrong, and why.
+    /// A message that names the invalid entry and the reason.
     pub(super) fn listeners(&self) -> Result<Vec<ExtraListener>, String> {
         let by_key = self.advertised_listeners.iter().flatten();
         let entries = by_key.flat_map(|(key, entries)| entries.iter().map(move |entry| (key, entry)));

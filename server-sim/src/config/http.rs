@@ -1,4 +1,4 @@
-//! What flags and file say about the HTTP port.
+//! HTTP port settings from flags and the configuration file.
 
 use crate::http::HttpListen;
 use serde::Deserialize;
@@ -6,10 +6,10 @@ use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
-/// Where it is unless something else is said.
+/// The default HTTP port.
 const DEFAULT_PORT: u16 = 6572;
 
-/// A port, or that there is to be none.
+/// A port number, or `None` if the HTTP port is disabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub(super) struct HttpPort(Option<u16>);
@@ -33,7 +33,7 @@ impl TryFrom<Value> for HttpPort {
 
     fn try_from(value: Value) -> Result<Self, Self::Error> {
         match value {
-            // YAML reads `off` as this.
+            // YAML parses `off` as false.
             Value::Bool(false) => Ok(HttpPort(None)),
             Value::String(text) => text.parse(),
             other => other.to_string().parse(),
@@ -41,7 +41,7 @@ impl TryFrom<Value> for HttpPort {
     }
 }
 
-/// A host name under which browsers reach the port.
+/// A host name that browsers use for the HTTP port.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct HostName(String);
@@ -76,8 +76,8 @@ impl TryFrom<String> for HostName {
     }
 }
 
-/// Where to listen. If no port is given, it is the usual one, which another server may have, or a free one if the port for
-/// clients is free, too.
+/// Returns the address to listen on. Without a configured port, this is the default port, which may be in
+/// use, or a free port if the client port is 0.
 pub(super) fn http(port: Option<HttpPort>, address: Option<IpAddr>, main: u16) -> Option<HttpListen> {
     let default = if main == 0 { 0 } else { DEFAULT_PORT };
     let number = port.map_or(Some(default), |HttpPort(port)| port)?;
@@ -91,7 +91,7 @@ mod tests {
     use super::super::file::File;
     use clap::Parser as _;
 
-    /// The hosts that flags over a file amount to.
+    /// Returns the hosts that result from merging flags and file.
     fn hosts(flags: &[&str], yaml: &str) -> Result<Vec<String>, String> {
         let words = ["hstream-server"].iter().chain(flags);
         let arguments = Arguments::try_parse_from(words).map_err(|error| error.to_string())?;

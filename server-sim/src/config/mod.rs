@@ -1,4 +1,5 @@
-//! What a server process is told: flags and environment first, then the configuration file, then defaults.
+//! Server configuration. Flags and environment variables override the configuration file, which overrides the
+//! defaults.
 
 mod cluster;
 mod connectors;
@@ -22,60 +23,60 @@ use http::HostName;
 use std::path::{Path, PathBuf};
 use tracing::Level;
 
-/// Read if it is there; another one has to be named with `--config-path`.
+/// The configuration file that is read if it exists and `--config-path` is not given.
 const DEFAULT_FILE: &str = "/etc/hstream/config.yaml";
-/// Largest `max-record-size`: a batch must fit into a request with room to spare.
+/// Upper limit of `max-record-size`. A batch must fit in a request with room to spare.
 const MAX_RECORD_SIZE: u32 = 8 * 1024 * 1024;
-/// Ends of the flags and keys that name a store of the original server.
+/// Suffixes of the flags and keys that name a metadata store of the upstream server.
 const FOREIGN_STORES: [&str; 2] = ["metastore-uri", "connector-meta-store"];
-/// Bytes of one log file and how many there are, as published servers have it.
+/// Default size and number of log files, as on upstream servers.
 const LOG_FILE_BYTES: u64 = 20 * 1024 * 1024;
 const LOG_FILES: u32 = 10;
 
-/// Everything that was asked for, checked.
+/// The validated settings of a server process.
 #[derive(Debug)]
 pub struct Settings {
-    /// The node.
+    /// The node configuration.
     pub node: NodeConfig,
-    /// What to do instead of serving, and the folder of the backup.
+    /// The command to run instead of serving, with its backup folder.
     pub command: Option<(Command, PathBuf)>,
-    /// How many nodes to run in this process over one store, if more than one.
+    /// The number of nodes to run in this process on one store, if more than one.
     pub nodes: Option<u32>,
-    /// The log.
+    /// The logging settings.
     pub log: LogSettings,
-    /// What was asked for and does nothing here: flags, and keys of the file.
+    /// Flags and configuration keys that were given but are ignored.
     pub meaningless: Vec<String>,
-    /// What an operator has to know about what was asked for.
+    /// Warnings about the settings, for the operator.
     pub warnings: Vec<String>,
 }
 
-/// How to log.
+/// Logging settings.
 #[derive(Debug, Clone)]
 pub struct LogSettings {
-    /// The least important level that is written.
+    /// The lowest level that is logged.
     pub level: Level,
-    /// Whether to colour; `None` when a terminal reads it.
+    /// Whether to colour the output. `None` colours it only on a terminal.
     pub color: Option<bool>,
-    /// Where to write instead of to stderr.
+    /// The file to log to instead of stderr.
     pub file: Option<LogFile>,
 }
 
-/// A log file and its predecessors.
+/// A log file with size-based rotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogFile {
-    /// The newest file; older ones have a number behind their name.
+    /// Path of the current file. Rotated files have a numeric suffix.
     pub path: PathBuf,
-    /// Size in bytes at which a new file is begun.
+    /// Size in bytes at which the file is rotated.
     pub max_bytes: u64,
-    /// Files at a time, the newest included.
+    /// Number of files to keep, including the current one.
     pub files: u32,
 }
 
 impl Arguments {
-    /// Reads the file, if there is one, and lets the flags override it.
+    /// Reads the configuration file, if any, applies the flags over it, and validates the result.
     ///
     /// # Errors
-    /// One sentence: which flag, or which file and line, is wrong, and why.
+    /// A one-sentence message that names the invalid flag, or the file and line, and the reason.
     pub fn settle(self) -> Result<Settings, String> {
         let file = match &self.config_path {
             Some(path) => File::read(path)?,
@@ -97,10 +98,10 @@ impl Arguments {
         let port = self.test.supervised.or(self.port).or(server.port).unwrap_or(default.port);
         let nodes = self.nodes.filter(|nodes| *nodes > 1);
         let internal_port = self.internal_port.or(server.internal_port);
-        // Who wants free ports for several nodes wants them all to be free.
+        // With several nodes on free client ports, use free internal ports too.
         let internal_port = internal_port.unwrap_or(match (nodes, port) {
             (Some(_), 0) => 0,
-            // The ports of further nodes are higher by ten each, and would meet those of the first one.
+            // Each further node's ports are 10 higher, and would collide with the default internal port.
             (Some(_), port) if port % 10 == default.internal_port % 10 => port.saturating_add(1),
             _ => default.internal_port,
         });
@@ -176,7 +177,7 @@ impl Arguments {
         let http_hosts =
             if self.http_hosts.is_empty() { server.http_hosts.unwrap_or_default() } else { self.http_hosts };
         let level = match self.log_level.or(server.log_level) {
-            // Commands say themselves what they do.
+            // Commands print their own progress.
             None if self.command.is_some() => Level::WARN,
             None => Level::INFO,
             Some(text) => parse_level(&text).map_err(|error| format!("--log-level: {error}"))?,
@@ -265,7 +266,7 @@ fn check_internal_port(
     }
 }
 
-/// Never with the value: it may hold a password.
+/// Builds the warning for an upstream metadata store. It omits the value, which may contain a password.
 fn foreign_store(name: &str, shared: bool) -> String {
     let place = if shared { "--store" } else { "--data-dir" };
     format!(

@@ -1,11 +1,11 @@
-//! Settings that must not be seen.
+//! A wrapper for secret settings.
 
 use serde::Deserialize;
 use std::convert::Infallible;
 use std::fmt;
 use std::str::FromStr;
 
-/// Text that shows nowhere.
+/// A string that is redacted in `Debug` output.
 #[derive(Clone, Deserialize)]
 pub(super) struct Secret(String);
 
@@ -18,7 +18,7 @@ impl FromStr for Secret {
 }
 
 impl Secret {
-    /// The text.
+    /// Returns the secret.
     pub(super) fn reveal(&self) -> &str {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! What flags and file say about a store that several nodes share.
+//! Shared store settings from flags and the configuration file.
 
 use super::file::Shared;
 use super::secret::Secret;
@@ -6,17 +6,17 @@ use crate::store::jetstream::{JetStreamOptions, REPLICAS, StoreUrl};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long a call may wait for the store, in milliseconds: less is over before servers have noticed that one of them died,
-/// more than half a minute is longer than clients wait.
+/// Allowed store call timeouts in milliseconds. A shorter timeout expires before the store detects a dead
+/// server; a longer one exceeds the timeouts of clients.
 const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=30_000;
-/// How long a start may wait for it.
+/// Allowed timeouts for reaching the store at start-up, in milliseconds.
 const START_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 1_000..=3_600_000;
 
-/// Flags about the store.
+/// Shared store flags.
 #[derive(Debug, clap::Args)]
 pub(super) struct StoreFlags {
-    /// Keep logs and metadata on a NATS JetStream cluster that all nodes share instead of in --data-dir; a user and a password
-    /// are better in the environment or the file than on a command line [default: --data-dir]
+    /// Store logs and metadata in a NATS JetStream cluster shared by all nodes, instead of in --data-dir.
+    /// Prefer the environment or the configuration file for a user and password [default: --data-dir]
     #[arg(
         long,
         value_name = "nats://[USER:PASSWORD@]HOST[:PORT],...[/NAME]",
@@ -24,33 +24,33 @@ pub(super) struct StoreFlags {
         hide_env_values = true
     )]
     store: Option<Secret>,
-    /// Copies of the metadata, 1 to 5 [default: 3, or 1 on a lone server]
+    /// Number of metadata replicas, 1 to 5 [default: 3, or 1 on a single NATS server]
     #[arg(long, value_name = "NUMBER", env = "HSTREAM_STORE_REPLICAS")]
     store_replicas: Option<usize>,
-    /// Copies of the records of new streams whose creator has not chosen, 1 to 5 [default: as many as the metadata have]
+    /// Number of replicas of a new stream that does not specify one, 1 to 5 [default: same as the metadata]
     #[arg(long, value_name = "NUMBER", env = "HSTREAM_STREAM_REPLICAS")]
     stream_replicas: Option<usize>,
-    /// Fewest copies of the records of new streams, 1 to 5: requests for fewer get as many [default: 1]
+    /// Minimum number of replicas of a new stream, 1 to 5; lower requests are raised to it [default: 1]
     #[arg(long, value_name = "NUMBER", env = "HSTREAM_MIN_STREAM_REPLICAS")]
     min_stream_replicas: Option<usize>,
     /// NATS credentials file (user JWT and NKEY seed) to log in with, instead of a user in --store
     #[arg(long, value_name = "FILE", env = "HSTREAM_STORE_CREDENTIALS_PATH")]
     store_credentials_path: Option<PathBuf>,
-    /// PEM file with the authorities that sign the certificates of the NATS servers [default: those of the system]
+    /// PEM file with the CA certificates for the NATS servers [default: the system's]
     #[arg(long, value_name = "FILE", env = "HSTREAM_STORE_TLS_CA_PATH")]
     store_tls_ca_path: Option<PathBuf>,
-    /// PEM file with the certificate to show to the NATS servers
+    /// PEM file with the client certificate for the NATS servers
     #[arg(long, value_name = "FILE", env = "HSTREAM_STORE_TLS_CERT_PATH")]
     store_tls_cert_path: Option<PathBuf>,
-    /// PEM file with its private key
+    /// PEM file with the private key of the client certificate
     #[arg(long, value_name = "FILE", env = "HSTREAM_STORE_TLS_KEY_PATH")]
     store_tls_key_path: Option<PathBuf>,
 }
 
-/// Brings both together; `None` for a node that keeps its data itself.
+/// Merges flags and file. Returns `None` if the node uses the embedded store.
 ///
 /// # Errors
-/// One sentence: which setting is wrong, and why.
+/// A one-sentence message that names the invalid setting and the reason.
 pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamOptions>, String> {
     let credentials = flags.store_credentials_path.or(file.credentials_path);
     let tls_ca = flags.store_tls_ca_path.or(file.tls_ca_path);
@@ -72,11 +72,11 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
             ("store.start-timeout-ms", file.start_timeout_ms.is_some()),
         ];
         return match others.iter().find(|(_, given)| *given) {
-            Some((name, _)) => Err(format!("{name}: there is no --store that this is about")),
+            Some((name, _)) => Err(format!("{name}: there is no --store for this setting to apply to")),
             None => Ok(None),
         };
     };
-    // Never with the value: it may hold a password.
+    // Omit the value from errors, because it may contain a password.
     let url: StoreUrl = url.reveal().parse().map_err(|error| format!("--store: {error}"))?;
     if credentials.is_some() && url.has_login() {
         return Err(

@@ -6,7 +6,7 @@ use clap::CommandFactory as _;
 use std::net::{IpAddr, Ipv4Addr};
 
 impl Arguments {
-    /// The server that `--for-tests` asks for.
+    /// Returns the test server settings, or `None` without `--for-tests`.
     pub fn test_server(&self) -> Option<TestServer> {
         self.test.for_tests.then(|| {
             let command = Arguments::command();
@@ -22,7 +22,7 @@ impl Arguments {
         })
     }
 
-    /// Whether `--for-tests` has started this server.
+    /// Returns whether this process is the child of a `--for-tests` supervisor.
     pub fn is_supervised(&self) -> bool {
         self.test.supervised.is_some()
     }

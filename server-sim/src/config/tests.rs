@@ -9,7 +9,7 @@ fn parse(words: &[&str]) -> Result<Arguments, String> {
     Arguments::try_parse_from(words).map_err(|error| error.to_string())
 }
 
-/// What flags over a file amount to; the file of this machine, if any, plays no part.
+/// Merges flags and file, ignoring any configuration file on this machine.
 fn settle(words: &[&str], yaml: &str) -> Result<Settings, String> {
     parse(words)?.over(File::parse(yaml)?)
 }
@@ -316,7 +316,7 @@ fn the_key_of_gossip_shows_nowhere() {
 fn the_example_file_has_every_key_and_is_taken() {
     let text = include_str!("../../config.example.yaml");
     assert_eq!(settle(&[], text).unwrap().meaningless, Vec::<String>::new());
-    // The refusal of an unknown key lists all there are.
+    // The error for an unknown key lists all known keys.
     let refusal =
         ["hserver:\n  x: 1\n", "hserver:\n  gossip:\n    x: 1\n", "hstore:\n  x: 1\n", "store:\n  x: 1\n"]
             .map(|wrong| File::parse(wrong).unwrap_err())
@@ -344,7 +344,7 @@ fn what_is_on_in_the_file_or_as_a_flag_is_on() {
     assert_eq!(both(&[], "hstore:\n  verify-log: true\n"), (false, true));
 }
 
-/// As the original server has it in its `conf/hstream.yaml`, without the comments.
+/// The upstream server's `conf/hstream.yaml`, without comments.
 const UPSTREAM_YAML: &str = r"
 hserver:
   id: 1
@@ -630,7 +630,7 @@ hserver:
     let hour = Duration::from_secs(3600);
     assert_eq!((items.answer_within, items.stall), (Duration::from_secs(300), Some(hour)));
     assert_eq!(items.end_within, Duration::from_secs(600));
-    // One that is not there may be on other nodes.
+    // A program that is missing here may be installed on other nodes.
     assert!(registry.program(ConnectorKind::Sink, "lake").is_err());
     let [warning] = &settings.warnings[..] else { panic!("{:?}", settings.warnings) };
     assert!(warning.contains("/nowhere/lake") && warning.contains("cannot be created here"), "{warning}");
@@ -688,7 +688,7 @@ fn wrong_programs_are_refused_with_the_key_and_what_to_write() {
         assert!(!error.contains("hunter2"), "{error}");
     }
     let error = settle(&[], "hserver:\n  hstream-io:\n    sinks:\n      a/b: /bin/sh\n").unwrap_err();
-    assert!(error.starts_with("hserver.hstream-io.sinks: \"a/b\" is no name"), "{error}");
+    assert!(error.starts_with("hserver.hstream-io.sinks: \"a/b\" is not a valid program name"), "{error}");
     for flag in ["", "source faker", "pipe faker /bin/sh", "source 'faker", "source a/b /bin/sh"] {
         let error = settle(&["--io-connector", flag], "").unwrap_err();
         assert!(error.starts_with("--io-connector: "), "{error}");
