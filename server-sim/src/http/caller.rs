@@ -3,15 +3,15 @@
 use crate::auth::Principal;
 use axum::http::HeaderValue;
 
-/// Who has sent a request.
+/// The sender of a request.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
-    /// The `authorization` of gRPC calls on behalf of the request.
+    /// The `authorization` value for gRPC calls made on behalf of the request.
     pub(super) token: Option<HeaderValue>,
     pub(super) principal: Principal,
 }
 
-/// One that has shown no token.
+/// An anonymous caller.
 impl Default for Caller {
     fn default() -> Caller {
         Caller { token: None, principal: Principal::unknown() }

@@ -2,23 +2,23 @@
 
 use std::net::SocketAddr;
 
-/// How a request came.
+/// The connection of a request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ConnectionInfo {
     /// The port listens on loopback.
     pub(super) is_local: bool,
     pub(super) transport: Transport,
-    /// The other end of the connection.
+    /// The peer address.
     pub(super) from: Option<SocketAddr>,
 }
 
-/// What a connection speaks below HTTP.
+/// The transport below HTTP.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Transport {
-    /// TCP alone, as the port does.
+    /// Plain TCP, on a port without TLS.
     #[default]
     Plain,
     Tls,
-    /// TCP alone, although the port speaks TLS.
+    /// Plain TCP, on a port that expects TLS.
     LacksTls,
 }

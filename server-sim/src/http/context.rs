@@ -11,28 +11,28 @@ use crate::node::progress::Progress;
 use std::sync::Arc;
 use tokio::sync::{SetOnce, watch};
 
-/// What the handlers of HTTP requests share.
+/// The state of the HTTP router.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpContext {
     /// The node, once it has started.
     pub(crate) node: Arc<SetOnce<Arc<NodeContext>>>,
     pub(crate) progress: Arc<Progress>,
-    /// How far the node is, as probes are told.
+    /// The node's phase, as reported to probes.
     pub(crate) phase: watch::Receiver<Phase>,
-    /// Calls to this node that every client could make. They carry the token of the request.
+    /// The gRPC client for this node. Its calls carry the token of the HTTP request.
     pub(crate) loopback: Loopback,
     pub(crate) tokens: Tokens,
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) memory: ResponseMemory,
-    /// Largest request body, in bytes.
+    /// Maximum request body size in bytes.
     pub(crate) max_body: usize,
 }
 
 impl HttpContext {
-    /// The node.
+    /// Returns the node.
     ///
     /// # Errors
-    /// 503 while it starts.
+    /// 503 while the node is starting.
     pub(crate) fn node(&self) -> Result<&Arc<NodeContext>, Problem> {
         self.node.get().ok_or_else(|| Problem::starting(&self.progress.step()))
     }

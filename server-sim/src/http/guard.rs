@@ -1,7 +1,8 @@
-//! Pages that browsers show, and what they may ask.
+//! Protects the HTTP port against cross-site requests from browsers.
 //!
-//! A browser sends what any page tells it to, also to ports that only this machine reaches. So a request of a page from elsewhere is
-//! refused, and one for a host name that may be the page's own ([`super::hosts`]). Programs other than browsers notice nothing.
+//! Any web page can make a browser send requests, even to loopback ports. The guard therefore rejects
+//! cross-origin requests, and requests for a host name that an attacker may control ([`super::hosts`]). Other
+//! HTTP clients are not affected.
 
 use super::connection_info::{ConnectionInfo, Transport};
 use super::context::HttpContext;
@@ -15,20 +16,21 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
-/// The host that the client of a reverse proxy asks for. The proxy may ask this port for another one.
+/// The host that the client requested from a reverse proxy. The proxy may send a different `Host`.
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-/// Where the page is that sends a request, and what for. Browsers say so over TLS and on loopback, and pages cannot change it.
+/// Fetch metadata: the origin and purpose of a request. Browsers send these headers over TLS and on loopback,
+/// and pages cannot forge them.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
-/// What a link on another page may lead to: the console, and what Prometheus links in its list of targets. Other requests may do more
-/// than show something.
+/// Paths that other sites may link to: the console, and what Prometheus links in its target list. Other paths
+/// may have side effects.
 const LINKABLE_PATHS: [&str; 3] = ["/", "/metrics", "/openapi.json"];
-/// Longest host in a refusal, in characters.
+/// Maximum characters of a host name in an error message.
 const MAX_SHOWN_HOST_CHARS: usize = 80;
 
-/// Lets a request pass that no page from elsewhere has sent, and that came over TLS if the port speaks it.
+/// Middleware that rejects cross-site requests, and plaintext requests on a TLS port.
 pub(super) async fn request(State(context): State<HttpContext>, request: Request, next: Next) -> Response {
     match check(&request, &context.hosts) {
         Ok(()) => next.run(request).await,
@@ -36,33 +38,33 @@ pub(super) async fn request(State(context): State<HttpContext>, request: Request
     }
 }
 
-/// Tells browsers to keep no answer, to take it for what its type says, and to show it to no page from elsewhere.
+/// Adds headers that disable caching, MIME sniffing and cross-origin embedding.
 pub(super) async fn answer(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
-    // The files of the page say something else. All other answers may hold what users have stored.
+    // The console's static files set their own policy. All other responses may contain user data.
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     response
 }
 
 fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
-    // They tell nothing that is worth a guard, and load balancers ask for them under any name.
+    // Probes reveal nothing sensitive, and load balancers request them under any host name.
     if probes::PATHS.contains(&request.uri().path()) {
         return Ok(());
     }
     let arrival = request.extensions().get::<ConnectionInfo>().copied().unwrap_or_default();
     if arrival.transport == Transport::LacksTls {
-        return Err(Problem::new(StatusCode::BAD_REQUEST, "this port speaks TLS: ask for https://"));
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "this port requires TLS: use https://"));
     }
     let headers = request.headers();
-    // HTTP/2 has the host in the address. Requests without any are not from browsers.
+    // HTTP/2 has the host in the URI. Requests without a host are not from browsers.
     let in_address = request.uri().authority().map(Authority::as_str);
     let asked: Vec<&str> = in_address.into_iter().chain(listed(headers, HOST)).collect();
     let forwarded: Vec<&str> = listed(headers, FORWARDED_HOST).collect();
     if arrival.transport == Transport::Plain {
         let wrong = asked.iter().find(|host| !hosts.allows(name(host), arrival.is_local));
-        // A proxy is open to others, also if only this machine reaches the port.
+        // A proxy is reachable from other machines, even if this port is on loopback.
         let wrong = wrong.or_else(|| forwarded.iter().find(|host| !hosts.allows(name(host), false)));
         if let Some(host) = wrong {
             return Err(unknown_host(name(host)));
@@ -73,12 +75,12 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
         return Err(cross_origin());
     }
     let Some(origin) = headers.get(ORIGIN) else { return Ok(()) };
-    // If the browser tells that the page is from here, that holds behind every proxy.
+    // `Sec-Fetch-Site: same-origin` is reliable behind any proxy.
     if site != Some(b"same-origin") {
         let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
         let origin = origin.and_then(|origin| origin.into_parts().authority).ok_or_else(cross_origin)?;
         let is_asked = asked.iter().chain(&forwarded).any(|host| host.eq_ignore_ascii_case(origin.as_str()));
-        // A page at another port may be that of another program. Web servers have their usual port, which is left out.
+        // A page on another port may belong to another program. Origins on the default port omit the port.
         let is_listed = origin.port().is_none() && hosts.are_given(origin.host());
         if !is_asked && !is_listed {
             return Err(cross_origin());
@@ -86,19 +88,19 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
     }
     let may_have_body = [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
     if may_have_body && !needs_preflight(headers) {
-        let text = "requests of pages need `content-type: application/json`";
+        let text = "requests from web pages need `content-type: application/json`";
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
     Ok(())
 }
 
-/// The values of a header, which may be there several times and hold several.
+/// Returns all values of a header, which may be repeated and comma-separated.
 fn listed(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let texts = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     texts.flat_map(|text| text.split(',')).map(str::trim).filter(|text| !text.is_empty())
 }
 
-/// A host without its port.
+/// Strips the port from a host.
 fn name(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
@@ -106,14 +108,14 @@ fn name(host: &str) -> &str {
     }
 }
 
-/// Whether a user has followed a link to something that only shows.
+/// Returns whether the request is a navigation to a linkable path.
 fn is_link(request: &Request) -> bool {
     let is_document = request.headers().get(FETCH_DEST).is_some_and(|kind| kind == "document");
     is_document && request.method() == Method::GET && LINKABLE_PATHS.contains(&request.uri().path())
 }
 
-/// Whether the body has a type that browsers send to another site only with its consent, which this port never gives. They do not ask
-/// for the three types of forms, nor for a body without a type.
+/// Returns whether the content type makes browsers send a CORS preflight, which this port never approves. The
+/// three form types and bodies without a type need no preflight.
 fn needs_preflight(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
@@ -123,14 +125,14 @@ fn needs_preflight(headers: &HeaderMap) -> bool {
 fn unknown_host(host: &str) -> Problem {
     let host: String = host.chars().take(MAX_SHOWN_HOST_CHARS).collect();
     let text = format!(
-        "{host:?} is not known as a name of this server: start it with `--http-host {host}`, or ask for its address. Any name works \
+        "{host:?} is not known as a name of this server: start it with `--http-host {host}`, or use its IP address. Any name works \
          where a token or TLS is needed"
     );
     Problem::new(StatusCode::FORBIDDEN, &text)
 }
 
 fn cross_origin() -> Problem {
-    let text = "a page from elsewhere has sent this request, and only pages of this server may. If it is reached by another name, \
+    let text = "cross-origin requests are not allowed. If this server is reached by another name, \
                 start it with `--http-host NAME`";
     Problem::new(StatusCode::FORBIDDEN, text)
 }
@@ -145,7 +147,7 @@ mod tests {
     const JSON: (&str, &str) = ("content-type", "application/json");
     const LISTED: &str = "console.example.com";
 
-    /// The status of a refusal; 0 if the request passes.
+    /// Returns the status of the rejection, or 0 if the request passes.
     fn refusal(arrival: ConnectionInfo, method: &str, path: &str, headers: &[(&str, &str)]) -> u16 {
         let main = Address { host: "127.0.0.1".to_owned(), port: 6570 };
         let config = NodeConfig { http_hosts: vec![LISTED.to_owned()], ..NodeConfig::default() };
@@ -177,7 +179,7 @@ mod tests {
             (LISTED, 0),
             ("evil.example:6572", 403),
             ("127.0.0.1, evil.example", 403),
-            // Only programs leave it out.
+            // Only non-browser clients omit it.
             ("", 0),
         ] {
             for arrival in [open(), local()] {
@@ -229,7 +231,7 @@ mod tests {
         let behind =
             [to_node, ("x-forwarded-host", "console.lan:8080"), ("origin", "http://console.lan:8080"), JSON];
         assert_eq!(refusal(open(), "POST", "/v1/streams", &behind), 0);
-        // The proxy tells nothing, and the browser does.
+        // The proxy adds no header, but the browser does.
         let from_here = [to_node, ("origin", "https://any.example"), ("sec-fetch-site", "same-origin"), JSON];
         assert_eq!(refusal(open(), "POST", "/v1/streams", &from_here), 0);
     }

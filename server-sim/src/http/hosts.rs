@@ -1,23 +1,24 @@
-//! Host names under which the HTTP port is reached.
+//! The host names that the HTTP port accepts, as a defence against DNS rebinding.
 //!
-//! A web page can let a name of its own lead to this machine (DNS rebinding). The browser then takes this port for a part of that
-//! page, and the page could read and delete everything. The request still carries the name, which the page cannot change.
+//! A web page can make its own host name resolve to this machine. The browser then treats this port as the
+//! page's origin, and the page could read and delete everything. The request still carries the attacker's
+//! host name, which the page cannot change.
 //!
-//! | a request for | passes because |
+//! | request for | accepted because |
 //! | --- | --- |
-//! | an address, `localhost` | the attack needs a name |
-//! | a name of this node, from its settings or the operating system | it is not the attacker's |
-//! | an internal name, such as `node1` or `hstream.prod.svc` | an attacker can only register public names. It does not pass on loopback, where no program needs it: the DNS of a foreign Wi-Fi can lie about it |
-//! | anything with TLS | the browser has compared the name with the certificate |
-//! | anything where tokens are needed | a browser sends its password to the name that it was given for, and to no other |
+//! | an IP address, `localhost` | the attack needs a host name |
+//! | a name of this node, from its settings or the operating system | the attacker does not control it |
+//! | an internal name, such as `node1` or `hstream.prod.svc` | an attacker can register only public names. Rejected on loopback, where no program needs it and the DNS of an untrusted Wi-Fi could spoof it |
+//! | any name over TLS | the browser has checked the name against the certificate |
+//! | any name if tokens are required | a browser sends a password only to the host it was entered for |
 
 use crate::cluster::Seed;
 use crate::listener::Advertised;
 use crate::node::config::NodeConfig;
 use std::collections::BTreeSet;
 
-/// Ends of names that the public DNS does not have: RFC 2606, 6761, 6762 with its appendix G, 8375, and ICANN for `internal`.
-/// Kubernetes calls services `NAME.NAMESPACE.svc`, and the whole cluster mostly `cluster.local`.
+/// Suffixes that do not exist in public DNS: RFC 2606, 6761, 6762 (including appendix G), 8375, and ICANN for
+/// `internal`. Kubernetes names services `NAME.NAMESPACE.svc`, usually under `cluster.local`.
 const INTERNAL_SUFFIXES: [&str; 11] = [
     "corp",
     "home",
@@ -32,19 +33,19 @@ const INTERNAL_SUFFIXES: [&str; 11] = [
     "test",
 ];
 
-/// The host names that lead to this node.
+/// The host names of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Hosts {
-    /// From `--http-host`. Pages of these names may change things, too.
+    /// From `--http-host`. These are also trusted as origins.
     given: BTreeSet<String>,
     /// From other settings and the operating system.
     own: BTreeSet<String>,
-    /// Whether any name will do, as callers need a token.
+    /// Whether any name is accepted, because callers need a token.
     are_open: bool,
 }
 
 impl Hosts {
-    /// Those of a node with this configuration, which tells its clients these addresses.
+    /// Collects the host names from a node's configuration and advertised addresses.
     pub(crate) fn new(config: &NodeConfig, advertised: &Advertised) -> Hosts {
         let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let addresses =
@@ -61,7 +62,8 @@ impl Hosts {
         }
     }
 
-    /// Whether a request for this host may pass that came without TLS; `is_local` if only this machine reaches the port.
+    /// Returns whether a plaintext request for this host is accepted. `is_local` is true if the port is on
+    /// loopback.
     pub(super) fn allows(&self, host: &str, is_local: bool) -> bool {
         let host = canonical(host);
         self.are_open
@@ -72,18 +74,18 @@ impl Hosts {
             || (!is_local && is_internal(&host))
     }
 
-    /// Whether the operator has listed this host with `--http-host`.
+    /// Returns whether this host was given with `--http-host`.
     pub(super) fn are_given(&self, host: &str) -> bool {
         self.given.contains(&canonical(host))
     }
 }
 
-/// Names mean the same in any letter case, and with a dot at their end.
+/// Normalises a host name: lower case, without a trailing dot.
 fn canonical(host: &str) -> String {
     host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()
 }
 
-/// Browsers take a name whose last part is a number for an IPv4 address, so there are no pages of such names.
+/// Browsers treat a name whose last label is numeric as an IPv4 address, so no page has such a host name.
 fn is_address(host: &str) -> bool {
     let last = host.rsplit('.').next().unwrap_or_default();
     host.starts_with('[') || (!last.is_empty() && last.bytes().all(|byte| byte.is_ascii_digit()))
@@ -118,7 +120,7 @@ mod tests {
     #[test]
     fn a_host_is_served_unless_a_page_of_the_internet_can_have_its_name() {
         let hosts = hosts(&[]);
-        // The host, whether it passes, and whether it does where only this machine reaches the port.
+        // The host, whether it is accepted, and whether it is accepted on loopback.
         for (host, passes, locally) in [
             ("127.0.0.1", true, true),
             ("10.1.2.3", true, true),

@@ -1,6 +1,6 @@
-//! Calls to this node as one of its clients, through memory instead of a socket.
+//! An in-memory gRPC connection to this node.
 //!
-//! So limits, tokens, errors and the way to other nodes are those of every client.
+//! HTTP handlers use it to get the same limits, authentication, errors and forwarding as any other client.
 
 use super::caller::Caller;
 use crate::connection::{Connection, Peer};
@@ -14,36 +14,37 @@ use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-/// Bytes on their way in each direction.
+/// Buffer size in each direction.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// The way to this node.
+/// A factory of gRPC clients for this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Loopback {
     connections: mpsc::Sender<io::Result<Connection>>,
-    /// Named where the node tells who calls.
+    /// The peer address that the node reports for these calls.
     from: SocketAddr,
     shared: Channel,
 }
 
 impl Loopback {
-    /// Connections go where those of clients go.
+    /// Creates a loopback that sends its connections to the same queue as the client listeners.
     pub(crate) fn new(connections: mpsc::Sender<io::Result<Connection>>, from: SocketAddr) -> Loopback {
         let shared = connect(connections.clone(), from);
         Loopback { connections, from, shared }
     }
 
-    /// For calls with one answer, over one connection for all.
+    /// Returns a client for unary calls. These share one connection.
     pub(crate) fn calls(&self) -> HStreamApiClient<Channel> {
         client(self.shared.clone())
     }
 
-    /// For a call with a stream of answers. It has a connection of its own, as the node closes one whose answers stay unread.
+    /// Returns a client for a streaming call. It has its own connection, because the node closes connections
+    /// whose responses are not read.
     pub(crate) fn stream(&self) -> HStreamApiClient<Channel> {
         client(connect(self.connections.clone(), self.from))
     }
 
-    /// A request with the token of the one it is made for.
+    /// Builds a request with the caller's token.
     pub(crate) fn request<T>(caller: &Caller, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(Ok(token)) = caller.token.as_ref().map(|value| value.as_bytes().try_into()) {

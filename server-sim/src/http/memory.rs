@@ -1,7 +1,8 @@
-//! Memory of answers that hold records, over all requests.
+//! Memory budgets for HTTP responses that contain records, shared by all requests.
 //!
-//! There are two kinds of room. An answer takes the first kind before it is built, and the second one for the content of each large batch
-//! while it uses that. It never waits for the first kind while it has any of the second, so answers do not wait for each other in a circle.
+//! There are two budgets. A response reserves from the first before it is built, and from the second for each
+//! large batch that it unpacks. It never waits for the first while it holds any of the second, so responses
+//! cannot deadlock.
 
 use super::problem::Problem;
 use crate::limits::{Budget, Charge, Limits, Usage};
@@ -10,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// What an answer may take besides the content of large batches.
+/// Memory reserved for a response, excluding the content of large batches.
 pub(super) const RESPONSE_BYTES: usize = 8 << 20;
-/// How long an answer waits for memory. Then its client is told to come again.
+/// Maximum wait for memory. After it, the client is told to retry.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// The budgets for responses and for unpacked batches.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseMemory {
     answers: Arc<Budget>,
@@ -28,7 +29,7 @@ impl ResponseMemory {
         ResponseMemory { answers: budget(), contents: budget() }
     }
 
-    /// Room for an answer, or for so many bytes of it.
+    /// Reserves `bytes` for a response.
     ///
     /// # Errors
     /// 429 if no memory becomes free in time.
@@ -36,7 +37,7 @@ impl ResponseMemory {
         reserve(&self.answers, bytes).await
     }
 
-    /// Room for the content of a batch. One that is larger than all there is gets all of it.
+    /// Reserves memory for the content of a batch. A batch larger than the budget takes all of it.
     ///
     /// # Errors
     /// 429 if no memory becomes free in time.
@@ -44,7 +45,7 @@ impl ResponseMemory {
         reserve(&self.contents, bytes).await.map(Arc::new)
     }
 
-    /// How much of both is taken.
+    /// Returns the usage of both budgets.
     pub(super) fn usage(&self) -> [Usage; 2] {
         [self.answers.usage("http_answer_memory"), self.contents.usage("http_content_memory")]
     }
@@ -52,7 +53,7 @@ impl ResponseMemory {
 
 async fn reserve(budget: &Arc<Budget>, bytes: usize) -> Result<Charge, Problem> {
     timeout(RESERVE_TIMEOUT, budget.reserve(bytes)).await.map_err(|_| {
-        let text = "other answers take all memory that this node has for them; try again later, or ask for fewer records at a time";
+        let text = "other responses are using all of this node's response memory; try again later, or ask for fewer records at a time";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, text)
     })
 }

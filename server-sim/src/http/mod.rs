@@ -1,21 +1,21 @@
-//! The HTTP port of a node: probes, and what people and programs ask that speak plain HTTP.
+//! The HTTP port of a node: probes, metrics, the REST API and the console.
 //!
-//! | module | |
+//! | module | job |
 //! | --- | --- |
-//! | `port` | connections, with and without TLS |
+//! | `port` | accepts connections, with or without TLS |
 //! | `router`, `context` | all routes, and the state that their handlers share |
 //! | `caller`, `connection_info` | the sender of a request, and its connection |
-//! | `socket`, `upload` | clients that take no answer, or still send when they have one |
-//! | `guard` | pages from elsewhere |
-//! | `hosts` | names under which the port is reached |
-//! | `token` | who may ask |
-//! | `loopback` | calls to this node, as one of its clients |
-//! | `memory` | what answers with records may take |
-//! | `problem` | what a refused request is told |
+//! | `socket`, `upload` | write timeouts; draining unread request bodies |
+//! | `guard` | rejects cross-site requests |
+//! | `hosts` | the accepted host names |
+//! | `token` | authentication |
+//! | `loopback` | in-memory gRPC calls to this node |
+//! | `memory` | memory budgets for responses with records |
+//! | `problem` | error responses |
 //! | `probes` | `/livez` and `/readyz` |
 //! | `metrics` | `/metrics` for Prometheus |
-//! | `rest` | REST calls below `/v1`, and their description |
-//! | `console` | the page at `/` |
+//! | `rest` | the REST API under `/v1`, and its OpenAPI document |
+//! | `console` | the web console at `/` |
 
 mod caller;
 mod connection_info;

@@ -1,4 +1,4 @@
-//! Connections to the HTTP port.
+//! Accepts and serves connections on the HTTP port.
 
 use super::connection_info::{ConnectionInfo, Transport};
 use super::context::HttpContext;
@@ -27,18 +27,18 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
-/// Connections at a time; further ones are closed at once.
+/// Maximum open connections. Further connections are closed immediately.
 const MAX_CONNECTIONS: usize = 1024;
-/// Until a connection must have shown its first byte, finished its TLS handshake, and sent the head of each request.
+/// Timeout for each of: the first byte, the TLS handshake, and the headers of a request.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A silent HTTP/2 peer is asked for a sign of life this often.
+/// Interval between HTTP/2 keep-alive pings to an idle peer.
 const KEEPALIVE: Duration = Duration::from_secs(30);
-/// What running requests get once the node stops.
+/// Time that running requests get to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// First byte of every TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// The socket, and what it speaks.
+/// The listening socket with its TLS settings.
 pub(crate) struct HttpSocket {
     pub(crate) socket: Listener,
     pub(crate) address: SocketAddr,
@@ -60,13 +60,13 @@ pub(crate) struct HttpPort {
 }
 
 impl HttpPort {
-    /// Answers from now on.
+    /// Starts serving.
     pub(crate) fn open(socket: HttpSocket, context: HttpContext, stop: CancellationToken) -> HttpPort {
         let (address, is_secure) = (socket.address, socket.tls.is_some());
         HttpPort { address, is_secure, server: background::spawn(serve(socket, router(context), stop)) }
     }
 
-    /// What to open in a browser on this machine.
+    /// Returns the URL for a browser on this machine.
     pub(crate) fn url(&self) -> String {
         let scheme = if self.is_secure { "https" } else { "http" };
         let port = self.address.port();
@@ -76,9 +76,9 @@ impl HttpPort {
         }
     }
 
-    /// Returns once every request has its answer or had its time.
+    /// Waits until every request has finished or the grace period is over.
     pub(crate) async fn ended(&mut self) {
-        // It cannot fail: it neither panics nor is it aborted before this is dropped.
+        // Cannot fail: the task does not panic, and is aborted only on drop.
         let _ = (&mut self.server).await;
     }
 }
@@ -111,7 +111,7 @@ async fn serve(listener: HttpSocket, router: Router, stop: CancellationToken) {
         let (router, tls, stop) = (router.clone(), tls.clone(), stop.clone());
         let info = ConnectionInfo { is_local, transport: Transport::Plain, from: Some(from) };
         connections.spawn(async move {
-            // How a connection ends is its client's business.
+            // Connection errors concern only the client.
             let _ = connection(stream, tls, info, router, stop).await;
             drop(permit);
         });

@@ -1,5 +1,6 @@
-//! `/livez` and `/readyz`, as orchestrators and load balancers ask for them: without a token, and without TLS also where
-//! the port speaks it.
+//! The `/livez` and `/readyz` probes for orchestrators and load balancers.
+//!
+//! They need no token, and accept plaintext even on a TLS port.
 
 use super::context::HttpContext;
 use crate::cluster::Phase;
@@ -16,7 +17,8 @@ pub(super) fn routes() -> Router<HttpContext> {
     Router::new().route(live, get(alive)).route(ready, get(readiness))
 }
 
-/// The process answers. Whether it serves is another question: starting it again would not bring a store back.
+/// Liveness: succeeds whenever the process responds. It ignores the store, because a restart would not bring
+/// the store back.
 async fn alive() -> &'static str {
     "alive\n"
 }
@@ -26,8 +28,8 @@ async fn readiness(State(context): State<HttpContext>) -> (StatusCode, String) {
     let why = match phase {
         Phase::Running => return (StatusCode::OK, "ready\n".to_owned()),
         Phase::Starting => format!("starting: {}\n", context.progress.step()),
-        Phase::Draining => "stopping: it takes nothing new\n".to_owned(),
-        Phase::NoLease => "it has no lease, mostly because it does not reach its store\n".to_owned(),
+        Phase::Draining => "stopping: it accepts no new work\n".to_owned(),
+        Phase::NoLease => "it has no lease, usually because it cannot reach its store\n".to_owned(),
     };
     (StatusCode::SERVICE_UNAVAILABLE, why)
 }

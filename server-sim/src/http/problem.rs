@@ -1,4 +1,4 @@
-//! What a refused request is told.
+//! The JSON error response of the HTTP port.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 pub(crate) struct Problem {
     #[serde(skip)]
     pub(crate) status: StatusCode,
-    /// Number of the error class as gRPC clients get it, or the HTTP status where there is none.
+    /// The error code that gRPC clients get, or the HTTP status if there is none.
     pub(crate) code: u32,
     /// One sentence: what is wrong and what to do.
     pub(crate) message: String,
@@ -36,7 +36,7 @@ impl IntoResponse for Problem {
         let status = self.status;
         let mut response = (status, Json(self)).into_response();
         if status == StatusCode::UNAUTHORIZED {
-            // Browsers then ask for a name and a password, and send them as the token they make up.
+            // Makes browsers prompt for a user name and password, which they send as the token.
             response.headers_mut().insert(
                 header::WWW_AUTHENTICATE,
                 HeaderValue::from_static("Basic realm=\"hstream\", charset=\"UTF-8\""),

@@ -8,9 +8,8 @@ use axum::extract::DefaultBodyLimit;
 use axum::http::Uri;
 use axum::middleware::{from_fn_with_state, map_response};
 
-/// Everything that is served, behind its guards.
+/// Builds the router with all routes and middleware.
 pub(super) fn router(context: HttpContext) -> Router {
-    // Each part brings its routes as `Router<HttpContext>`.
     let guarded =
         Router::new().merge(metrics::routes()).merge(rest::routes()).merge(console::routes(&context));
     let guarded = guarded.route_layer(from_fn_with_state(context.clone(), token::check));

@@ -1,4 +1,5 @@
-//! Connections below HTTP: a client that takes nothing loses its connection, and every refusal has a text.
+//! A socket wrapper that disconnects clients that stop reading, and adds a message to the HTTP library's own
+//! error responses.
 
 use super::problem::Problem;
 use axum::http::StatusCode;
@@ -11,12 +12,13 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// A client that takes nothing for so long loses its connection, as what it does not take is in memory.
+/// A client that reads nothing for this long is disconnected, because its pending response holds memory.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// After a refusal the rest of a request is read for so long. Closing earlier could take the answer with it.
+/// After an error response, the rest of the request is drained for this long. Closing earlier could discard
+/// the response.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// What the HTTP library refuses by itself, without a text.
+/// The error responses that the HTTP library sends without a body, and the message for each.
 const BARE_RESPONSES: [(&[u8], StatusCode, &str); 3] = [
     (b"HTTP/1.1 400 ", StatusCode::BAD_REQUEST, "this is not an HTTP request"),
     (b"HTTP/1.1 414 ", StatusCode::URI_TOO_LONG, "the address is too long: at most 65534 bytes are possible"),
@@ -28,13 +30,13 @@ const BARE_RESPONSES: [(&[u8], StatusCode, &str); 3] = [
 ];
 const WITHOUT_TEXT: &[u8] = b"\r\ncontent-length: 0\r\n";
 
-/// See the module.
+/// A socket with a write timeout that replaces bodiless error responses.
 #[derive(Debug)]
 pub(super) struct WatchedSocket<S> {
     inner: S,
-    /// Runs while the client takes nothing.
+    /// Runs while writes are blocked.
     stall: Option<Pin<Box<Sleep>>>,
-    /// What is left of a refusal; nothing follows it.
+    /// The unsent part of an error response. Nothing is sent after it.
     refusal: Option<Bytes>,
     linger: Option<Pin<Box<Sleep>>>,
 }
@@ -44,7 +46,7 @@ impl<S> WatchedSocket<S> {
         WatchedSocket { inner, stall: None, refusal: None, linger: None }
     }
 
-    /// The outcome of a write, which fails if the client takes nothing for too long.
+    /// Passes on the outcome of a write, or fails if writes have been blocked for too long.
     fn watch<T>(&mut self, context: &mut Context<'_>, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
             self.stall = None;
@@ -56,7 +58,7 @@ impl<S> WatchedSocket<S> {
     }
 }
 
-/// The refusal that is sent instead of one without a text. Bodies hold no line end of this kind, as JSON escapes it.
+/// Returns the replacement for a bodiless error response. A body never matches, because JSON escapes CRLF.
 fn with_text(head: &[u8]) -> Option<Bytes> {
     let (_, status, text) = BARE_RESPONSES.iter().find(|(begin, ..)| head.starts_with(begin))?;
     head.windows(WITHOUT_TEXT.len()).find(|part| *part == WITHOUT_TEXT)?;

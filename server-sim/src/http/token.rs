@@ -1,4 +1,4 @@
-//! Tokens of HTTP requests.
+//! Token authentication of HTTP requests.
 
 use super::caller::Caller;
 use super::connection_info::ConnectionInfo;
@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
-/// Lets a request pass that carries a valid token, and keeps it for the calls it leads to.
+/// Middleware that rejects requests without a valid token, and stores the token for the request's gRPC calls.
 pub(super) async fn check(State(context): State<HttpContext>, mut request: Request, next: Next) -> Response {
     let header = request.headers().get(AUTHORIZATION).and_then(|header| header.to_str().ok());
     let Some((token, principal)) = accepted(&context.tokens, header) else {
@@ -28,8 +28,8 @@ pub(super) async fn check(State(context): State<HttpContext>, mut request: Reque
     next.run(request).await
 }
 
-/// The token of a header and who has it. gRPC clients say `Basic` and the token, many tools for HTTP can only say `Bearer`, and
-/// browsers say `Basic` with a name and a password, which is the token then.
+/// Returns the accepted token of a header and its principal. gRPC clients send `Basic <token>`, many HTTP
+/// tools can only send `Bearer <token>`, and browsers send Basic credentials with the token as the password.
 fn accepted(tokens: &Tokens, header: Option<&str>) -> Option<(Option<String>, Principal)> {
     let (kind, token) = header.and_then(|header| header.split_once(' ')).unwrap_or_default();
     let (kind, token) = (kind.to_ascii_lowercase(), token.trim());
@@ -40,7 +40,7 @@ fn accepted(tokens: &Tokens, header: Option<&str>) -> Option<(Option<String>, Pr
         return Some((Some(token.to_owned()), principal));
     }
     let credentials = credentials(token).filter(|_| kind == "basic")?;
-    // The token may be both of them.
+    // The token may also be the whole `user:password`.
     let (_, password) = credentials.split_once(':')?;
     let found = [credentials.as_str(), password]
         .into_iter()
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_token_is_taken_as_tools_and_browsers_send_it() {
-        // What a browser makes of the name "me" and the password "s3cret".
+        // The header that a browser sends for the user "me" and the password "s3cret".
         let typed = BASE64_STANDARD.encode("me:s3cret");
         let both = BASE64_STANDARD.encode("ops:both");
         let tokens =

@@ -1,4 +1,4 @@
-//! Bodies of requests that are answered before they have ended.
+//! Drains request bodies when the response is sent before the body has ended.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -11,22 +11,22 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tower::BoxError;
 
-/// How long the rest of a body is read at most, and how long the next part of it may take.
+/// Total timeout for draining a body, and timeout between two chunks.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A body whose rest is read and thrown away when it is dropped. Many clients read no answer before they have sent everything, and a
-/// connection that closes earlier takes the answer with it.
+/// A body that is drained when dropped. Many clients read the response only after sending the whole body, and
+/// closing the connection earlier would discard the response.
 #[derive(Debug)]
 pub(super) struct Upload<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static> {
-    /// Until it has ended.
+    /// `None` once the body has ended.
     inner: Option<B>,
-    /// The client sends nothing before the body is read.
+    /// The client is waiting for `100 Continue`, and sends nothing until the body is read.
     is_held_back: bool,
 }
 
 impl<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static> Upload<B> {
-    /// The body of a request that `expects` a sign to go on, or not.
+    /// Wraps a body. `expects` is true if the request has an `Expect` header.
     pub(super) fn new(inner: B, expects: bool) -> Upload<B> {
         Upload { inner: Some(inner), is_held_back: expects }
     }
@@ -70,6 +70,6 @@ impl<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static> 
 async fn discard(rest: impl HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static) {
     let mut rest = Body::new(rest).into_data_stream();
     let all = async { while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, rest.next()).await {} };
-    // What is left closes the connection.
+    // If data remains after the timeout, the connection is closed.
     let _ = timeout(DRAIN_TIMEOUT, all).await;
 }

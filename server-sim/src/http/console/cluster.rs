@@ -1,4 +1,4 @@
-//! What all nodes count, put together: whichever node serves the page, it shows the whole cluster.
+//! Aggregates the statistics of all nodes, so that any node's console shows the whole cluster.
 
 use crate::api::forwarded_identity::attach_identity;
 use crate::api::node_stats;
@@ -20,39 +20,38 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 
-/// Pages that ask within this time share an answer.
+/// Requests within this time share one result.
 const CACHE_TTL: Duration = Duration::from_millis(900);
-/// How long a node may take to tell its figures, which may have to wait for the store. The page does not wait longer for one that
-/// hangs.
+/// Timeout for a node's statistics, which may have to wait for the store.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Most bytes of one node's figures: those of half a million streams.
+/// Maximum size of one node's report, enough for half a million streams.
 const MAX_REPORT_BYTES: usize = 32 << 20;
 
-/// The figures that were asked for last.
+/// The most recently fetched statistics.
 #[derive(Debug, Default)]
 pub(super) struct StatsCache {
     last: Mutex<Option<(Instant, Arc<ClusterStats>)>>,
 }
 
-/// The figures of all nodes at one moment.
+/// A snapshot of the statistics of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct ClusterStats {
     pub(super) nodes: BTreeMap<NodeId, NodeReport>,
-    /// By identity.
+    /// Keyed by stream id.
     pub(super) streams: HashMap<u64, StreamFigures>,
-    /// With the node that serves it.
+    /// Each entry includes the node that serves the subscription.
     pub(super) subscriptions: HashMap<String, (NodeId, SubscriptionFigures)>,
     pub(super) connectors: HashMap<String, ConnectorFigures>,
 }
 
-/// What one node has told, or why it has not.
+/// One node's statistics, or the reason why they are missing.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum NodeReport {
     Figures(NodeSummary),
     Nothing(String),
 }
 
-/// One node in figures.
+/// Summary statistics of one node.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct NodeSummary {
     pub(super) traffic: StreamFigures,
@@ -65,9 +64,9 @@ pub(super) struct NodeSummary {
 }
 
 impl StatsCache {
-    /// The present figures. Nodes that are down are not asked.
+    /// Returns the current statistics, skipping nodes that are down.
     pub(super) async fn figures(&self, node: &Access, caller: &Caller) -> Arc<ClusterStats> {
-        // A request that waits here takes the answer of the one before.
+        // Concurrent requests wait here and reuse the first one's result.
         let mut last = self.last.lock().await;
         if let Some((when, seen)) = &*last
             && when.elapsed() < CACHE_TTL
@@ -89,10 +88,10 @@ impl StatsCache {
     }
 }
 
-/// The figures of one node.
+/// Fetches the statistics of one node.
 ///
 /// # Errors
-/// Why it does not tell them, as a clause.
+/// The reason for the failure, as a clause.
 pub(super) async fn fetch_report(
     node: &NodeContext,
     member: &Member,
@@ -105,7 +104,7 @@ pub(super) async fn fetch_report(
     let channel = node.peers.channel(member.internal).map_err(|error| error.to_string())?;
     let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
     let mut request = Loopback::request(caller, question);
-    // All readers share the figures, and each is shown a part of them.
+    // Fetch with full rights: all users share the result, and each view filters it.
     let server = Principal::new("console", Rights::ALL);
     attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
     match timeout(NODE_TIMEOUT, client.get_figures(request)).await {
@@ -150,7 +149,7 @@ impl ClusterStats {
         self.connectors.extend(connectors.into_iter().map(|figures| (figures.name.clone(), figures)));
     }
 
-    /// The traffic of all streams whose identity is among those that the reader sees.
+    /// Sums the traffic of the streams whose id passes `is_seen`.
     pub(super) fn traffic(&self, is_seen: impl Fn(u64) -> bool) -> StreamFigures {
         let mut sum = StreamFigures::default();
         let figures = self.streams.values().filter(|stream| is_seen(stream.id));

@@ -1,4 +1,4 @@
-//! Connectors: what they do, and why not.
+//! Console endpoints for connectors: status, progress and errors.
 
 use super::cluster::ClusterStats;
 use super::error::with_store_timeout;
@@ -33,11 +33,11 @@ pub(super) struct Row {
     target: String,
     node: Option<u32>,
     status: String,
-    /// What it does, in one line.
+    /// One-line progress summary.
     line: String,
-    /// Why its last run failed.
+    /// The error of the last run.
     error: Option<String>,
-    /// Runs that failed one after the other.
+    /// Number of consecutive failed runs.
     failures: u32,
     restarts: u32,
     next_ms: Option<u64>,
@@ -45,7 +45,7 @@ pub(super) struct Row {
     bytes: u64,
 }
 
-/// Its owner knows best; every node knows what that wrote down last.
+/// Builds a row from the owner's live status if available, otherwise from the last stored status.
 fn row(shown: &Shown, seen: &ClusterStats) -> Row {
     let report = seen.connectors.get(&shown.definition.name).cloned();
     let ConnectorFigures { name, status, line, error, failures, restarts, next_ms, records, bytes } =
@@ -66,7 +66,7 @@ fn row(shown: &Shown, seen: &ClusterStats) -> Row {
     }
 }
 
-/// All there are. Who runs them stands in the store.
+/// Lists the visible connectors. Reads their owners from the store.
 pub(super) async fn all(node: &Access) -> Result<Vec<Shown>, Problem> {
     with_store_timeout(node.visible_connectors()).await
 }
@@ -102,9 +102,9 @@ pub(super) struct Detail {
     created_ms: u64,
     since_ms: u64,
     program: String,
-    /// What its user should know of.
+    /// Notices for the user.
     notes: Vec<String>,
-    /// Without secrets.
+    /// The configuration, without secrets.
     config: Value,
 }
 

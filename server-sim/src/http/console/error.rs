@@ -7,10 +7,10 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long the store may take to answer.
+/// Timeout for store reads.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits for an answer that the store may be asked for. The page shows what is missing instead of waiting with it.
+/// Awaits a call that may read the store. On a timeout the console shows an error instead of hanging.
 pub(super) async fn with_store_timeout<T>(
     asked: impl Future<Output = Result<T, ServerError>>,
 ) -> Result<T, Problem> {
@@ -20,9 +20,11 @@ pub(super) async fn with_store_timeout<T>(
     }
 }
 
-/// What the page says about an error of the server.
+/// Converts a server error to a console message.
 pub(super) fn problem(error: &ServerError) -> Problem {
-    let gone = |what: &str| Problem::not_found(&format!("There is no {what} of this name, or no more."));
+    let gone = |what: &str| {
+        Problem::not_found(&format!("There is no {what} of this name. It may have been deleted."))
+    };
     match error {
         ServerError::Classified { class: Class::StreamNotFound, .. } => gone("stream"),
         ServerError::Classified { class: Class::SubscriptionNotFound, .. } => gone("subscription"),
@@ -31,7 +33,7 @@ pub(super) fn problem(error: &ServerError) -> Problem {
         ServerError::Classified { class: Class::PermissionDenied, extra: Value::String(text) } => {
             Problem::new(StatusCode::FORBIDDEN, text)
         }
-        // A sentence is enough.
+        // A full sentence needs no error class in front.
         ServerError::Classified { extra: Value::String(text), .. } if text.contains(' ') => {
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
         }

@@ -1,4 +1,4 @@
-//! Since when nodes are as they are. A cluster tells only how they are.
+//! Records when each node last changed state. Cluster membership has only the current state.
 
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase};
 use crate::http::context::HttpContext;
@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How often this node looks whether its log takes appends.
+/// Interval between checks of whether this node's log accepts appends.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What this node has seen of every node.
+/// The state changes that this node has observed for each node.
 #[derive(Debug)]
 pub(super) struct History {
     seen: Arc<Mutex<Conditions>>,
@@ -27,14 +27,14 @@ struct Conditions(BTreeMap<NodeId, Condition>);
 struct Condition {
     state: MemberState,
     phase: Phase,
-    /// It serves, and its log takes no appends. Only known of this node.
+    /// The node is serving, but its log rejects appends. Known only for this node.
     is_read_only: bool,
-    /// None if the node was so when it was seen first.
+    /// `None` if the node was already in this state when first seen.
     since_ms: Option<u64>,
 }
 
 impl History {
-    /// Follows the nodes of the cluster until this is dropped.
+    /// Watches cluster membership until the returned value is dropped.
     pub(super) fn follow(context: &HttpContext) -> History {
         let (seen, stop) = (Arc::new(Mutex::new(Conditions::default())), CancellationToken::new());
         let (kept, ended, node) = (seen.clone(), stop.clone(), context.node.clone());
@@ -62,7 +62,8 @@ impl History {
         History { seen, _follows: stop.drop_guard() }
     }
 
-    /// Since when a node is in its present state and phase, in milliseconds since 1970, if this node has seen it change.
+    /// Returns when a node entered its current state and phase, in milliseconds since 1970, if this node
+    /// observed the change.
     pub(super) fn since_ms(&self, member: &Member, is_read_only: bool) -> Option<u64> {
         let seen = self.seen.lock();
         let condition = seen.0.get(&member.id)?;
@@ -116,7 +117,7 @@ mod tests {
         assert_eq!(since(&member, 4), Some(4));
         member.phase = Phase::NoLease;
         assert_eq!(since(&member, 5), Some(5));
-        // Without the store it takes no appends anyway.
+        // A node without the store rejects appends anyway.
         assert_eq!(noted(&member, true, 6), Some(5));
         member.phase = Phase::Running;
         assert_eq!(

@@ -1,27 +1,27 @@
-//! Lists that are filtered, sorted and cut into pages, so that a page shows thousands of things as quickly as ten.
+//! Server-side filtering, sorting and pagination of the console's lists.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Rows of one page.
+/// Rows per page.
 const PAGE_ROWS: usize = 50;
 
-/// What a page asks for. `S` says by what a list is sorted.
+/// The query parameters of a list. `S` is the sort key.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, bound = "S: Default + DeserializeOwned")]
 pub(super) struct Listing<S> {
-    /// A part of the name, in any letter case.
+    /// A case-insensitive substring of the name.
     pub(super) filter: String,
     pub(super) sort: S,
     pub(super) descending: bool,
-    /// From 1 on; 0 is the first one, too, and a number beyond the last one is the last one.
+    /// Page number from 1, clamped to the existing pages.
     pub(super) page: usize,
 }
 
-/// A part of a list.
+/// One page of a list.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct Page<R> {
-    /// How many there are that match the filter.
+    /// Number of rows that match the filter.
     pub(super) total: usize,
     pub(super) page: usize,
     pub(super) pages: usize,
@@ -29,14 +29,14 @@ pub(super) struct Page<R> {
 }
 
 impl<S> Listing<S> {
-    /// Tells whether a name matches.
+    /// Returns a predicate that tests a name against the filter.
     pub(super) fn matcher(&self) -> impl Fn(&str) -> bool + use<S> {
         let wanted = self.filter.trim().to_lowercase();
         move |name| wanted.is_empty() || name.to_lowercase().contains(&wanted)
     }
 
-    /// Sorts rows as asked for and takes the page out of them. `sort` puts the smallest first and keeps equal ones as they were:
-    /// they stay in the order of the rows given, whichever way the list goes.
+    /// Sorts the rows and returns the requested page. `sort` must be stable and ascending. Equal rows keep
+    /// their input order in both directions.
     pub(super) fn cut<R>(&self, mut rows: Vec<R>, sort: impl FnOnce(&mut [R])) -> Page<R> {
         if self.descending {
             rows.reverse();
@@ -49,7 +49,7 @@ impl<S> Listing<S> {
     }
 }
 
-/// One page of a list.
+/// Returns one page of `rows`.
 pub(super) fn cut<R>(rows: Vec<R>, page: usize) -> Page<R> {
     let total = rows.len();
     let pages = total.div_ceil(PAGE_ROWS).max(1);

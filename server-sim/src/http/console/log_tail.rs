@@ -1,4 +1,7 @@
-//! The end of a connector's log. Logs are read from a line on, and their length is told nowhere.
+//! Console endpoint for the tail of a connector's log.
+//!
+//! The API reads from a line number and does not report the log's length, so this module searches for the
+//! last line.
 
 use super::error::problem;
 use crate::error::ServerError;
@@ -13,13 +16,13 @@ use axum::{Extension, Json};
 use hstreamdb_proto::api::GetConnectorLogsRequest;
 use serde::{Deserialize, Serialize};
 
-/// Lines that are shown.
+/// Number of lines shown.
 const LINES: i32 = 100;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct TailParams {
-    /// Number of the last line that the page has.
+    /// Number of the last line that the page already has.
     last: i32,
 }
 
@@ -29,7 +32,7 @@ struct LogTail {
     text: String,
 }
 
-/// Answers 204 if the page has the last line already.
+/// Returns the last lines, or 204 if the page is up to date.
 pub(super) async fn show(
     State(context): State<HttpContext>,
     Extension(caller): Extension<Caller>,
@@ -53,7 +56,7 @@ pub(super) async fn show(
     Ok(Json(LogTail { last, text }).into_response())
 }
 
-/// Lines of a log, from whichever node has it: this one asks it.
+/// Reads log lines through this node's gRPC API, which forwards to the node that has the log.
 async fn read(
     context: &HttpContext,
     caller: &Caller,
@@ -67,27 +70,27 @@ async fn read(
     read.map(|answer| answer.into_inner().logs).map_err(failed)
 }
 
-/// Looks for the last line with few questions: ever further until there is nothing, and then in ever smaller steps.
+/// Exponential search for the last line: doubles the step until a line is missing, then halves it.
 #[derive(Debug)]
 struct Search {
-    /// There is this line, or it is 0.
+    /// The highest line known to exist, or 0.
     last: i32,
     step: i32,
     is_growing: bool,
 }
 
 impl Search {
-    /// For the last line of a log that had this one.
+    /// Starts a search after the line `known`.
     fn behind(known: i32) -> Search {
         Search { last: known.max(0), step: 1, is_growing: true }
     }
 
-    /// The line to ask for; none once the last one is found.
+    /// Returns the next line to probe, or `None` once the last line is found.
     fn next(&self) -> Option<i32> {
         (self.step > 0 && self.last < i32::MAX).then(|| self.last.saturating_add(self.step))
     }
 
-    /// Takes in whether there is that line.
+    /// Records whether the probed line exists.
     fn record_probe(&mut self, there_is: bool) {
         if there_is {
             self.last = self.last.saturating_add(self.step);

@@ -1,15 +1,15 @@
-//! The console page, and the JSON that it asks for.
+//! The web console and its JSON endpoints.
 //!
-//! | file | |
+//! | file | job |
 //! | --- | --- |
-//! | `page` | the files of the page, which lie in `page/` |
-//! | `cluster` | what all nodes count, put together |
-//! | `history` | since when nodes are as they are |
+//! | `page` | serves the static files in `page/` |
+//! | `cluster` | aggregates the statistics of all nodes |
+//! | `history` | records when nodes changed state |
 //! | `state`, `error` | state that all requests share; error messages |
-//! | `view` | what most views are made of |
-//! | `listing` | lists that are filtered, sorted and cut into pages |
-//! | `shard_tail`, `log_tail` | the end of a shard, and of a connector's log |
-//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records` | what its views show |
+//! | `view` | the inputs that most endpoints need |
+//! | `listing` | filtering, sorting and pagination |
+//! | `shard_tail`, `log_tail` | the tail of a shard, and of a connector's log |
+//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records` | the endpoints of each view |
 
 mod cluster;
 mod connectors;
@@ -36,7 +36,7 @@ use state::Console;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Calls at a time that read records. Further ones wait.
+/// Maximum concurrent requests that read records. Further requests wait.
 const MAX_CONCURRENT_READS: usize = 4;
 
 pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {

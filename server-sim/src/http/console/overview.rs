@@ -1,4 +1,4 @@
-//! The first view: how the cluster is, and what needs a look.
+//! Console endpoint for the overview: cluster health and alerts.
 
 use super::cluster::{ClusterStats, NodeReport, NodeSummary};
 use super::connectors::all;
@@ -15,32 +15,33 @@ use axum::Json;
 use serde::Serialize;
 use std::collections::HashSet;
 
-/// Connectors, queries and subscriptions that are named; the others are counted.
+/// Maximum alerts of each kind that are listed by name. The rest are only counted.
 const MAX_NAMED_ALERTS: usize = 5;
-/// A subscription without consumers or a query whose oldest record waits longer than this needs a look.
+/// A query, or a subscription without consumers, raises an alert if its oldest unread record is older than
+/// this.
 const LAG_ALERT_MS: u64 = 60_000;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
     now_ms: u64,
-    /// The node that has answered.
+    /// The node that responded.
     node: u32,
     version: &'static str,
-    /// Where its clients connect.
+    /// That node's client address.
     address: String,
-    /// Whether the cluster was founded.
+    /// Whether the cluster is bootstrapped.
     is_founded: bool,
     nodes: Vec<Node>,
     streams: usize,
     subscriptions: usize,
-    /// None if the store does not tell them.
+    /// `None` if the store is unavailable.
     connectors: Option<usize>,
     queries: Option<usize>,
     traffic: Traffic,
     missing_copies: Vec<MissingReplicas>,
     failed_connectors: Alerts,
     failed_queries: Alerts,
-    /// Those that run, and have not read a record for a while that waits for them.
+    /// Running queries with an old unread record.
     slow_queries: Alerts,
     waiting_subscriptions: Alerts,
 }
@@ -60,18 +61,18 @@ struct Node {
     is_read_only: bool,
     log_bytes: Option<u64>,
     free_bytes: Option<u64>,
-    /// Why its figures are missing.
+    /// The reason why the node's statistics are missing.
     missing: Option<String>,
 }
 
-/// Streams that lack copies of their records.
+/// A notice about under-replicated streams.
 #[derive(Debug, Serialize)]
 struct MissingReplicas {
     is_reachable: bool,
     text: String,
 }
 
-/// Things that need a look, the worst ones by name.
+/// The number of alerts of one kind, and the most severe ones.
 #[derive(Debug, Default, PartialEq, Serialize)]
 struct Alerts {
     total: usize,
@@ -102,7 +103,7 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
             Some(NodeReport::Figures(figures)) => shown.fill(figures),
             Some(NodeReport::Nothing(why)) => shown.missing = Some(why.clone()),
             None if members.is_gone(id) => {}
-            None => shown.missing = Some("it has just come".to_owned()),
+            None => shown.missing = Some("it has just joined".to_owned()),
         }
         shown.since_ms = console.history.since_ms(member, shown.is_read_only);
         shown
@@ -190,7 +191,7 @@ fn failed(all: &[Shown], seen: &ClusterStats) -> Alerts {
     Alerts { total, first: trouble.collect() }
 }
 
-/// Queries that do not go on by themselves.
+/// Lists aborted queries, which do not restart by themselves.
 fn aborted(all: &[Row]) -> Alerts {
     let aborted = || all.iter().filter(|query| query.status == "ABORTED");
     let first = aborted().take(MAX_NAMED_ALERTS).map(|query| Alert {
@@ -202,7 +203,7 @@ fn aborted(all: &[Row]) -> Alerts {
     Alerts { total: aborted().count(), first: first.collect() }
 }
 
-/// Queries that are to run while a record has waited for long, those whose record has waited longest first.
+/// Lists running queries with an old unread record, oldest first.
 fn slow(all: &[Row], now_ms: u64) -> Alerts {
     let is_slow = |query: &&Row| {
         ["RUNNING", "RESUMING"].contains(&query.status)
@@ -223,7 +224,7 @@ fn waits_long(oldest_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(oldest_ms) > LAG_ALERT_MS
 }
 
-/// Subscriptions that no consumer reads while records wait, those that have waited longest first.
+/// Lists subscriptions with no consumers and an old unread record, oldest first.
 fn waiting(is_seen: impl Fn(&str) -> bool, seen: &ClusterStats, now_ms: u64) -> Alerts {
     let waits = |oldest_ms: u64| oldest_ms > 0 && waits_long(oldest_ms, now_ms);
     let mut waiting: Vec<_> = seen

@@ -1,4 +1,4 @@
-//! The files of the page, as they lie in `page/`.
+//! Serves the console's static files, which are embedded from `page/`.
 
 use crate::http::context::HttpContext;
 use axum::Router;
@@ -7,7 +7,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-/// Nothing from elsewhere, nothing inline, in no other page. What users stored cannot run, whatever it is.
+/// Content security policy: same-origin resources only, no inline code, no framing. Stored user data can
+/// never run as script.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
@@ -47,7 +48,8 @@ pub(super) fn routes() -> Router<HttpContext> {
     })
 }
 
-/// The file, or that the browser has it. Browsers ask each time, so that a new release of the server is seen at once.
+/// Returns the file, or 304 if the browser's copy is current. Browsers revalidate on every load, so they pick
+/// up a new server release immediately.
 fn answer(file: &File, headers: &HeaderMap) -> Response {
     let mut hasher = DefaultHasher::new();
     file.content.hash(&mut hasher);
@@ -87,7 +89,7 @@ mod tests {
             path => path.trim_start_matches("/console/page/").to_owned(),
         };
         let served: BTreeSet<String> = FILES.iter().map(name).collect();
-        // What only the type checker reads is not served.
+        // Files that only the type checker reads are not served.
         let read: BTreeSet<String> =
             there.into_iter().filter(|name| !name.ends_with(".d.ts") && !name.ends_with(".json")).collect();
         assert_eq!(served, read);

@@ -1,4 +1,4 @@
-//! Queries: how far they are, what they dropped, and why they wait.
+//! Console endpoints for queries: lag, dropped records and errors.
 
 use super::cluster::ClusterStats;
 use super::error::with_store_timeout;
@@ -19,7 +19,7 @@ pub(super) enum Sort {
     Result,
     Status,
     RecordsBehind,
-    /// The one whose record waits longest is the largest.
+    /// Sorts by the age of the oldest unread record.
     OldestMs,
     Dropped,
 }
@@ -27,16 +27,16 @@ pub(super) enum Sort {
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     pub(super) name: String,
-    /// The stream that it fills.
+    /// The result stream.
     result: String,
     node: Option<u32>,
     pub(super) status: &'static str,
-    /// Why it waits or has failed.
+    /// The reason why the query is stalled or has failed.
     pub(super) trouble: Option<String>,
     pub(super) records_behind: u64,
-    /// When the oldest record was appended that it has not read.
+    /// Append time of the oldest unread record.
     pub(super) oldest_ms: Option<u64>,
-    /// Records that came into its result stream in a second.
+    /// Records per second appended to the result stream.
     results: f64,
     dropped: u64,
 }
@@ -62,7 +62,7 @@ impl Row {
     }
 }
 
-/// All that the reader of the page may see.
+/// Lists the queries that the caller may see.
 pub(super) async fn all(node: &Access) -> Result<Vec<QueryDetails>, Problem> {
     with_store_timeout(async { Ok(node.visible_queries().await) }).await
 }
@@ -111,7 +111,7 @@ pub(super) struct Detail {
 struct Reason {
     reason: String,
     records: u64,
-    /// Id of the last one, if it was a single record, and what was wrong with it.
+    /// Id of the last dropped record, if it was a single record. `why` has its error.
     last: Option<String>,
     why: String,
 }

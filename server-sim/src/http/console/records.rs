@@ -1,4 +1,4 @@
-//! Records: the newest ones of a stream, and one as a whole.
+//! Console endpoints for records: the newest records of a stream, and a single record.
 
 use super::error::{problem, with_store_timeout};
 use super::shard_tail::newest as newest_batches;
@@ -26,39 +26,39 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
-/// Records of a list.
+/// Maximum records in a list.
 const MAX_RECORDS: usize = 50;
-/// Shards that are read for one.
+/// Maximum shards read for a list.
 const MAX_SHARDS: usize = 64;
-/// Of which so many at a time.
+/// Maximum shards read concurrently.
 const MAX_CONCURRENT_SHARDS: usize = 8;
-/// Most bytes that are read for a list, over all shards; one batch of each is read whatever its size.
+/// Maximum bytes read for a list, across all shards. One batch per shard is read regardless of its size.
 const MAX_LIST_BYTES: usize = 8 << 20;
-/// Bytes of a payload in a list, and of one alone.
+/// Maximum payload bytes shown in a list, and for a single record.
 const MAX_PREVIEW_BYTES: usize = 1024;
 const MAX_DETAIL_BYTES: usize = 1 << 20;
-/// Bytes of binary data that are shown.
+/// Maximum bytes of binary data shown.
 const MAX_BINARY_BYTES: usize = 4096;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct RecordParams {
-    /// Only this one.
+    /// Restricts the list to one shard.
     shard: Option<ShardId>,
-    /// The state of the list that the page has.
+    /// The `state` of the list that the page already has.
     state: String,
 }
 
 #[derive(Debug, Serialize)]
 struct Newest {
     state: String,
-    /// Whether there are more shards than are read at once.
+    /// Whether the stream has more shards than were read.
     is_part: bool,
     /// Newest first.
     records: Vec<Record>,
 }
 
-/// A record as text.
+/// A record formatted for display.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Record {
     id: String,
@@ -66,10 +66,10 @@ pub(super) struct Record {
     key: String,
     attributes: BTreeMap<String, String>,
     kind: Kind,
-    /// Bytes of the payload.
+    /// Payload size in bytes.
     size: usize,
     text: String,
-    /// Whether the text is only the beginning.
+    /// Whether `text` is truncated.
     is_cut: bool,
 }
 
@@ -80,11 +80,11 @@ enum Kind {
     Text,
     /// Shown as hexadecimal digits.
     Binary,
-    /// The text says why it cannot be read.
+    /// The record is unreadable, and `text` has the reason.
     Damaged,
 }
 
-/// Answers 204 if the page has the newest ones already.
+/// Returns the newest records, or 204 if the page is up to date.
 pub(super) async fn newest(
     State(context): State<HttpContext>,
     Extension(caller): Extension<Caller>,
@@ -115,12 +115,12 @@ pub(super) async fn newest(
     if state == asked.state {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    // It is never closed.
+    // The semaphore is never closed.
     let _turn = console.reads.acquire().await.ok();
     let bytes = MAX_LIST_BYTES / ends.len().max(1);
     let read = stream::iter(ends).map(|(shard, _)| async move {
         let batches = newest_batches(&**log, shard, MAX_RECORDS as u64, bytes).await?;
-        // A time that a clock gave while it was ahead makes no batch newer than those behind it.
+        // Cap each timestamp at that of the next batch, in case the clock was ahead.
         let mut next_ms = u64::MAX;
         Ok::<_, StoreError>(batches.into_iter().rev().map(move |batch| {
             next_ms = next_ms.min(batch.time_ms);
@@ -146,7 +146,7 @@ pub(super) async fn newest(
     Ok(Json(Newest { state, is_part, records: records.await? }).into_response())
 }
 
-/// One record, and the stream that it is in.
+/// One record with the name of its stream.
 #[derive(Debug, Serialize)]
 pub(super) struct Detail {
     #[serde(flatten)]
@@ -166,9 +166,7 @@ pub(super) async fn show(
     })?;
     let resources = node.shard(Right::Read, id.shard_id).map_err(|error| problem(&error))?;
     let Resources { streams, uncounted_log: log, .. } = resources;
-    let gone = || {
-        Problem::not_found("this record is gone: trimmed, older than its stream keeps records, or deleted")
-    };
+    let gone = || Problem::not_found("this record is gone: trimmed, past its stream's retention, or deleted");
     let _turn = console.reads.acquire().await.ok();
     let limits = ReadLimits { max_batches: 1, max_bytes: 1 };
     let read = async {
@@ -195,25 +193,25 @@ pub(super) async fn show(
     Ok(Json(Detail { record: record.await?.ok_or_else(gone)?, stream }))
 }
 
-/// Memory for the largest of these batches, which are taken apart one after the other. One may hold more than it states, but not more
-/// than [`MAX_CONTENT`].
+/// Returns the memory needed to unpack the largest of these batches, which are unpacked one at a time. A
+/// batch may exceed its declared size, but not [`MAX_CONTENT`].
 fn largest<'a>(batches: impl IntoIterator<Item = &'a StoredBatch>) -> usize {
     let content = |batch: &StoredBatch| {
         let envelope = BatchedRecord::decode(batch.bytes.clone()).unwrap_or_default();
         let kind = CompressionType::try_from(envelope.compression_type).unwrap_or_default();
         stated_len(kind, &envelope.payload).unwrap_or(MAX_CONTENT).min(MAX_CONTENT)
     };
-    // A buffer that grows takes twice what it holds.
+    // A growing buffer takes up to twice its length.
     2 * batches.into_iter().map(content).max().unwrap_or_default()
 }
 
-/// Takes batches apart where that holds nothing up: one may have megabytes.
+/// Unpacks batches on the blocking thread pool, because one may have megabytes.
 async fn open<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))
 }
 
-/// Adds the last `limit` records of a batch, the last one first.
+/// Adds the last `limit` records of a batch, newest first.
 fn take_newest(shard: ShardId, batch: &StoredBatch, limit: usize, into: &mut Vec<Record>) {
     let id = |index| RecordId { shard_id: shard, batch_id: batch.lsn, batch_index: index };
     match Unpacked::open(batch) {
@@ -241,7 +239,7 @@ fn damaged(id: RecordId, batch: &StoredBatch, why: String) -> Record {
     }
 }
 
-/// An encoded record with at most `limit` bytes of its payload.
+/// Formats an encoded record, with at most `limit` bytes of its payload.
 fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record {
     let HStreamRecord { header, payload } = HStreamRecord::decode(encoded).unwrap_or_default();
     let header = header.unwrap_or_default();
@@ -264,7 +262,7 @@ fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record 
     }
 }
 
-/// The beginning of a text, and whether it is not all.
+/// Truncates a text to `limit` bytes, and returns whether it was longer.
 fn shorten(text: &str, limit: usize) -> (String, bool) {
     let end = text.floor_char_boundary(limit);
     (text.get(..end).unwrap_or_default().to_owned(), end < text.len())

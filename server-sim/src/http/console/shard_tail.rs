@@ -1,22 +1,25 @@
-//! The end of a shard. A log is read forwards, and its LSNs have gaps: how many batches lie before its tail shows only when they are read.
+//! Reads the newest batches of a shard.
+//!
+//! A log is read forwards and its LSNs have gaps, so the number of batches in a range is known only after
+//! reading it.
 
 use crate::store::{LogStore, Lsn, ReadLimits, Result, ShardId, StoredBatch};
 use std::collections::VecDeque;
 
-/// Reads of one call.
+/// Maximum reads per call.
 const MAX_READS: usize = 64;
-/// What one read may bring.
+/// Limits of one read.
 const LIMITS: ReadLimits = ReadLimits { max_batches: 64, max_bytes: 1 << 20 };
-/// Reads for one part of the shard, until a smaller one is taken.
+/// Maximum reads for one range before a smaller range is tried.
 const MAX_READS_PER_RANGE: usize = 4;
-/// How much further back each look goes.
+/// Factor by which the range grows in each step.
 const GROWTH: u64 = 8;
 
-/// The newest batches of a shard that hold `records` together, oldest first. There are fewer if the shard has no more, or once
-/// they have `bytes`.
+/// Returns the newest batches of a shard that together hold `records` records, oldest first. Returns fewer if
+/// the shard has no more, or once they reach `bytes`.
 ///
 /// # Errors
-/// What the log reports.
+/// Errors of the log.
 pub(super) async fn newest(
     log: &dyn LogStore,
     shard: ShardId,
@@ -55,7 +58,7 @@ fn size(batches: &VecDeque<StoredBatch>) -> usize {
     batches.iter().map(|batch| batch.bytes.len()).sum()
 }
 
-/// The batches of a part of a shard; `None` if they are too many.
+/// Reads the batches in a range of a shard. Returns `None` if there are too many.
 async fn between(
     log: &dyn LogStore,
     shard: ShardId,

@@ -4,7 +4,7 @@ use super::cluster::StatsCache;
 use super::history::History;
 use tokio::sync::Semaphore;
 
-/// What the calls of all pages share.
+/// The statistics cache, node history and read permits of the console.
 #[derive(Debug)]
 pub(super) struct Console {
     pub(super) cluster: StatsCache,

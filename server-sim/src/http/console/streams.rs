@@ -1,4 +1,4 @@
-//! Streams: all of them, and one with its shards.
+//! Console endpoints for streams: the list, and one stream with its shards.
 
 use super::error::{problem, with_store_timeout};
 use super::listing::{Listing, Page, cut};
@@ -77,7 +77,7 @@ pub(super) async fn list(
     })))
 }
 
-/// Smallest first; equal ones stay in the order of their names.
+/// Sorts in ascending order. Equal streams stay in name order.
 fn sort(streams: &mut [Arc<Stream>], by: Sort, traffic: impl Fn(&Stream) -> Traffic) {
     streams.sort_by(|one, other| {
         let by_rate = |rate: fn(Traffic) -> f64| rate(traffic(one)).total_cmp(&rate(traffic(other)));
@@ -108,14 +108,14 @@ pub(super) struct Detail {
 
 #[derive(Debug, Serialize)]
 struct ShardRow {
-    /// As text: numbers of JavaScript are too small for it.
+    /// A string, because JavaScript numbers lack the precision.
     id: String,
-    /// Part of the key space at which it begins and ends, 0 to 1.
+    /// Start and end of the shard's range, as fractions of the key space.
     from: f64,
     to: f64,
-    /// The node to which clients are sent for it.
+    /// The node that lookups return for this shard.
     node: Option<u32>,
-    /// How many it holds, and when the first of them was appended.
+    /// Number of records. `oldest_ms` is the append time of the first.
     records: u64,
     oldest_ms: Option<u64>,
 }
@@ -138,7 +138,7 @@ pub(super) async fn show(
     let readers = node.visible_subscriptions("").into_iter();
     let readers = readers.filter(|subscription| subscription.stream == stream.id);
     let part = |point: u128| point as f64 / u128::MAX as f64;
-    // One that is being deleted has nothing any more.
+    // A shard that is being deleted counts as empty.
     let held = |shard: &Shard| log.lag(shard.id, 0).unwrap_or_default();
     let records = stream.shards.iter().map(|shard| held(shard).records).sum();
     let shards = cut(stream.shards.iter().collect(), asked.page).map(|shard: &Shard| ShardRow {

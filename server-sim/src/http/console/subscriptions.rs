@@ -1,4 +1,4 @@
-//! Subscriptions: how far they are behind, and who reads them.
+//! Console endpoints for subscriptions: lag and consumers.
 
 use super::cluster::fetch_report;
 use super::error::{problem, with_store_timeout};
@@ -24,7 +24,7 @@ pub(super) enum Sort {
     Id,
     Stream,
     RecordsBehind,
-    /// The one whose record waits longest is the largest.
+    /// Sorts by the age of the oldest unacknowledged record.
     OldestMs,
     RecordsOut,
     Consumers,
@@ -35,10 +35,10 @@ pub(super) struct Row {
     id: String,
     /// None if its stream was deleted.
     stream: Option<String>,
-    /// The node that serves it, if that has told its figures; the others are only known then.
+    /// The owner, if it reported its statistics. The following fields are known only then.
     node: Option<u32>,
     records_behind: Option<u64>,
-    /// When the oldest record that was not acknowledged was appended.
+    /// Append time of the oldest unacknowledged record.
     oldest_ms: Option<u64>,
     records_out: f64,
     acks: f64,
@@ -100,13 +100,13 @@ pub(super) struct Detail {
     max_unacked: i32,
     max_deliveries: u32,
     dead_letter_stream: Option<String>,
-    /// Why nothing is told of its consumers and shards.
+    /// The reason why consumers and shards are missing.
     missing: Option<String>,
     attached: Vec<Consumer>,
     shards: Page<ShardRow>,
 }
 
-/// As it has introduced itself.
+/// A consumer, as it identified itself.
 #[derive(Debug, Serialize)]
 struct Consumer {
     name: String,

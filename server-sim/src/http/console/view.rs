@@ -1,4 +1,4 @@
-//! What most views are made of.
+//! The extractor that most console endpoints use.
 
 use super::cluster::ClusterStats;
 use super::state::Console;
@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use std::sync::Arc;
 
-/// This node as the reader of the page may use it, and the figures of all.
+/// Access to this node with the caller's rights, and the statistics of all nodes.
 pub(super) struct View {
     pub(super) node: Access,
     pub(super) console: Arc<Console>,

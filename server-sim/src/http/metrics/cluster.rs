@@ -1,4 +1,4 @@
-//! Members of the cluster, gossip, and the lease of this node.
+//! Metrics for cluster membership, gossip and this node's lease.
 
 use super::page::Page;
 use super::snapshot::Snapshot;
@@ -18,27 +18,25 @@ const STATES: [(MemberState, &str); 4] = [
 type Counted = (&'static str, &'static str, fn(&SwimStats) -> u64);
 
 const GOSSIP: &[Counted] = &[
-    ("hstream_gossip_sent_packets_total", "Packets of gossip sent.", |swim| swim.packets_sent),
-    ("hstream_gossip_sent_bytes_total", "Bytes of gossip sent.", |swim| swim.bytes_sent),
-    ("hstream_gossip_received_packets_total", "Packets of gossip received.", |swim| swim.packets_received),
-    ("hstream_gossip_received_bytes_total", "Bytes of gossip received.", |swim| swim.bytes_received),
-    ("hstream_gossip_probes_total", "Probes of other nodes.", |swim| swim.probes),
-    ("hstream_gossip_probes_failed_total", "Probes without an answer.", |swim| swim.probes_failed),
+    ("hstream_gossip_sent_packets_total", "Gossip packets sent.", |swim| swim.packets_sent),
+    ("hstream_gossip_sent_bytes_total", "Gossip bytes sent.", |swim| swim.bytes_sent),
+    ("hstream_gossip_received_packets_total", "Gossip packets received.", |swim| swim.packets_received),
+    ("hstream_gossip_received_bytes_total", "Gossip bytes received.", |swim| swim.bytes_received),
+    ("hstream_gossip_probes_total", "Probes sent to other nodes.", |swim| swim.probes),
+    ("hstream_gossip_probes_failed_total", "Probes that got no response.", |swim| swim.probes_failed),
     ("hstream_gossip_suspicions_total", "Times another node became a suspect.", |swim| swim.suspicions),
-    ("hstream_gossip_refutations_total", "Times a suspect refuted.", |swim| swim.refutations),
-    ("hstream_gossip_own_refutations_total", "Times this node was a suspect and refuted.", |swim| {
+    ("hstream_gossip_refutations_total", "Times a suspect refuted the suspicion.", |swim| swim.refutations),
+    ("hstream_gossip_own_refutations_total", "Times this node refuted a suspicion about itself.", |swim| {
         swim.own_refutations
     }),
-    ("hstream_gossip_downs_total", "Times another node was found dead.", |swim| swim.downs),
-    (
-        "hstream_gossip_false_downs_total",
-        "Nodes found dead that were back later without a restart.",
-        |swim| swim.false_downs,
-    ),
+    ("hstream_gossip_downs_total", "Times another node was declared dead.", |swim| swim.downs),
+    ("hstream_gossip_false_downs_total", "Nodes declared dead that returned without a restart.", |swim| {
+        swim.false_downs
+    }),
     ("hstream_gossip_returns_total", "Times this node was declared dead by mistake and came back.", |swim| {
         swim.returns
     }),
-    ("hstream_gossip_late_timers_total", "Timers that came late, as on an overloaded machine.", |swim| {
+    ("hstream_gossip_late_timers_total", "Timers that fired late, as on an overloaded machine.", |swim| {
         swim.late_timers
     }),
 ];
@@ -58,7 +56,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     }
     page.counters(
         "hstream_gossip_refused_total",
-        "Packets of gossip that were refused, by reason.",
+        "Gossip packets rejected, by reason.",
         Refusal::ALL.map(|reason| ([("reason", reason.name())], gossip.refused(reason))),
     )?;
     page.gauge(
@@ -79,12 +77,12 @@ fn lease(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     )?;
     page.gauge(
         "hstream_lease_remaining_seconds",
-        "Time until the lease ends if it is not renewed; +Inf on a node that has its store to itself.",
+        "Time until the lease ends if it is not renewed; +Inf on a node that does not share its store.",
         term.remaining().as_ref().map_or(f64::INFINITY, Duration::as_secs_f64),
     )?;
     page.gauges(
         "hstream_owned_resources",
-        "Resources that this node owns in the cluster, by kind; 0 on a node that has its store to itself.",
+        "Resources that this node owns in the cluster, by kind; 0 on a node that does not share its store.",
         ownership.claimed().into_iter().map(|(kind, count)| ([("kind", kind.name())], count)),
     )
 }

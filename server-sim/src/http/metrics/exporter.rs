@@ -1,6 +1,7 @@
-//! Names and labels of the published exporter, so that dashboards and alerts that were made for it go on working.
+//! Metrics with the names and labels of the upstream exporter, so that its dashboards and alerts keep
+//! working.
 //!
-//! Durations are in microseconds here, as the exporter has them from its servers.
+//! Durations are in microseconds, as in the exporter.
 
 use super::page::Page;
 use super::queries;
@@ -12,12 +13,12 @@ use crate::stats::{Histogram, StreamStats, SubscriptionStats};
 use std::fmt;
 use std::sync::atomic::Ordering;
 
-/// What all names begin with.
+/// Prefix of all metric names.
 const PREFIX: &str = "hstream_exporter";
-/// The parts of durations that are told.
+/// The exported quantiles.
 const QUANTILES: [(&str, f64); 4] = [("0.5", 0.5), ("0.9", 0.9), ("0.95", 0.95), ("0.99", 0.99)];
 
-/// Counters of parts that this server does not have, with their label: no object of theirs exists.
+/// Upstream counters that this server does not track, with their label. They are exported without samples.
 const ABSENT: [(&str, &str, &[&str]); 2] = [
     ("view", "view_id", &["total_execute_queries"]),
     (
@@ -54,7 +55,8 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         .streams
         .with_prefix("")
         .into_iter()
-        // As with the published servers a stream is there once anything was counted: most of many streams are quiet.
+        // As on upstream servers, a stream appears only once it has statistics. With many streams, most are
+        // idle.
         .filter_map(|stream| node.stats.find_stream(stream.id).map(|counted| (stream, counted)))
         .collect();
     for (name, counter) in StreamStats::COUNTERS {
@@ -64,7 +66,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         counters(page, "stream", name, "of each stream on this node", values)?;
     }
     let subscriptions = node.as_server().subscriptions.stats();
-    // It goes up and down, and the exporter leaves it out.
+    // `checklist_size` is a gauge, and the exporter omits it.
     let known = SubscriptionStats::COUNTERS.iter().filter(|(name, _)| *name != "checklist_size");
     for (name, counter) in known {
         let values = subscriptions
@@ -74,7 +76,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     }
     let connectors = node.as_server().connectors.counted();
     for (name, value) in Counted::COUNTERS {
-        // Releases of the exporter call the same thing differently.
+        // Different releases of the exporter use different labels for the name.
         let labels = |name| [("connector", name), ("task", name), ("server_host", host)];
         let values = connectors.iter().map(|counted| (labels(counted.name.as_str()), value(counted)));
         counters(page, "connector", name, "of each connector that this node runs", values)?;
@@ -104,7 +106,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     scrapes(&snapshot.scrapes, page, host)
 }
 
-/// A family of the exporter's, under its own name whatever that ends in.
+/// Writes a counter family under the exporter's exact name, with or without a `_total` suffix.
 fn counters<'l, const N: usize>(
     page: &mut Page<'_>,
     group: &str,
@@ -112,7 +114,7 @@ fn counters<'l, const N: usize>(
     what: &str,
     values: impl Iterator<Item = ([(&'l str, &'l str); N], u64)>,
 ) -> fmt::Result {
-    let help = format!("{} {what}, as the published exporter has it.", name.replace('_', " "));
+    let help = format!("{} {what}, as in the upstream exporter.", name.replace('_', " "));
     let full = format!("{PREFIX}_{group}_{name}");
     if name.ends_with("_total") {
         page.counters(&full, &help, values)
@@ -132,17 +134,17 @@ fn scrapes(scrapes: &Scrapes, page: &mut Page<'_>, host: &str) -> fmt::Result {
     let count = scrapes.count.load(Ordering::Relaxed);
     page.untyped(
         "hstream_exporter_scrape_success_scrape_count",
-        "How often these metrics were read.",
+        "Number of scrapes.",
         [([("collector", host)], count)],
     )?;
     page.untyped(
         "hstream_exporter_scrape_failed_scrape_count",
-        "Reads of these metrics that failed; a node reads its own, so there are none.",
+        "Failed scrapes; always 0, because a node exports its own metrics.",
         [([("server_host", host)], 0_u64)],
     )?;
     page.histogram(
         "hstream_exporter_scrape_latency",
-        "Milliseconds that reading these metrics took.",
+        "Scrape duration in milliseconds.",
         &[("server_host", host)],
         &scrapes.took,
     )

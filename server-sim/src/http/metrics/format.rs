@@ -1,4 +1,4 @@
-//! The two text formats.
+//! Content negotiation between the Prometheus and OpenMetrics text formats.
 
 use axum::http::{HeaderMap, header};
 use prometheus_client::encoding::{prometheus_text, text};
@@ -8,14 +8,14 @@ use std::fmt;
 /// A text format of metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
-    /// That of Prometheus, version 0.0.4, which everything reads.
+    /// The Prometheus text format 0.0.4, which every scraper reads.
     Prometheus,
     /// OpenMetrics 1.0.0.
     OpenMetrics,
 }
 
 impl Format {
-    /// What a client likes best; without a preference that of Prometheus.
+    /// Returns the format that the `Accept` header prefers. The default is Prometheus.
     pub(super) fn asked_for(headers: &HeaderMap) -> Format {
         let accepts = || headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let ranges = || accepts().flat_map(|value| value.split(','));
@@ -44,7 +44,7 @@ impl Format {
     }
 }
 
-/// How much a client likes a media range, 0 to 1.
+/// Returns the quality value of a media range, from 0 to 1.
 fn quality(range: &str) -> f64 {
     let given = range.split(';').find_map(|parameter| parameter.trim().strip_prefix("q="));
     given.map_or(1.0, |quality| quality.trim().parse().unwrap_or(0.0))

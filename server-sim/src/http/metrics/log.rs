@@ -1,4 +1,4 @@
-//! The log and the disk.
+//! Metrics for the record log and the disk.
 
 use super::page::{Distribution, NO_LABELS, Page};
 use super::snapshot::Snapshot;
@@ -10,12 +10,12 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let figures = node.as_server().log.figures();
     page.gauge(
         "hstream_log_writable",
-        "1 while the log takes appends. After a failed write it takes none until the node is started again.",
+        "1 while the log accepts appends. After a failed write it is read-only until the node restarts.",
         i64::from(figures.is_writable),
     )?;
     page.gauge(
         "hstream_log_bytes",
-        "Bytes that the log takes; over NATS those of the whole account, with all copies.",
+        "Size of the log in bytes; with NATS, of the whole account including all replicas.",
         figures.bytes,
     )?;
     page.gauge(
@@ -23,24 +23,24 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         "Bytes of batches that can still be read; 0 over NATS.",
         figures.live_bytes,
     )?;
-    page.gauge("hstream_log_segments", "Files of the log; 0 over NATS.", figures.segments)?;
+    page.gauge("hstream_log_segments", "Segment files of the log; 0 over NATS.", figures.segments)?;
     page.gauge(
         "hstream_log_damaged_segments",
-        "Files of the log of which a part cannot be read.",
+        "Segment files that are partly unreadable.",
         figures.damaged_segments,
     )?;
     page.gauge(
         "hstream_log_free_bytes",
-        "Bytes that can still be appended: what is free on the disk, or in the NATS account, without the reserve; +Inf \
+        "Bytes that can still be appended: free space on the disk or in the NATS account, minus the reserve; +Inf \
          without a limit.",
         figures.free_bytes.map_or(f64::INFINITY, |free| free as f64),
     )?;
-    page.gauge("hstream_log_queued_bytes", "Bytes that wait to be stored.", figures.queued_bytes)?;
-    page.gauge("hstream_log_queue_max_bytes", "Bytes that may wait to be stored.", figures.queue_bytes)?;
+    page.gauge("hstream_log_queued_bytes", "Bytes in the write queue.", figures.queued_bytes)?;
+    page.gauge("hstream_log_queue_max_bytes", "Capacity of the write queue in bytes.", figures.queue_bytes)?;
     let syncs = figures.syncs.unwrap_or_else(crate::store::sync_times);
     page.histogram(
         "hstream_log_sync_seconds",
-        "Time that a sync of the log to the disk takes; nothing is counted over NATS.",
+        "Duration of log syncs to disk; not recorded with NATS.",
         &NO_LABELS,
         &syncs,
     )?;
@@ -48,11 +48,11 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     for (name, help, durations) in [
         (
             "hstream_append_seconds",
-            "Time from the arrival of an append to its answer.",
+            "Time from the arrival of an append to its response.",
             node.stats.append_request_latency(),
         ),
         ("hstream_log_append_seconds", "Time until the log has stored a batch.", node.stats.append_latency()),
-        ("hstream_log_read_seconds", "Time that a read of the log takes.", node.stats.read_latency()),
+        ("hstream_log_read_seconds", "Duration of log reads.", node.stats.read_latency()),
     ] {
         page.spread(name, help, &NO_LABELS, &spread(durations))?;
     }
@@ -65,7 +65,7 @@ fn disk(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     // A node over NATS may have no data directory.
     let (size, free) = disk.map_or((0, 0), |disk| (bytes(disk.f_blocks, &disk), bytes(disk.f_bavail, &disk)));
     page.gauge("hstream_disk_size_bytes", "Size of the disk with the data directory.", size)?;
-    page.gauge("hstream_disk_free_bytes", "What is free on that disk.", free)
+    page.gauge("hstream_disk_free_bytes", "Free space on the disk with the data directory.", free)
 }
 
 fn spread(durations: &Histogram) -> Distribution {

@@ -1,18 +1,19 @@
-//! What monitoring systems read: `/metrics`.
+//! The `/metrics` endpoint for Prometheus.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `page` | families with their samples, written as the library has it |
+//! | `page` | writes metric families through the Prometheus library |
 //! | `snapshot`, `scrapes` | values collected for one scrape; statistics of the scrapes |
-//! | `format` | the text format that was asked for |
-//! | `exporter` | names of the published exporter, so that its dashboards work |
-//! | `node` | this node: its release, its process, its phase, its limits |
+//! | `format` | selects the text format |
+//! | `exporter` | metrics of the upstream exporter, for its dashboards |
+//! | `node`, `process` | release, phase and limits of this node; process metrics |
 //! | `cluster` | membership, gossip, the lease |
 //! | `log` | the log and the disk |
-//! | `streams` | how much there is; subscriptions with their lag; connectors |
-//! | `queries` | queries: what they do, how far they are behind, what they dropped |
+//! | `streams` | resource counts, subscription lag, connectors |
+//! | `queries` | state, lag and dropped records of queries |
 //!
-//! Everything is read when it is asked for. A scrape asks the store once at most, whatever there is.
+//! All values are read at scrape time. A scrape reads the store at most once, regardless of the number of
+//! resources.
 
 mod cluster;
 mod exporter;
@@ -60,11 +61,11 @@ async fn scrape(
     scrapes: Arc<Scrapes>,
 ) -> Result<Response, Problem> {
     let node = context.node()?.clone();
-    // Its families name streams and sum them up.
+    // The metrics name and aggregate all streams, so the caller needs the describe right on all of them.
     if let Err(refused) = node.for_caller(caller.principal).everything(Right::Describe) {
         return Err(Problem::new(StatusCode::FORBIDDEN, &refused.to_string()));
     }
-    // One at a time: two scrapes at the same moment would only slow each other down.
+    // Serialise scrapes: concurrent ones would only slow each other down.
     let _turn = scrapes.turn.lock().await;
     let (began, format) = (Instant::now(), Format::asked_for(&headers));
     let snapshot = Snapshot::take(node, context.memory, scrapes.clone()).await;

@@ -1,4 +1,4 @@
-//! This node: its release, its process, how far it is, what clients take of it.
+//! Metrics for this node: release, phase and use of its limits.
 
 use super::page::Page;
 use super::snapshot::Snapshot;
@@ -22,7 +22,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         ("node", id.as_str()),
         ("store", store),
     ];
-    page.info("hstream_build_info", "Release of the node, its number and the kind of its store.", &build)?;
+    page.info("hstream_build_info", "Release, id and store type of the node.", &build)?;
     let members = node.members();
     let phase = members.get(members.me).map(|me| me.phase);
     page.gauges(
@@ -49,7 +49,7 @@ fn limits(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         "How much of each limit of the node is in use: connections, calls or bytes.",
         of(|usage| usage.used),
     )?;
-    page.gauges("hstream_limit_max", "What each limit allows.", of(|usage| usage.most))?;
+    page.gauges("hstream_limit_max", "The value of each limit.", of(|usage| usage.most))?;
     page.counters(
         "hstream_refused_total",
         "Connections and calls that were refused because a limit was reached.",

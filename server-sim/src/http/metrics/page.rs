@@ -1,6 +1,6 @@
-//! Families with their samples.
+//! Writes metric families and their samples.
 //!
-//! Names stand here as they are exported; the library adds endings by itself, so they are taken off for it.
+//! Callers pass the exported name. The library appends suffixes itself, so this module strips them first.
 
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, EncodeMetric as _, NoLabelSet,
@@ -9,24 +9,24 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::histogram::Histogram;
 use std::fmt;
 
-/// Ending of all counters but some of the published exporter.
+/// Suffix of all counters, except some of the upstream exporter.
 const TOTAL: &str = "_total";
-/// Ending of what only has labels.
+/// Suffix of info metrics.
 const INFO: &str = "_info";
 
 /// For a family with one sample.
 pub(super) const NO_LABELS: [(&str, &str); 0] = [];
 
-/// Durations that were counted.
+/// A histogram of durations.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Distribution {
-    /// Of all of them.
+    /// The sum of all durations.
     pub(super) sum: f64,
-    /// How many lay between the bound before and this one. The last bound is infinite.
+    /// The upper bound and non-cumulative count of each bucket. The last bound is infinite.
     pub(super) counts: Vec<(f64, u64)>,
 }
 
-/// What is written into an answer.
+/// The metrics response being written.
 pub(super) struct Page<'a>(DescriptorEncoder<'a>);
 
 impl<'a> Page<'a> {
@@ -34,12 +34,12 @@ impl<'a> Page<'a> {
         Page(encoder)
     }
 
-    /// A value that can go up and down.
+    /// Writes a gauge.
     pub(super) fn gauge(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
         self.gauges(name, help, [(NO_LABELS, value)])
     }
 
-    /// Values that can go up and down.
+    /// Writes a family of gauges.
     pub(super) fn gauges<L: EncodeLabelSet, V: EncodeGaugeValue>(
         &mut self,
         name: &str,
@@ -49,12 +49,12 @@ impl<'a> Page<'a> {
         self.plain(name, help, MetricType::Gauge, samples)
     }
 
-    /// A counter, whose name ends in `_total`.
+    /// Writes a counter. The name ends in `_total`.
     pub(super) fn counter(&mut self, name: &str, help: &str, value: impl EncodeCounterValue) -> fmt::Result {
         self.counters(name, help, [(NO_LABELS, value)])
     }
 
-    /// Counters, whose name ends in `_total`.
+    /// Writes a family of counters. The name ends in `_total`.
     pub(super) fn counters<L: EncodeLabelSet, V: EncodeCounterValue>(
         &mut self,
         name: &str,
@@ -69,7 +69,7 @@ impl<'a> Page<'a> {
         Ok(())
     }
 
-    /// Values whose name says nothing about their kind, as some of the published exporter's do.
+    /// Writes untyped values, for upstream exporter names that do not follow the suffix conventions.
     pub(super) fn untyped<L: EncodeLabelSet, V: EncodeGaugeValue>(
         &mut self,
         name: &str,
@@ -93,13 +93,13 @@ impl<'a> Page<'a> {
         Ok(())
     }
 
-    /// Facts as labels; the name ends in `_info`.
+    /// Writes an info metric. The name ends in `_info`.
     pub(super) fn info(&mut self, name: &str, help: &str, labels: &impl EncodeLabelSet) -> fmt::Result {
         let name = name.strip_suffix(INFO).unwrap_or(name);
         self.0.encode_descriptor(name, help, None, MetricType::Info)?.encode_info(labels)
     }
 
-    /// Durations in seconds, with the same labels for all.
+    /// Writes a [`Distribution`] in seconds as a histogram.
     pub(super) fn spread(
         &mut self,
         name: &str,
@@ -112,7 +112,7 @@ impl<'a> Page<'a> {
         family.encode_family(labels)?.encode_histogram::<NoLabelSet>(spread.sum, all, &spread.counts, None)
     }
 
-    /// A histogram of the library.
+    /// Writes a histogram of the Prometheus library.
     pub(super) fn histogram(
         &mut self,
         name: &str,

@@ -8,15 +8,15 @@ use std::fmt;
 pub(super) fn write(page: &mut Page<'_>) -> fmt::Result {
     match ProcessStats::read() {
         Ok(process) => process.write(page),
-        // Without /proc there is nothing to tell.
+        // Without /proc there are no process metrics.
         Err(error) => {
-            tracing::debug!(%error, "the process cannot be looked at");
+            tracing::debug!(%error, "cannot read the process statistics");
             Ok(())
         }
     }
 }
 
-/// What the operating system says of this process.
+/// Process statistics from the operating system.
 struct ProcessStats {
     cpu_seconds: f64,
     resident: u64,
@@ -46,14 +46,14 @@ impl ProcessStats {
         })
     }
 
-    /// Under the names that Prometheus has for every process.
+    /// Writes the statistics under the standard Prometheus names.
     fn write(&self, page: &mut Page<'_>) -> fmt::Result {
         page.counter(
             "process_cpu_seconds_total",
             "Processor time that the process has used, in seconds.",
             self.cpu_seconds,
         )?;
-        page.gauge("process_resident_memory_bytes", "Memory that the process takes.", self.resident)?;
+        page.gauge("process_resident_memory_bytes", "Resident memory of the process.", self.resident)?;
         page.gauge(
             "process_virtual_memory_bytes",
             "Address space that the process has reserved.",

@@ -1,4 +1,4 @@
-//! What queries do.
+//! Metrics for queries.
 
 use super::page::Page;
 use super::snapshot::Snapshot;
@@ -14,13 +14,14 @@ const STATES: [(TaskStatusPb, &str); 5] = [
     (TaskStatusPb::TaskAborted, "aborted"),
 ];
 
-/// Queries that this node serves, or that no node can.
+/// Returns the queries that this node serves or that have no owner.
 pub(super) fn local_queries(snapshot: &Snapshot) -> impl Iterator<Item = &QueryDetails> {
     let me = snapshot.node.me();
     snapshot.queries.iter().filter(move |one| one.node.is_none_or(|owner| owner == me))
 }
 
-/// Those of them that know what they have counted: a run that begins reads that first, and a counter must not go back.
+/// Returns the local queries whose counters are loaded. A starting run must first restore them, and a counter
+/// must not decrease.
 pub(super) fn counted(snapshot: &Snapshot) -> impl Iterator<Item = &QueryDetails> {
     local_queries(snapshot).filter(|one| !one.report.positions.is_empty())
 }
@@ -30,15 +31,19 @@ fn name(query: &QueryDetails) -> [(&str, &str); 1] {
 }
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
-    page.gauge("hstream_queries", "Queries there are; every node knows all.", snapshot.queries.len())?;
+    page.gauge(
+        "hstream_queries",
+        "Queries in the cluster; every node reports the total.",
+        snapshot.queries.len(),
+    )?;
     page.gauge(
         "hstream_push_queries",
-        "Push queries there are; every node knows all. They have no other metrics.",
+        "Push queries in the cluster; every node reports the total. They have no other metrics.",
         snapshot.node.as_server().queries.push_count(),
     )?;
     page.gauges(
         "hstream_query_state",
-        "1 for what a query does. The node that runs it tells this.",
+        "1 for the current state of a query. Reported by the node that runs it.",
         local_queries(snapshot).flat_map(|one| {
             let now = one.report.state(one.definition.intent, one.definition.terminated);
             let labels = |word| [("query", one.definition.id.as_str()), ("state", word)];
@@ -57,7 +62,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     )?;
     page.gauges(
         "hstream_query_held_bytes",
-        "Memory that the state of a query takes.",
+        "Memory used by the state of a query.",
         local_queries(snapshot).map(|one| (name(one), one.report.held_bytes)),
     )?;
     page.counters(
@@ -72,7 +77,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     )?;
     page.counters(
         "hstream_query_dropped_records_total",
-        "Records that gave a query no result although they might have, or one with NULL for what failed, by reason.",
+        "Records that a query dropped, or for which it wrote NULL in place of a failed expression, by reason.",
         counted(snapshot).flat_map(|one| {
             let labels = |reason| [("query", one.definition.id.as_str()), ("reason", reason)];
             one.report.dropped.iter().map(move |(reason, dropped)| (labels(reason.as_str()), dropped.rows))

@@ -4,10 +4,10 @@ use prometheus_client::metrics::histogram::Histogram as Buckets;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How often the metrics were read, and how long that took.
+/// The number and duration of scrapes.
 #[derive(Debug)]
 pub(super) struct Scrapes {
-    /// Held by the one that is under way.
+    /// Held by the running scrape.
     pub(super) turn: tokio::sync::Mutex<()>,
     pub(super) count: AtomicU64,
     /// In milliseconds.
@@ -22,7 +22,7 @@ impl Default for Scrapes {
 }
 
 impl Scrapes {
-    /// Counts one that was answered.
+    /// Records a completed scrape.
     pub(super) fn done(&self, took: Duration) {
         self.count.fetch_add(1, Ordering::Relaxed);
         self.took.observe(took.as_secs_f64() * 1e3);

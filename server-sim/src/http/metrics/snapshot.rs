@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for what only the store can tell.
+/// Timeout for store reads.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What has to be asked for in advance, because it may take a moment.
+/// The values of one scrape that cannot be read synchronously.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) node: Arc<NodeContext>,

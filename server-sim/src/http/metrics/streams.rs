@@ -1,4 +1,4 @@
-//! How much there is, how far subscriptions are behind, what connectors do.
+//! Metrics for resource counts, subscription lag and connectors.
 
 use super::page::Page;
 use super::snapshot::Snapshot;
@@ -24,7 +24,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let node = &snapshot.node;
     let streams = node.as_server().streams.with_prefix("");
     let shards: usize = streams.iter().map(|stream| stream.shards.len()).sum();
-    page.gauge("hstream_streams", "Streams there are; every node knows all.", streams.len())?;
+    page.gauge("hstream_streams", "Streams in the cluster; every node reports the total.", streams.len())?;
     page.gauge("hstream_shards", "Shards of all streams.", shards)?;
     let notices = copy_notices(&*node.as_server().log, &node.as_server().streams, |_| true);
     let lacking = |is_reachable| {
@@ -33,16 +33,20 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     };
     page.gauge(
         "hstream_streams_unreachable",
-        "Streams with records that cannot be reached, because the NATS servers that have them do not answer. Every node tells all.",
+        "Streams with records that cannot be reached, because the NATS servers that hold them are down. Every node reports the total.",
         lacking(false),
     )?;
     page.gauge(
         "hstream_streams_lacking_copies",
-        "Streams that can be used and have fewer copies than they should, or copies that are behind. Every node tells all.",
+        "Available streams with missing or lagging replicas. Every node reports the total.",
         lacking(true),
     )?;
     let subscriptions = node.as_server().subscriptions.count();
-    page.gauge("hstream_subscriptions", "Subscriptions there are; every node knows all.", subscriptions)?;
+    page.gauge(
+        "hstream_subscriptions",
+        "Subscriptions in the cluster; every node reports the total.",
+        subscriptions,
+    )?;
     lags(snapshot, page)?;
     connectors(node, &snapshot.connectors, page)
 }
@@ -61,7 +65,7 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let labels = |id, stream| [("subscription", id), ("stream", stream)];
     page.gauges(
         "hstream_subscription_lag_records",
-        "Records that a subscription has not acknowledged, delivered or not. The node that serves it tells this.",
+        "Records that a subscription has not acknowledged, delivered or not. Reported by the node that serves it.",
         behind.iter().map(|(one, stream)| (labels(one.id.as_str(), stream.as_str()), one.lag.records)),
     )?;
     let seconds = |lag: &crate::store::Lag| lag.age(snapshot.now_ms).as_secs_f64();
@@ -78,12 +82,16 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
 }
 
 fn connectors(node: &NodeContext, connectors: &[Shown], page: &mut Page<'_>) -> fmt::Result {
-    // One that no node can run is told by all of them.
+    // Every node reports a connector that no node can run.
     let mine = || connectors.iter().filter(|one| one.node.is_none_or(|owner| owner == node.me()));
-    page.gauge("hstream_connectors", "Connectors there are; every node knows all.", connectors.len())?;
+    page.gauge(
+        "hstream_connectors",
+        "Connectors in the cluster; every node reports the total.",
+        connectors.len(),
+    )?;
     page.gauges(
         "hstream_connector_state",
-        "1 for what a connector does. The node that runs it tells this.",
+        "1 for the current state of a connector. Reported by the node that runs it.",
         mine().flat_map(|one| {
             let (name, now) = (one.definition.name.as_str(), one.status.activity);
             ACTIVITIES.map(|(state, word)| ([("connector", name), ("state", word)], i64::from(state == now)))
@@ -91,7 +99,7 @@ fn connectors(node: &NodeContext, connectors: &[Shown], page: &mut Page<'_>) -> 
     )?;
     page.gauges(
         "hstream_connector_failures",
-        "Runs of a connector that failed one after the other without any progress.",
+        "Consecutive runs of a connector that failed without progress.",
         mine().map(|one| ([("connector", one.definition.name.as_str())], one.status.failures)),
     )
 }

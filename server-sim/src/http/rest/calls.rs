@@ -1,4 +1,4 @@
-//! gRPC calls on behalf of a request, here or at the node that serves what the request is about.
+//! Makes gRPC calls on behalf of an HTTP request, to this node or to the owner of a resource.
 
 use super::grpc_status::status_to_problem;
 use crate::api::forwarded_identity::attach_identity;
@@ -20,15 +20,16 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-/// As every client has it.
+/// The ordinary gRPC client.
 pub(super) type Client = HStreamApiClient<Channel>;
 
-/// How long a call may take. A node that waits for its store answers a little earlier, with what that means.
+/// Timeout of a call. A node that is waiting for its store responds slightly earlier, with a more specific
+/// error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same where a connector's program has to answer.
+/// Timeout of a call that waits for a connector program.
 pub(super) const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Calls with the token of a request.
+/// Makes calls with the token of an HTTP request.
 #[derive(Debug, Clone)]
 pub(super) struct Calls {
     pub(super) context: HttpContext,
@@ -45,15 +46,15 @@ impl FromRequestParts<HttpContext> for Calls {
 }
 
 impl Calls {
-    /// The node as the caller may use it.
+    /// Returns access to the node with the caller's rights.
     ///
     /// # Errors
-    /// 503 while the node starts.
+    /// 503 while the node is starting.
     pub(super) fn access(&self) -> Result<Access, Problem> {
         Ok(self.context.node()?.for_caller(self.caller.principal.clone()))
     }
 
-    /// A request of a call without a deadline.
+    /// Builds a request without a deadline.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
         Loopback::request(&self.caller, message)
     }
@@ -61,7 +62,7 @@ impl Calls {
     /// Calls this node.
     ///
     /// # Errors
-    /// What it refuses.
+    /// The node's error, as a [`Problem`].
     pub(super) async fn here<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         message: T,
@@ -70,10 +71,10 @@ impl Calls {
         self.call_with(message, call).await.map_err(status_to_problem)
     }
 
-    /// The same with the refusal as it came.
+    /// Like [`Calls::here`], without converting the error.
     ///
     /// # Errors
-    /// What the node refuses.
+    /// The node's gRPC status.
     pub(super) async fn call_with<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         message: T,
@@ -87,7 +88,7 @@ impl Calls {
     /// Calls the node that serves a resource.
     ///
     /// # Errors
-    /// What it refuses; 503 if this node does not reach it.
+    /// That node's error; 503 if it is unreachable.
     pub(super) async fn at_owner<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         kind: ResourceType,
@@ -116,7 +117,7 @@ impl Calls {
         self.at(node, CALL_TIMEOUT, message, call).await
     }
 
-    /// The same within a time.
+    /// Calls a node with the given timeout.
     ///
     /// # Errors
     /// As [`Calls::at_owner`].
@@ -157,21 +158,21 @@ impl Calls {
             Err(status) if status.source().is_some() => {
                 Err(unreached(&format!("cannot be reached: {}", status.message())))
             }
-            // tonic says so of a service that is not there; what this server does not do has a text.
+            // tonic sends no message for a missing service. This server's own UNIMPLEMENTED errors have one.
             Err(status) if status.code() == Code::Unimplemented && status.message().is_empty() => {
                 Err(unreached(
-                    "it does not answer REST calls of other nodes, as an earlier release or because its clients have to \
-                     show certificates; ask that node itself",
+                    "it does not accept REST calls from other nodes, because it runs an earlier release or requires client \
+                     certificates; ask that node itself",
                 ))
             }
             Err(status) => Err(status_to_problem(status)),
         }
     }
 
-    /// The shards of a stream.
+    /// Lists the shards of a stream.
     ///
     /// # Errors
-    /// 404 if there is no such stream; what the node refuses.
+    /// 404 if the stream does not exist; otherwise the node's error.
     pub(super) async fn shards(&self, stream: &str) -> Result<Vec<Shard>, Problem> {
         let message = ListShardsRequest { stream_name: stream.to_owned() };
         let listed =
@@ -182,7 +183,8 @@ impl Calls {
         }
     }
 
-    /// What a refusal means. Published servers answer some calls about a stream that does not exist as if they had failed.
+    /// Converts the error of a call about a stream, to 404 if the stream does not exist. For compatibility
+    /// with upstream servers, some calls report a missing stream as UNAVAILABLE or INTERNAL.
     pub(super) async fn about_stream(&self, stream: &str, status: Status) -> Problem {
         if matches!(status.code(), Code::Unavailable | Code::Internal) {
             let message = GetStreamRequest { name: stream.to_owned() };

@@ -1,4 +1,4 @@
-//! The nodes of the cluster, what each serves, and what they have counted.
+//! REST endpoints for the cluster: nodes, lookups and statistics.
 
 use super::calls::{Calls, Client};
 use super::input::{QueryParams, bad_request};
@@ -15,7 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-/// Nodes that are asked at a time.
+/// Maximum nodes called concurrently.
 const MAX_CONCURRENT_NODE_CALLS: usize = 16;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
@@ -26,14 +26,14 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(lookup_resource))
 }
 
-/// A node, as clients of gRPC reach it.
+/// A node with its gRPC address.
 #[derive(Debug, Serialize, ToSchema)]
 struct NodeInfo {
     id: u32,
     host: String,
     port: u32,
     version: String,
-    /// Missing in look-ups.
+    /// Omitted in lookups.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<State>,
 }
@@ -63,12 +63,12 @@ impl NodeInfo {
 /// The cluster.
 #[derive(Debug, Serialize, ToSchema)]
 struct ClusterInfo {
-    /// The node that answers comes first.
+    /// The responding node is first.
     nodes: Vec<NodeInfo>,
     up_time_seconds: u64,
 }
 
-/// Tells which nodes there are.
+/// Lists the nodes of the cluster.
 #[utoipa::path(get, path = "/v1/cluster", tag = "Cluster", responses((status = OK, body = ClusterInfo)))]
 async fn describe_cluster(calls: Calls) -> Result<Json<ClusterInfo>, Problem> {
     let reply =
@@ -80,7 +80,7 @@ async fn describe_cluster(calls: Calls) -> Result<Json<ClusterInfo>, Problem> {
     Ok(Json(ClusterInfo { nodes: nodes.collect(), up_time_seconds: reply.cluster_up_time }))
 }
 
-/// Tells the state of every node as a table.
+/// Returns the state of every node as a table.
 #[utoipa::path(get, path = "/v1/cluster/status", tag = "Cluster", responses((status = OK, body = Table)))]
 async fn cluster_status(calls: Calls) -> Result<Json<Table>, Problem> {
     let message = AdminCommandRequest { command: "server status".to_owned() };
@@ -89,17 +89,19 @@ async fn cluster_status(calls: Calls) -> Result<Json<Table>, Problem> {
     Ok(Json(Rows::read(&reply.await?.result)?.into_table()))
 }
 
-/// Describes what `/v1/cluster/stats` takes; `interval` may come several times, so the query is read by hand.
+/// Documents the parameters of `/v1/cluster/stats`. The handler parses them itself, because `interval` may be
+/// repeated.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[allow(dead_code, reason = "it is there for the document")]
 struct Statistic {
     #[param(inline)]
     category: Category,
-    /// Name of the counter, rate or histogram, such as `append_in_bytes` of `stream_counter`. A wrong one is answered with those
-    /// there are.
+    /// Name of the counter, rate or histogram, such as `append_in_bytes` in `stream_counter`. The error for
+    /// an unknown name lists the valid names.
     metrics: String,
-    /// Times over which rates are taken, such as `10s` or `1min`, up to `10min`. Without any: 1, 5 and 10 minutes.
+    /// Intervals over which rates are averaged, such as `10s` or `1min`, up to `10min`. Default: 1, 5 and 10
+    /// minutes.
     #[param(required = false)]
     interval: Vec<Interval>,
 }
@@ -135,7 +137,7 @@ const CATEGORIES: [(&str, Category); 9] = [
     ("server_histogram", Category::ServerHistogram),
 ];
 
-/// Gives a statistic of all nodes: added up, or for a histogram a row for each node.
+/// Returns a statistic summed over all nodes, or one row per node for a histogram.
 #[utoipa::path(get, path = "/v1/cluster/stats", tag = "Cluster", params(Statistic), responses((status = OK, body = Table)))]
 async fn get_stats(
     calls: Calls,
@@ -152,7 +154,7 @@ async fn get_stats(
         let call = |mut client: Client, request| async move { client.send_admin_command(request).await };
         let reply =
             calls.at_node(NodeId(node.id), message, call).await.map_err(|problem| match problem.status {
-                // Commands answer so what is wrong with them, with their usage behind it.
+                // Admin commands report usage errors as INTERNAL, followed by the usage text.
                 StatusCode::INTERNAL_SERVER_ERROR => bad_request(
                     problem.message.lines().next().unwrap_or_default().trim_start_matches("error: "),
                 ),
@@ -168,7 +170,7 @@ async fn get_stats(
     }))
 }
 
-/// The command that a query means.
+/// Builds the admin command for the query parameters.
 fn command(pairs: &[(String, String)]) -> Result<(Category, String), Problem> {
     let names = || CATEGORIES.map(|(name, _)| name).join(", ");
     let (mut category, mut metrics, mut intervals) = (None, None, Vec::new());
@@ -222,12 +224,12 @@ enum Kind {
 struct Resource {
     #[param(inline)]
     kind: Kind,
-    /// Its name or id.
+    /// The name or id of the resource.
     #[param(min_length = 1, max_length = 255)]
     id: String,
 }
 
-/// Tells which node serves something, or would.
+/// Returns the node that serves a resource, or would serve it.
 #[utoipa::path(get, path = "/v1/cluster/lookup", tag = "Cluster", params(Resource), responses((status = OK, body = NodeInfo)))]
 async fn lookup_resource(
     calls: Calls,
@@ -248,10 +250,10 @@ async fn lookup_resource(
 }
 
 impl Rows {
-    /// Reads what a command has answered.
+    /// Parses the output of an admin command.
     ///
     /// # Errors
-    /// 404 with what the command says of it.
+    /// 404 with the command's message if the output is not a table.
     fn read(answer: &str) -> Result<Rows, Problem> {
         #[derive(Deserialize)]
         #[serde(tag = "type", content = "content", rename_all = "lowercase")]

@@ -1,4 +1,4 @@
-//! Connectors.
+//! REST endpoints for connectors.
 
 use super::calls::{Calls, Client};
 use super::input::{JsonBody, PathParams, QueryParams, bad_request};
@@ -29,13 +29,13 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(connector_spec))
 }
 
-/// Answers have it in capitals. Any letter case is taken.
+/// The connector type. Case-insensitive in requests, upper case in responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
 #[schema(rename_all = "lowercase")]
 enum Direction {
-    /// From the other system into a stream.
+    /// Copies from the external system to a stream.
     Source,
-    /// From a stream into the other system.
+    /// Copies from a stream to the external system.
     Sink,
 }
 
@@ -64,13 +64,13 @@ impl Direction {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewConnector {
-    /// Letters, digits, `-` and `_`, up to 255; the first is a letter.
+    /// Up to 255 letters, digits, `-` and `_`, starting with a letter.
     #[schema(min_length = 1, max_length = 255)]
     name: String,
     r#type: Direction,
-    /// The other system, such as `mysql`.
+    /// The external system, such as `mysql`.
     target: String,
-    /// What the connector's program asks for; see `/v1/connector-specs`.
+    /// The configuration of the connector program; see `/v1/connector-specs`.
     #[schema(value_type = Object)]
     config: Box<RawValue>,
 }
@@ -81,19 +81,19 @@ struct ConnectorInfo {
     name: String,
     /// `SOURCE` or `SINK`.
     r#type: String,
-    /// The other system.
+    /// The external system.
     target: String,
     #[schema(format = DateTime)]
     creation_time: String,
     /// `RUNNING`, `PAUSED`, `FAILED` and others.
     status: String,
-    /// What it is at, in one line.
+    /// One-line progress summary.
     state: String,
-    /// Number of the node that runs it; empty if none does.
+    /// Id of the node that runs the connector; empty if there is none.
     node: String,
-    /// Its program.
+    /// The connector program.
     image: String,
-    /// Without passwords.
+    /// The configuration, without secrets.
     config: Value,
 }
 
@@ -160,7 +160,7 @@ async fn get_connector(
     Ok(Json(found.await?.into()))
 }
 
-/// Stops and deletes a connector. What it wrote stays.
+/// Stops and deletes a connector. The records that it wrote remain.
 #[utoipa::path(delete, path = "/v1/connectors/{connector}", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn delete_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
@@ -170,8 +170,10 @@ async fn delete_connector(calls: Calls, PathParams(name): PathParams<String>) ->
     Ok(done())
 }
 
-/// Changes the configuration of a connector, which starts again: members of the body replace those of the same name. A change of
-/// the program's own configuration has to contain its secrets.
+/// Changes the configuration of a connector and restarts it.
+///
+/// Fields of the body replace the fields of the same name. A change to the program's own configuration must
+/// include its secrets.
 #[utoipa::path(patch, path = "/v1/connectors/{connector}", tag = "Connectors", params(("connector" = String, Path)),
     request_body = Object, responses((status = OK, body = Done)))]
 async fn alter_connector_config(
@@ -185,7 +187,7 @@ async fn alter_connector_config(
     Ok(done())
 }
 
-/// Stops a connector; it keeps its place.
+/// Pauses a connector, keeping its position.
 #[utoipa::path(post, path = "/v1/connectors/{connector}/pause", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn pause_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
@@ -195,7 +197,7 @@ async fn pause_connector(calls: Calls, PathParams(name): PathParams<String>) -> 
     Ok(done())
 }
 
-/// Starts a connector again where it stopped.
+/// Resumes a connector from its saved position.
 #[utoipa::path(post, path = "/v1/connectors/{connector}/resume", tag = "Connectors", params(("connector" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn resume_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
@@ -209,11 +211,11 @@ async fn resume_connector(calls: Calls, PathParams(name): PathParams<String>) ->
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct Lines {
-    /// First line; the oldest is 1.
+    /// First line to return; the oldest line is 1.
     #[serde(default = "first")]
     #[param(minimum = 1, maximum = 2147483647, default = 1)]
     begin: i32,
-    /// Most lines.
+    /// Maximum number of lines.
     #[serde(default = "most")]
     #[param(minimum = 1, maximum = 2147483647, default = 1000)]
     count: i32,
@@ -227,7 +229,7 @@ fn most() -> i32 {
     1000
 }
 
-/// Gives lines of a connector's log.
+/// Returns lines of a connector's log.
 #[utoipa::path(get, path = "/v1/connectors/{connector}/logs", tag = "Connectors", params(("connector" = String, Path), Lines),
     responses((status = OK, body = String, content_type = "text/plain")))]
 async fn connector_logs(
@@ -236,7 +238,7 @@ async fn connector_logs(
     QueryParams(Lines { begin, count }): QueryParams<Lines>,
 ) -> Result<String, Problem> {
     if begin < 1 || count < 1 {
-        return Err(bad_request("begin and count are 1 or more"));
+        return Err(bad_request("begin and count must be 1 or more"));
     }
     let message = GetConnectorLogsRequest { name, begin, count };
     let logs =
@@ -244,9 +246,9 @@ async fn connector_logs(
     Ok(logs.await?.logs)
 }
 
-/// Gives the JSON schema of what the program for a system takes as configuration.
+/// Returns the JSON schema of a connector program's configuration.
 #[utoipa::path(get, path = "/v1/connector-specs/{type}/{target}", tag = "Connectors",
-    params(("type" = Direction, Path), ("target" = String, Path, description = "The other system, such as `mysql`")),
+    params(("type" = Direction, Path), ("target" = String, Path, description = "The external system, such as `mysql`")),
     responses((status = OK, body = Value)))]
 async fn connector_spec(
     calls: Calls,

@@ -1,4 +1,4 @@
-//! What a refused gRPC call means to an HTTP client.
+//! Converts gRPC errors to HTTP errors.
 
 use crate::http::problem::Problem;
 use axum::http::StatusCode;
@@ -7,7 +7,7 @@ use hstreamdb_proto::error_body::ErrorBody;
 use serde_json::Value;
 use tonic::{Code, Status};
 
-/// A refused call as a problem: its status, the number of its class and one sentence.
+/// Converts a gRPC status to an HTTP status, an error code and a message.
 pub(super) fn status_to_problem(status: Status) -> Problem {
     let Some(body) = ErrorBody::parse(status.message()) else {
         return Problem::new(http_status(status.code()), status.message());
@@ -18,7 +18,7 @@ pub(super) fn status_to_problem(status: Status) -> Problem {
         extra => format!("{}: {extra}", body.message),
     };
     let http = match body.code() {
-        // Whatever was asked for moved between look-up and call.
+        // The resource moved between the lookup and the call.
         Some(ErrorCode::WrongServer) => StatusCode::SERVICE_UNAVAILABLE,
         Some(ErrorCode::SubscriptionCreationOnNonExistentStream | ErrorCode::ConnectorUnimplemented) => {
             StatusCode::NOT_FOUND
@@ -26,7 +26,7 @@ pub(super) fn status_to_problem(status: Status) -> Problem {
         _ => http_status(status.code()),
     };
     let problem = Problem::new(http, &message);
-    // Many classes share the number 0.
+    // Many error classes share the code 0.
     match u32::try_from(body.error) {
         Ok(code) if code != 0 => Problem { code, ..problem },
         _ => problem,

@@ -1,13 +1,13 @@
-//! JSON texts as the content of an HRECORD.
+//! Converts JSON text to the protobuf `Struct` of an HRECORD.
 
 use hstreamdb_proto::structure::{self, MAX_DEPTH, Refused};
 use prost_types::Struct;
 use serde_json::value::RawValue;
 
-/// The Struct of an object.
+/// Converts a JSON object to a `Struct`.
 ///
 /// # Errors
-/// What of it a Struct does not hold, and what to do.
+/// A message that names the value a `Struct` cannot hold, and the remedy.
 pub(super) fn structure(json: &RawValue) -> Result<Struct, String> {
     structure::parse(json.get()).map_err(|refused| match refused {
         Refused::Rounded(number) => {
@@ -18,7 +18,7 @@ pub(super) fn structure(json: &RawValue) -> Result<Struct, String> {
         }
         Refused::TooDeep => format!("an HRECORD is nested {MAX_DEPTH} levels deep at most; send the type RAW"),
         Refused::NotObject => "an HRECORD is an object; send the type RAW for anything else".to_owned(),
-        // The text is JSON, as it was read once: a number is larger than any double.
+        // The text has already parsed as JSON, so the cause is a number too large for a double.
         Refused::NotJson(error) => format!("an HRECORD does not hold it: {error}; send the type RAW, which keeps the text"),
     })
 }

@@ -1,4 +1,4 @@
-//! What a request says: its body, its query and the names in its path. What is wrong is told with the name of the field.
+//! Extractors for the body, query and path of a request. Their errors name the invalid field.
 
 use crate::http::problem::Problem;
 use axum::body::Body;
@@ -19,16 +19,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest reason of a refusal, in bytes.
+/// Maximum length of an error message in bytes.
 const MAX_REASON_BYTES: usize = 800;
-/// The next part of a body may take so long.
+/// Timeout between two chunks of a body.
 pub(super) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How much a member that does not exist has in common with the one that was meant, between 0 and 1.
+/// Minimum similarity, from 0 to 1, for suggesting a known field in place of an unknown one.
 const MIN_SIMILARITY: f64 = 0.6;
-/// Longer names, in bytes, are not compared: that takes the product of both lengths.
+/// Longer names are not compared, because the cost is the product of both lengths.
 const MAX_COMPARED_BYTES: usize = 255;
 
-/// A body in JSON, whatever its content type says: many tools send JSON as a form. An empty one counts as `{}`.
+/// A JSON body. The content type is ignored, because many tools label JSON as a form. An empty body counts as
+/// `{}`.
 #[derive(Debug)]
 pub(super) struct JsonBody<T>(pub(super) T);
 
@@ -42,10 +43,10 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     }
 }
 
-/// The bytes of a body.
+/// Reads the whole body.
 ///
 /// # Errors
-/// 413 for one that is too large, 408 for one that does not go on, 400 for one that broke off.
+/// 413 if it is too large, 408 if it stalls, 400 if it ends early.
 pub(super) async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result<Bytes, Problem> {
     let is_stalled = Arc::new(AtomicBool::new(false));
     let request = request.map(|body| {
@@ -68,27 +69,27 @@ pub(super) async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result
     })
 }
 
-/// What the client of a body is told that did not go on for so long.
+/// Builds the error for a body that stalled for `within`.
 pub(super) fn stalled(within: Duration) -> Problem {
-    let text = format!("nothing more of the body came for {} s", within.as_secs());
+    let text = format!("no more of the body arrived for {} s", within.as_secs());
     Problem::new(StatusCode::REQUEST_TIMEOUT, &text)
 }
 
-/// A body as text, however an editor has saved it.
+/// Decodes a body as text, detecting its encoding.
 ///
 /// # Errors
-/// 400 for one that is neither UTF-8 nor UTF-16.
+/// 400 if it is neither UTF-8 nor UTF-16.
 pub(super) fn text(body: &[u8]) -> Result<Cow<'_, str>, Problem> {
     encoding::decode(body).map_err(|reason| bad_request(&format!("the body is not JSON: {reason}")))
 }
 
-/// The type of a body without its parameters, in small letters; empty if none is named.
+/// Returns the content type in lower case without parameters, or an empty string if there is none.
 pub(super) fn content_type(headers: &HeaderMap) -> String {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// Refuses a body that was compressed on its way.
+/// Rejects a compressed body.
 ///
 /// # Errors
 /// 415.
@@ -102,17 +103,18 @@ pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// Reads JSON.
+/// Parses JSON.
 ///
 /// # Errors
-/// 400, with the field and what is wrong with it.
+/// 400, with the invalid field and the reason.
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Problem> {
     let json = if json.trim_ascii().is_empty() { b"{}" } else { json };
     read(json, "send records on lines as application/x-ndjson")
         .map_err(|reason| bad_request(&format!("the body is wrong{reason}")))
 }
 
-/// The same with the end of a sentence for an error; `several` is what to do with more than one value.
+/// Like [`parse`], but the error is the end of a sentence. `several` is the advice for input with more than
+/// one value.
 ///
 /// # Errors
 /// ` at FIELD: REASON`.
@@ -128,11 +130,13 @@ pub(super) fn read<T: DeserializeOwned>(json: &[u8], several: &str) -> Result<T,
         format!("{at}: {}{advice}", with_suggestion(error.to_string()))
     });
     let read = read?;
-    reader.end().map_err(|error| format!(": there is more behind the JSON value ({error}); {several}"))?;
+    reader
+        .end()
+        .map_err(|error| format!(": there is more data after the JSON value ({error}); {several}"))?;
     Ok(read)
 }
 
-/// Adds to the refusal of an unknown member or parameter which one was probably meant. serde lists those that there are.
+/// Adds a "did you mean" suggestion to serde's error for an unknown field, which lists the known fields.
 fn with_suggestion(refusal: String) -> String {
     let nearest = || {
         let (_, rest) = refusal.split_once("unknown field `")?;
@@ -149,10 +153,10 @@ fn with_suggestion(refusal: String) -> String {
     }
 }
 
-/// Reads a whole number, also one that a program has written as `5.0`.
+/// Deserialises an integer, also if it is written as `5.0`.
 ///
 /// # Errors
-/// For a number that is not whole or does not fit.
+/// Fails if the number has a fraction or is out of range.
 pub(super) fn whole<'de, D: Deserializer<'de>, T: TryFrom<i64>>(deserializer: D) -> Result<T, D::Error> {
     let number = Number::deserialize(deserializer)?;
     let double = || number.as_f64().filter(|double| double.fract() == 0.0 && double.abs() < 9e15);
@@ -161,7 +165,7 @@ pub(super) fn whole<'de, D: Deserializer<'de>, T: TryFrom<i64>>(deserializer: D)
     fits.ok_or_else(|| D::Error::custom(format!("{number} is not an integer in the allowed range")))
 }
 
-/// The query of a request.
+/// The query parameters of a request.
 #[derive(Debug)]
 pub(super) struct QueryParams<T>(pub(super) T);
 
@@ -180,7 +184,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for QueryParams<T>
     }
 }
 
-/// Names in the path.
+/// The path parameters of a request.
 #[derive(Debug)]
 pub(super) struct PathParams<T>(pub(super) T);
 
@@ -195,12 +199,12 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for PathPar
     }
 }
 
-/// A request that no repetition makes right.
+/// Builds a 400 error.
 pub(super) fn bad_request(text: &str) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, &shortened(text))
 }
 
-/// A text without its middle if it is long: it may repeat what a request says.
+/// Removes the middle of a long message, which may quote the request.
 fn shortened(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_REASON_BYTES {
         return text.into();
@@ -248,7 +252,7 @@ mod tests {
         let problem = bytes(body(vec![short, BODY_IDLE_TIMEOUT * 2]), &()).await.unwrap_err();
         assert_eq!(
             (problem.status.as_u16(), problem.message.as_str()),
-            (408, "nothing more of the body came for 60 s")
+            (408, "no more of the body arrived for 60 s")
         );
     }
 

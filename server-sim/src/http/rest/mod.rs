@@ -1,19 +1,20 @@
-//! The REST calls below `/v1`, and their description at `/openapi.json`.
+//! The REST API under `/v1`, and its OpenAPI document at `/openapi.json`.
 //!
-//! Handlers translate: they call this node as its other clients do, so limits, tokens and errors are the same.
+//! Handlers translate requests to gRPC calls on this node, so limits, tokens and errors are the same as for
+//! other clients.
 //!
-//! | module | |
+//! | module | job |
 //! | --- | --- |
-//! | `openapi` | the description |
-//! | `input` | what a request says |
-//! | `calls` | gRPC calls on its behalf, at the node that has to answer |
-//! | `grpc_status` | what a refused one means |
-//! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | managing |
-//! | `sql`, `row` | statements of SQL, and their rows as JSON |
-//! | `table` | tables of the operator's commands |
+//! | `openapi` | the OpenAPI document |
+//! | `input` | parses bodies and parameters |
+//! | `calls` | gRPC calls to the responsible node |
+//! | `grpc_status` | converts gRPC errors |
+//! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | management endpoints |
+//! | `sql`, `row` | SQL statements, and their rows as JSON |
+//! | `table` | tables of admin commands |
 //! | `record`, `hrecord`, `unpacked` | records as JSON |
-//! | `text`, `streaming_body` | large answers, which are written while they are sent |
-//! | `offset` | places in a stream as text |
+//! | `text`, `streaming_body` | streams large responses |
+//! | `offset` | parses positions in a stream |
 //! | `append` | appending |
 //! | `read` | reading without a subscription |
 //! | `consume` | fetching and acknowledging |
@@ -65,7 +66,7 @@ pub(super) fn routes() -> Router<HttpContext> {
             .merge(cluster::routes()),
     );
     let calls = calls.method_not_allowed_fallback(other_method).fallback(unknown);
-    // The state is put in once, as every route is copied for that.
+    // Attach the state only once, because that clones every route.
     let ready: Arc<OnceLock<Router>> = Arc::default();
     let answer = move |State(context): State<HttpContext>, request: Request| {
         let limit = DefaultBodyLimit::max(context.max_body);
@@ -75,21 +76,22 @@ pub(super) fn routes() -> Router<HttpContext> {
     let document = get(move || async move { document });
     Router::new()
         .route("/openapi.json", document.clone())
-        // Where the published gateway has it.
+        // The path of the upstream gateway.
         .route("/v1/swagger/doc.json", document)
         .route("/v1/{*path}", any(answer))
 }
 
-/// Users write paths with and without a slash at the end.
+/// Routes a request, ignoring a trailing slash.
 async fn answered(calls: Router, mut request: Request) -> Response {
-    // With the others goes the name of the path above, which would count among those of a call.
+    // Clear the extensions to drop the outer `{*path}` parameter, which would count as a parameter of the
+    // inner route.
     let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
     request.extensions_mut().clear();
     request.extensions_mut().insert(caller);
     if let Some(uri) = without_slash(request.uri()) {
         *request.uri_mut() = uri;
     }
-    // It cannot fail.
+    // The router is infallible.
     calls.oneshot(request).await.unwrap_or_else(|never| match never {})
 }
 

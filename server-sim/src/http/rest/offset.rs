@@ -1,4 +1,4 @@
-//! Places in a stream as people write them.
+//! Parses the positions in a stream that REST requests use.
 
 use super::input::bad_request;
 use crate::http::problem::Problem;
@@ -18,11 +18,11 @@ pub(super) enum Position {
 }
 
 impl Position {
-    /// Reads `earliest`, `latest`, the id of a record, or a time as [`time::parse`] does; one without an offset is in UTC. `field` is
-    /// where it stands.
+    /// Parses `earliest`, `latest`, a record id, or a time as [`time::parse`] does, with UTC as the default
+    /// zone. `field` names the parameter in errors.
     ///
     /// # Errors
-    /// 400 with the field, the text and what is wrong with it.
+    /// 400 with the field, the text and the reason.
     pub(super) fn parse(field: &str, text: &str) -> Result<Position, Problem> {
         Position::read(text).map_err(|reason| bad_request(&format!("{field}: {reason}")))
     }
@@ -35,7 +35,7 @@ impl Position {
         if trimmed.eq_ignore_ascii_case("latest") {
             return Ok(Position::Latest);
         }
-        // A day looks like the id of a record, but no batch has a number that small.
+        // A date looks like a record id, but no batch id is that small.
         if let Some(ms) = time::parse(trimmed, Zone::Utc) {
             return ms.map(Position::Time);
         }
@@ -48,7 +48,7 @@ impl Position {
         })
     }
 
-    /// For one shard.
+    /// Converts to an offset in one shard.
     pub(super) fn of_shard(self) -> ShardOffset {
         use shard_offset::Offset;
         let offset = match self {
@@ -60,7 +60,7 @@ impl Position {
         ShardOffset { offset: Some(offset) }
     }
 
-    /// For all shards; a record is in one of them only.
+    /// Converts to an offset in all shards. Returns `None` for a record id, which belongs to one shard.
     pub(super) fn of_stream(self) -> Option<StreamOffset> {
         use stream_offset::Offset;
         let offset = match self {
@@ -119,7 +119,7 @@ mod tests {
         }
     }
 
-    /// Batches count from here, so that ids never look like times.
+    /// Batch ids start here, so that record ids never look like times.
     const FIRST_BATCH: u64 = 1_000_000_000_000_000_000;
 
     proptest! {

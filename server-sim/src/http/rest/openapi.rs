@@ -1,4 +1,4 @@
-//! The OpenAPI document, written from the handlers.
+//! Generates the OpenAPI document from the handlers.
 
 use crate::http::context::HttpContext;
 use axum::Router;
@@ -11,14 +11,15 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, Secur
 use utoipa::openapi::{Content, ObjectBuilder, Ref, RefOr, ResponseBuilder};
 use utoipa_axum::router::OpenApiRouter;
 
-/// Which names resources have. Not as a pattern: it would need `\p`, which Python and other languages do not know.
+/// The rule for resource names. It is not a pattern, because that would need `\p`, which Python and other
+/// languages lack.
 const NAME_DESCRIPTION: &str = "Letters, digits, `-` and `_`; the first is a letter.";
-/// Longest name.
+/// Maximum name length.
 const MAX_NAME_LEN: usize = 255;
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "HStreamDB", description = "REST calls of a node. A token is needed if the server has any."),
+    info(title = "HStreamDB", description = "The REST API of a node. A token is required if the server is configured with tokens."),
     components(schemas(crate::http::problem::Problem, super::cluster::Interval)),
     tags(
         (name = "Streams"), (name = "Records"), (name = "Subscriptions"), (name = "Consuming"), (name = "Connectors"),
@@ -27,7 +28,7 @@ const MAX_NAME_LEN: usize = 255;
 )]
 struct ApiDoc;
 
-/// The document as it is sent.
+/// The serialised document.
 #[derive(Debug, Clone)]
 pub(super) struct Document(Bytes);
 
@@ -37,18 +38,19 @@ impl IntoResponse for Document {
     }
 }
 
-/// The calls and their document.
+/// Splits the routes into a router and its OpenAPI document.
 pub(super) fn described(calls: OpenApiRouter<HttpContext>) -> (Router<HttpContext>, Document) {
     let (router, document) = OpenApiRouter::with_openapi(ApiDoc::openapi()).merge(calls).split_for_parts();
     (router, Document(finished(document).into()))
 }
 
-/// Says of every call what all have in common: errors, and the token.
+/// Adds what all operations share (name rules, the error response and authentication) and serialises the
+/// document.
 fn finished(mut document: utoipa::openapi::OpenApi) -> Vec<u8> {
     document.info.version = env!("CARGO_PKG_VERSION").to_owned();
     let problem = || {
         let content = Content::new(Some(Ref::from_schema_name("Problem")));
-        RefOr::T(ResponseBuilder::new().description("Why not").content("application/json", content).build())
+        RefOr::T(ResponseBuilder::new().description("Error").content("application/json", content).build())
     };
     for item in document.paths.paths.values_mut() {
         let operations = [&mut item.get, &mut item.post, &mut item.delete, &mut item.patch];
@@ -70,6 +72,6 @@ fn finished(mut document: utoipa::openapi::OpenApi) -> Vec<u8> {
     document.components.get_or_insert_default().add_security_scheme("token", token);
     document.security =
         Some(vec![SecurityRequirement::default(), SecurityRequirement::new("token", [""; 0])]);
-    // Maps have texts as keys here, which is all that could go wrong.
+    // Serialisation fails only for maps with non-string keys, and there are none.
     serde_json::to_vec(&document).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Queries that run without end.
+//! REST endpoints for continuous queries.
 
 use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
@@ -37,37 +37,38 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewQuery {
-    /// Letters, digits, `-` and `_`, up to 255; the first is a letter. Without it the query is called as the stream that it fills, or a
-    /// little longer if there is such a query.
+    /// Up to 255 letters, digits, `-` and `_`, starting with a letter. Default: the name of the result
+    /// stream, with a suffix if a query already has that name.
     #[schema(min_length = 1, max_length = 255)]
     name: Option<String>,
     /// `CREATE STREAM … AS SELECT …;` or `INSERT INTO … SELECT …;`
     sql: String,
 }
 
-/// A query. Its figures may be ten seconds old if another node runs it.
+/// A query. Its statistics may be up to ten seconds old if another node runs it.
 #[derive(Debug, Serialize, ToSchema)]
 struct QueryInfo {
     name: String,
     /// The statement, as it was written.
     sql: String,
-    /// The streams that it reads.
+    /// The source streams.
     sources: Vec<String>,
-    /// The stream that it fills.
+    /// The result stream.
     result: String,
     #[schema(format = DateTime)]
     creation_time: String,
-    /// `RUNNING`, `RESUMING`, `PAUSED`, `TERMINATED` or `ABORTED`, which is a query that cannot go on by itself.
+    /// `RUNNING`, `RESUMING`, `PAUSED`, `TERMINATED` or `ABORTED`. An aborted query does not restart by
+    /// itself.
     status: String,
-    /// Why it waits or has failed.
+    /// The reason why the query is stalled or has failed.
     trouble: Option<String>,
     rows_read: u64,
     rows_written: u64,
-    /// Rows that it has not read yet.
+    /// Rows that the query has not read yet.
     rows_behind: u64,
-    /// Rows that gave no result although they might have, or one with null for what failed.
+    /// Rows that the query dropped, or for which it wrote null in place of a failed expression.
     rows_dropped: Vec<Dropped>,
-    /// Number of the node that runs it.
+    /// Id of the node that runs the query.
     node: Option<u32>,
 }
 
@@ -76,9 +77,9 @@ struct QueryInfo {
 struct Dropped {
     reason: String,
     rows: u64,
-    /// Id of the last one, if it was a single record.
+    /// Id of the last dropped row, if it was a single record.
     last: Option<String>,
-    /// What was wrong with that one.
+    /// The error of the last dropped row.
     why: String,
 }
 
@@ -112,7 +113,7 @@ impl From<QueryDetails> for QueryInfo {
     }
 }
 
-/// The node, if it knows SQL and the caller has any rights.
+/// Returns access to the node, if it has a SQL engine and the caller has any rights.
 fn node(calls: &Calls) -> Result<Access, Problem> {
     let node = calls.access()?;
     let has_sql = node.cluster().and_then(|node| node.as_server().queries.context().engine());
@@ -135,7 +136,7 @@ async fn list_queries(calls: Calls) -> Result<Json<Vec<QueryInfo>>, Problem> {
     Ok(Json(node(&calls)?.visible_queries().await.into_iter().map(QueryInfo::from).collect()))
 }
 
-/// Creates a query, which reads what is appended after the answer.
+/// Creates a query. It reads the records that are appended after the response.
 #[utoipa::path(post, path = "/v1/queries", tag = "Queries", request_body = NewQuery,
     responses((status = OK, body = QueryInfo)))]
 async fn create_query(
@@ -164,7 +165,7 @@ async fn create_query(
         }
     };
     let status = state_name(created.status());
-    // Another node that runs it has told nothing yet.
+    // If another node runs the query, it has not reported a status yet.
     Ok(Json(QueryInfo { status, ..show(&node, &created.id).await.map_err(problem)? }))
 }
 
@@ -175,7 +176,7 @@ async fn get_query(calls: Calls, PathParams(name): PathParams<String>) -> Result
     show(&node(&calls)?, &name).await.map(Json).map_err(problem)
 }
 
-/// Deletes a query that does not run. What it wrote stays.
+/// Deletes a query that is not running. The records that it wrote remain.
 #[utoipa::path(delete, path = "/v1/queries/{query}", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn delete_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
@@ -185,7 +186,7 @@ async fn delete_query(calls: Calls, PathParams(name): PathParams<String>) -> Res
     Ok(done())
 }
 
-/// Stops a query; it keeps its place.
+/// Pauses a query, keeping its position.
 #[utoipa::path(post, path = "/v1/queries/{query}/pause", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn pause_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
@@ -195,7 +196,7 @@ async fn pause_query(calls: Calls, PathParams(name): PathParams<String>) -> Resu
     Ok(done())
 }
 
-/// Starts a query again where it stopped, also one that was terminated or has failed.
+/// Resumes a paused, terminated or failed query from its saved position.
 #[utoipa::path(post, path = "/v1/queries/{query}/resume", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn resume_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
@@ -205,7 +206,7 @@ async fn resume_query(calls: Calls, PathParams(name): PathParams<String>) -> Res
     Ok(done())
 }
 
-/// Ends a query, which can be deleted then.
+/// Terminates a query, after which it can be deleted.
 #[utoipa::path(post, path = "/v1/queries/{query}/terminate", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = Done)))]
 async fn terminate_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {

@@ -1,4 +1,4 @@
-//! Records as JSON. What is read can be appended again as it is.
+//! The JSON form of records. A record that was read can be appended again unchanged.
 
 use super::hrecord::structure;
 use super::streams::format_time;
@@ -21,13 +21,14 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
-/// Encoded records up to this size are written at once.
+/// Records up to this size are encoded inline, without the blocking thread pool.
 const MAX_INLINE_BYTES: usize = 64 * 1024;
-/// Bytes of larger ones that are written at a time, over all requests: an object takes many times its size for a moment.
+/// Maximum bytes of larger records that all requests encode concurrently. Encoding an object briefly takes
+/// many times its size.
 const MAX_ENCODING_BYTES: u32 = 64 << 20;
 static ENCODING_PERMITS: Semaphore = Semaphore::const_new(MAX_ENCODING_BYTES as usize);
 
-/// What a payload is to all clients.
+/// The payload type, as all clients see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub(super) enum Type {
@@ -39,7 +40,7 @@ pub(super) enum Type {
     Hrecord,
 }
 
-/// How `data` stands for the payload.
+/// How `data` represents the payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Encoding {
@@ -55,19 +56,19 @@ pub(super) enum Encoding {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewRecord {
-    /// Records of one key keep their order.
+    /// The partition key. Records with the same key keep their order.
     key: Option<String>,
-    /// Texts that travel with the record.
+    /// String attributes of the record.
     #[serde(default)]
     attributes: HashMap<String, String>,
-    /// Without it an object is an `HRECORD`, unless `encoding` is there; everything else is `RAW`.
+    /// Default: `HRECORD` for an object without `encoding`, otherwise `RAW`.
     r#type: Option<Type>,
-    /// For `RAW`. Without it a string is text, and everything else JSON.
+    /// For `RAW` only. Default: `text` for a string, otherwise `json`.
     encoding: Option<Encoding>,
-    /// What the record holds.
+    /// The payload.
     #[schema(value_type = serde_json::Value)]
     data: Box<RawValue>,
-    /// Ignored: the node gives each record an id.
+    /// Ignored: the server assigns the id.
     #[serde(rename = "id")]
     _id: Option<String>,
     /// Ignored.
@@ -76,10 +77,10 @@ pub(super) struct NewRecord {
 }
 
 impl NewRecord {
-    /// As clients send it, with this key if it has none.
+    /// Converts to the protobuf record, with `key` as the default key.
     ///
     /// # Errors
-    /// What is wrong with `data`.
+    /// A message that says why `data` is invalid.
     pub(super) fn into_wire(self, key: &str) -> Result<HStreamRecord, String> {
         let json = self.data.get();
         let is_string = json.starts_with('"');
@@ -106,7 +107,7 @@ impl NewRecord {
     }
 }
 
-/// A record of bytes.
+/// Builds a RAW record.
 pub(super) fn raw(key: String, payload: Vec<u8>) -> HStreamRecord {
     raw_record(Flag::Raw, key, HashMap::new(), payload)
 }
@@ -121,13 +122,13 @@ fn raw_record(
     HStreamRecord { header: Some(header), payload: payload.into() }
 }
 
-/// A record that is stored. [`shown`] writes it.
+/// A stored record.
 #[derive(Debug, Serialize, ToSchema)]
 #[allow(dead_code, reason = "it is there for the document")]
 pub(super) struct StoredRecord {
     /// `<shard>-<batch>-<index>`.
     id: String,
-    /// When it was appended.
+    /// The time of the append.
     #[schema(format = DateTime)]
     time: String,
     key: String,
@@ -135,15 +136,16 @@ pub(super) struct StoredRecord {
     attributes: BTreeMap<String, String>,
     r#type: Type,
     encoding: Encoding,
-    /// What the record holds. Numbers have all their digits, also where JavaScript drops some.
+    /// The payload. Numbers keep all their digits, even beyond JavaScript's precision.
     #[schema(value_type = serde_json::Value)]
     data: Box<RawValue>,
 }
 
-/// A record as it lies in its batch, as the JSON of a [`StoredRecord`]. What is no record counts as bytes.
+/// Encodes a record of a batch as the JSON of a [`StoredRecord`]. Data that does not decode as a record is
+/// treated as raw bytes.
 ///
 /// # Errors
-/// 500 if the node stops meanwhile.
+/// 500 if the node stops during encoding.
 pub(super) async fn shown(
     id: RecordId,
     time: Option<Timestamp>,
@@ -153,7 +155,7 @@ pub(super) async fn shown(
     if stored.len() <= MAX_INLINE_BYTES {
         return Ok(write(id, time, &stored));
     }
-    // It is never closed.
+    // The semaphore is never closed.
     let _turn = ENCODING_PERMITS
         .acquire_many(u32::try_from(stored.len()).unwrap_or(MAX_ENCODING_BYTES).min(MAX_ENCODING_BYTES))
         .await
@@ -170,7 +172,7 @@ fn write(id: RecordId, time: Option<Timestamp>, stored: &Bytes) -> Text {
         Content::Object(text) | Content::Text(text) => text.as_bytes(),
         Content::Binary(bytes) => bytes,
     };
-    // Without a copy, unless its text had to be written first.
+    // Avoid a copy, unless the content had to be converted to text.
     let is_stored = stored.as_ptr_range().contains(&content.as_ptr());
     let content = if is_stored { stored.slice_ref(content) } else { scratch.into() };
     let text = std::str::from_utf8(&content).ok();
@@ -227,7 +229,7 @@ mod tests {
         String::from_utf8(write(id, None, &record.encode_to_vec().into()).whole()).unwrap()
     }
 
-    /// The members that say what a record holds.
+    /// Returns the fields that describe a record's payload.
     fn content(record: HStreamRecord) -> String {
         let text = read(record);
         text.split_once(r#""type":"#).unwrap().1.trim_end_matches('}').to_owned() + "}"

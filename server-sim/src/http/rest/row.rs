@@ -1,10 +1,13 @@
-//! Rows of SQL as plain JSON. Numbers, times and bytes stand in records as objects of one member, such as `{"$numberLong": "7"}`.
+//! Serialises SQL rows as plain JSON.
+//!
+//! Records store numbers, times and bytes as tagged objects with one field, such as `{"$numberLong": "7"}`.
+//! This module unwraps them.
 
 use prost_types::value::Kind;
 use prost_types::{Struct, Value};
 use serde::ser::{Serialize, Serializer};
 
-/// A `Struct` whose members keep their order: that of the columns.
+/// A `Struct` that keeps its fields in column order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Row {
     #[prost(message, repeated, tag = "1")]
@@ -25,11 +28,11 @@ impl Serialize for Row {
     }
 }
 
-/// An object without an order.
+/// An object with unordered fields.
 pub(super) struct Object(pub(super) Struct);
 
 impl Object {
-    /// A member that is a text.
+    /// Returns a string field.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         text(self.0.fields.get(name)?)
     }
@@ -52,7 +55,7 @@ impl Serialize for Plain<'_> {
         match &self.0.kind {
             None | Some(Kind::NullValue(_)) => serializer.serialize_unit(),
             Some(Kind::BoolValue(value)) => serializer.serialize_bool(*value),
-            // Whole numbers have no fraction. JSON has null for those that are no numbers.
+            // Write integers without a fraction. NaN and infinities become null.
             Some(Kind::NumberValue(number)) => match *number as i64 {
                 whole if whole as f64 == *number && whole < i64::MAX => serializer.serialize_i64(whole),
                 _ => serializer.serialize_f64(*number),
@@ -76,7 +79,7 @@ fn text(value: &Value) -> Option<&str> {
     }
 }
 
-/// What an object of one member stands for.
+/// The value of a tagged object.
 enum Labelled<'a> {
     Integer(i64),
     Float(f64),

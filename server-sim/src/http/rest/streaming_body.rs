@@ -1,4 +1,4 @@
-//! Answers that are sent while they are written.
+//! Response bodies that are sent while they are being written.
 
 use super::text::Text;
 use crate::limits::Charge;
@@ -13,33 +13,34 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Bytes that are sent together, if so many are there.
+/// Target size of a chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Answers up to this size are written before they are sent.
+/// Responses up to this size are buffered rather than streamed.
 const MAX_BUFFERED_BYTES: usize = 256 * 1024;
-/// A client that takes nothing for so long loses its connection, as what it does not take is in memory.
+/// A client that reads nothing for this long is disconnected, because its pending response holds memory.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where an answer is written. It is cut, which its client sees, unless [`BodyWriter::end`] was called.
+/// The writing end of a response body. Dropping it without [`BodyWriter::end`] aborts the response, which the
+/// client detects.
 #[derive(Debug)]
 pub(super) struct BodyWriter {
-    /// `None` is the end.
+    /// `None` marks the end.
     sender: mpsc::Sender<Option<Bytes>>,
     block: Vec<u8>,
 }
 
-/// The client has gone, or takes nothing.
+/// The client disconnected or stopped reading.
 #[derive(Debug)]
 pub(super) struct Disconnected;
 
 impl BodyWriter {
-    /// Adds a text, and sends all blocks that it fills.
+    /// Appends text and sends every full chunk.
     ///
     /// # Errors
     /// [`Disconnected`].
     pub(super) async fn write(&mut self, mut text: Text) -> Result<(), Disconnected> {
         while text.len() > CHUNK_BYTES {
-            // Off the threads that serve others.
+            // Encode large texts on the blocking thread pool.
             let mut block = std::mem::take(&mut self.block);
             let write = move || {
                 text.take(&mut block, CHUNK_BYTES);
@@ -53,7 +54,7 @@ impl BodyWriter {
         if self.block.len() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    /// Sends what was written.
+    /// Sends the buffered bytes.
     ///
     /// # Errors
     /// [`Disconnected`].
@@ -65,7 +66,7 @@ impl BodyWriter {
         self.send(Some(block)).await
     }
 
-    /// Sends the rest.
+    /// Sends the buffered bytes and ends the response.
     ///
     /// # Errors
     /// [`Disconnected`].
@@ -82,7 +83,7 @@ impl BodyWriter {
     }
 }
 
-/// A body that a task writes. The task ends with its client.
+/// Creates a body that a task writes. The task is cancelled when the client disconnects.
 pub(super) fn written<F>(write: impl FnOnce(BodyWriter) -> F) -> Body
 where
     F: Future<Output = Result<(), Disconnected>> + Send + 'static,
@@ -100,13 +101,13 @@ where
         match receiver.recv().await {
             Some(Some(block)) => Some((Ok(block), Some(receiver))),
             Some(None) => None,
-            // So the client sees that it does not have everything.
+            // Fail the body, so that the client sees that it is incomplete.
             None => Some((Err(io::Error::from(io::ErrorKind::TimedOut)), None)),
         }
     }))
 }
 
-/// A JSON text as an answer; the charge is given back once it is sent.
+/// Builds a JSON response. `charge` is released once the response is sent.
 pub(super) fn json(text: Text, mut charge: Charge) -> Response {
     let kind = (CONTENT_TYPE, "application/json");
     if text.len() <= MAX_BUFFERED_BYTES {

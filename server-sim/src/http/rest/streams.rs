@@ -1,4 +1,4 @@
-//! Streams and their shards.
+//! REST endpoints for streams and their shards.
 
 use super::calls::{Calls, Client};
 use super::input::{JsonBody, PathParams, QueryParams, bad_request, whole};
@@ -31,22 +31,22 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(trim_stream))
 }
 
-/// A stream to create. What `GET` gives can be sent again.
+/// A stream to create. The response of `GET` is also accepted.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewStream {
-    /// Letters, digits, `-` and `_`, up to 255; the first is a letter.
+    /// Up to 255 letters, digits, `-` and `_`, starting with a letter.
     #[schema(min_length = 1, max_length = 255)]
     stream_name: String,
-    /// Copies of every record. Default: as many as the server is set to.
+    /// Number of replicas of each record. Default: the server's setting.
     #[serde(default, deserialize_with = "chosen")]
     #[schema(minimum = 1, maximum = 2147483647, value_type = u32, required = false)]
     replication_factor: Option<u32>,
-    /// Seconds that records are kept; 0 keeps them.
+    /// Retention in seconds; 0 keeps records forever.
     #[serde(default, deserialize_with = "whole")]
     #[schema(maximum = 2147483647, default = 0)]
     backlog_duration: u32,
-    /// Shards the key space is split into.
+    /// Number of shards.
     #[serde(default = "one", deserialize_with = "whole")]
     #[schema(minimum = 1, maximum = 10000, default = 1)]
     shard_count: u32,
@@ -68,7 +68,7 @@ fn chosen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::
 struct StreamInfo {
     stream_name: String,
     replication_factor: u32,
-    /// Seconds that records are kept; 0 keeps them.
+    /// Retention in seconds; 0 keeps records forever.
     backlog_duration: u32,
     shard_count: u32,
     #[schema(format = DateTime)]
@@ -87,21 +87,21 @@ impl From<Stream> for StreamInfo {
     }
 }
 
-/// A time as `2026-01-31T12:00:00.000Z`.
+/// Formats a time as `2026-01-31T12:00:00.000Z`.
 pub(super) fn format_time(time: Option<Timestamp>) -> String {
     let time = time.unwrap_or_default();
     let time = DateTime::<Utc>::from_timestamp(time.seconds, u32::try_from(time.nanos).unwrap_or_default());
     time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-/// The answer of calls that change something.
+/// The response to a successful change.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Done {
     /// Always `success`.
     msg: &'static str,
 }
 
-/// Says that something was done.
+/// Builds the success response.
 pub(super) fn done() -> Json<Done> {
     Json(Done { msg: "success" })
 }
@@ -147,7 +147,7 @@ async fn get_stream(calls: Calls, PathParams(name): PathParams<String>) -> Resul
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct Force {
-    /// Deletes a stream although it has subscriptions; they keep what they have.
+    /// Delete the stream even if it has subscriptions. They keep the records they have not consumed yet.
     #[serde(default)]
     force: bool,
 }
@@ -165,15 +165,15 @@ async fn delete_stream(
     Ok(done())
 }
 
-/// A shard. Its ids are text, as they have more digits than numbers of JavaScript.
+/// A shard. Its ids are strings, because JavaScript numbers lack the precision.
 #[derive(Debug, Serialize, ToSchema)]
 struct ShardInfo {
     shard_id: String,
-    /// Lowest MD5 hash of the keys that belong to it.
+    /// Lowest MD5 hash of the keys in this shard.
     start_hash_range_key: String,
-    /// Highest one.
+    /// Highest MD5 hash of the keys in this shard.
     end_hash_range_key: String,
-    /// The newest record; its batch is 1000000000000000000 if there never was one.
+    /// Id of the newest record. Its batch is 1000000000000000000 if the shard never had a record.
     #[serde(skip_serializing_if = "Option::is_none")]
     tail: Option<String>,
 }
@@ -193,7 +193,7 @@ impl From<Shard> for ShardInfo {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct OfKey {
-    /// Only the shard that records of this key go to.
+    /// List only the shard that this key maps to.
     key: Option<String>,
 }
 
@@ -234,7 +234,7 @@ async fn get_shard(
     Ok(Json(ShardInfo { tail, ..found.into() }))
 }
 
-/// The last record of the batch that a record is in. The record itself if the batch cannot be read any more.
+/// Returns the last record id in the batch of `id`, or `id` itself if the batch can no longer be read.
 async fn last_of_batch(calls: &Calls, id: RecordId) -> Result<RecordId, Problem> {
     let at = Some(Position::Record(id).of_shard());
     let message = ReadShardStreamRequest {
@@ -252,10 +252,10 @@ async fn last_of_batch(calls: &Calls, id: RecordId) -> Result<RecordId, Problem>
     Ok(read.first().and_then(|batch| batch.record_ids.last()).copied().unwrap_or(id))
 }
 
-/// The id of a shard of this stream.
+/// Parses a shard id and checks that it belongs to the stream.
 ///
 /// # Errors
-/// 400 if the text is no id, 404 if the stream has no such shard.
+/// 400 if the text is not an id, 404 if the stream has no such shard.
 pub(super) fn shard_among(shards: &[Shard], stream: &str, id: &str) -> Result<u64, Problem> {
     let digits = id.bytes().all(|byte| byte.is_ascii_digit());
     let number = id.parse::<u64>().ok().filter(|_| digits);
@@ -267,33 +267,34 @@ pub(super) fn shard_among(shards: &[Shard], stream: &str, id: &str) -> Result<u6
     Ok(number)
 }
 
-/// Which shard takes which keys.
+/// Maps keys to shards by hash range.
 #[derive(Debug)]
 pub(super) struct Ranges(BTreeMap<u128, u64>);
 
 impl Ranges {
-    /// Of all shards of a stream.
+    /// Builds the map from all shards of a stream.
     pub(super) fn of(shards: &[Shard]) -> Ranges {
         let end = |shard: &Shard| Some((shard.end_hash_range_key.parse().ok()?, shard.shard_id));
         Ranges(shards.iter().filter_map(end).collect())
     }
 
-    /// The shard that takes a key. The shards of a stream cover all of them.
+    /// Returns the shard of a key. The shards of a stream cover all keys.
     pub(super) fn shard(&self, key: &str) -> Option<u64> {
         self.0.range(key_hash(key)..).next().map(|(_, shard)| *shard)
     }
 }
 
-/// What is to go.
+/// The records to delete.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Trim {
-    /// `latest` for all records there are, or a time as in reads: the records before it. With `shard` also the id of a record: the
-    /// records before it, except those that are stored in one batch with it.
+    /// `latest` deletes all records; a time, written as in reads, deletes the records before it. With
+    /// `shard`, a record id deletes the records before that record's batch.
     before: Option<String>,
-    /// Only this shard.
+    /// Trim only this shard.
     shard: Option<String>,
-    /// Instead of `before`: ids of records. Of each shard all goes that lies before the earliest of its records here.
+    /// Record ids, as an alternative to `before`. Each shard is trimmed before the earliest of its records in
+    /// this list.
     #[serde(default)]
     records: Vec<String>,
 }
@@ -347,7 +348,7 @@ async fn trim_stream(
     }
 }
 
-/// Deletes what lies before these records, or before a time in the shards that they name.
+/// Trims before the given records or, with `before_ms`, before that time in the shards that they name.
 async fn trim_shards(
     calls: &Calls,
     stream_name: String,
@@ -372,7 +373,7 @@ mod tests {
 
     #[test]
     fn keys_go_to_the_shards_that_clients_send_them_to() {
-        // The examples of the published clients.
+        // The test vectors of the upstream clients.
         for (count, key, expected) in
             [(1, "", 0), (2, "", 1), (3, "key1", 2), (16, "hello", 5), (16, "中文", 10)]
         {

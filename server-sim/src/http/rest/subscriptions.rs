@@ -1,4 +1,4 @@
-//! Subscriptions.
+//! REST endpoints for subscriptions.
 
 use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
@@ -29,7 +29,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(list_consumers))
 }
 
-/// Where a new subscription begins.
+/// The start position of a subscription.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 enum Begin {
@@ -40,34 +40,35 @@ enum Begin {
     Latest,
 }
 
-/// A subscription to create. What `GET` gives can be sent again.
+/// A subscription to create. The response of `GET` is also accepted.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewSubscription {
-    /// Letters, digits, `-` and `_`, up to 255; the first is a letter.
+    /// Up to 255 letters, digits, `-` and `_`, starting with a letter.
     #[schema(min_length = 1, max_length = 255)]
     subscription_id: String,
     #[serde(alias = "streamName")]
     #[schema(min_length = 1, max_length = 255)]
     stream_name: String,
-    /// A record that is not acknowledged for so many seconds comes again. 0 means 600.
+    /// Seconds before an unacknowledged record is redelivered. 0 means 600.
     #[serde(default, deserialize_with = "whole")]
     #[schema(minimum = 0, maximum = 2147483647, default = 600)]
     ack_timeout_seconds: i32,
-    /// Most records that wait for their acknowledgement. 0 means 10000.
+    /// Maximum number of unacknowledged records. 0 means 10000.
     #[serde(default, deserialize_with = "whole")]
     #[schema(minimum = 0, maximum = 2147483647, default = 10000)]
     max_unacked_records: i32,
     #[serde(default)]
     offset: Begin,
-    /// Whether what a consumer has when it is lost goes to others at once instead of after the ack timeout.
+    /// Whether the unacknowledged records of a disconnected consumer are redelivered immediately instead of
+    /// after the ack timeout.
     #[serde(default)]
     redeliver_on_disconnect: bool,
-    /// Deliveries of a record before it goes to the dead-letter stream; 0 is no limit.
+    /// Maximum deliveries of a record before it goes to the dead-letter stream; 0 means no limit.
     #[serde(default, deserialize_with = "whole")]
     #[schema(maximum = 2147483647)]
     max_deliveries: u32,
-    /// An existing stream, needed with `max_deliveries`.
+    /// An existing stream. Required with `max_deliveries`.
     dead_letter_stream: Option<String>,
     /// Ignored.
     #[serde(rename = "creation_time")]
@@ -81,7 +82,7 @@ struct SubscriptionInfo {
     stream_name: String,
     ack_timeout_seconds: i32,
     max_unacked_records: i32,
-    /// Where it began.
+    /// The start position.
     offset: Begin,
     #[schema(format = DateTime)]
     creation_time: String,
@@ -164,7 +165,7 @@ async fn get_subscription(
     calls: Calls,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<SubscriptionInfo>, Problem> {
-    // Every node knows it, also while the one that serves it cannot be asked.
+    // Use the list call, which any node can serve even while the owner is unreachable.
     let message = ListSubscriptionsWithPrefixRequest { prefix: id.clone() };
     let call =
         |mut client: Client, request| async move { client.list_subscriptions_with_prefix(request).await };
@@ -179,7 +180,8 @@ async fn get_subscription(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct Force {
-    /// Deletes it although consumers are attached. Without this it is `true`, as with the published gateway.
+    /// Delete the subscription even if consumers are attached. Defaults to `true`, as in the upstream
+    /// gateway.
     #[serde(default = "yes")]
     #[param(default = true)]
     force: bool,
@@ -203,7 +205,8 @@ async fn delete_subscription(
     Ok(done())
 }
 
-/// Tells how far a subscription is: for each shard the last batch that is acknowledged with all before it, `0` if there is none.
+/// Returns the checkpoint of each shard: the last batch up to which all records are acknowledged, or `0` if
+/// there is none.
 #[utoipa::path(get, path = "/v1/subscriptions/{subscription}/offsets", tag = "Subscriptions",
     params(("subscription" = String, Path)), responses((status = OK, body = BTreeMap<String, String>)))]
 async fn subscription_offsets(
@@ -218,13 +221,13 @@ async fn subscription_offsets(
     Ok(Json(offsets.collect()))
 }
 
-/// A consumer that is attached now. Those that fetch over HTTP are for as long as a fetch takes.
+/// An attached consumer. An HTTP consumer is attached only during a fetch.
 #[derive(Debug, Serialize, ToSchema)]
 struct ConsumerInfo {
     name: String,
-    /// Where it calls from.
+    /// The consumer's address.
     uri: String,
-    /// Its software.
+    /// The consumer's user agent.
     user_agent: String,
 }
 

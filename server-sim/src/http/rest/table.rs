@@ -1,10 +1,10 @@
-//! Tables of the operator's commands, as the published gateway gives them.
+//! Converts the tables of admin commands to the format of the upstream gateway.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// Column of a histogram's table that names the node.
+/// The column of a histogram table that names the node.
 const NODE: &str = "server_host";
 
 /// A table.
@@ -12,11 +12,11 @@ const NODE: &str = "server_host";
 pub(super) struct Table {
     /// Names of the columns, in order.
     headers: Vec<String>,
-    /// The rows, each with a value by column.
+    /// The rows, each a map from column name to value.
     value: Vec<BTreeMap<String, String>>,
 }
 
-/// A table as commands answer it.
+/// A table as admin commands return it.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Rows {
     headers: Vec<String>,
@@ -30,7 +30,7 @@ impl Rows {
         Table { value: rows.into_iter().map(row).collect(), headers }
     }
 
-    /// The same table of several nodes, with the values of each object added up.
+    /// Merges the tables of several nodes by summing the values of each resource.
     pub(super) fn sum(tables: impl IntoIterator<Item = Rows>) -> Table {
         let (mut headers, mut sums) = (Vec::new(), BTreeMap::<String, Vec<Sum>>::new());
         for table in tables {
@@ -53,7 +53,7 @@ impl Rows {
         Rows { headers, rows: sums.into_iter().map(row).collect() }.into_table()
     }
 
-    /// The tables of several nodes under each other.
+    /// Concatenates the tables of several nodes, with a column that names the node.
     pub(super) fn side_by_side(tables: impl IntoIterator<Item = (String, Rows)>) -> Table {
         let mut all = Rows::default();
         for (node, table) in tables {
@@ -65,7 +65,7 @@ impl Rows {
     }
 }
 
-/// Counters are whole and may be larger than a double holds, rates are not.
+/// A sum that keeps integers exact. Counters may exceed the precision of a double; rates are fractional.
 #[derive(Debug, Default)]
 struct Sum {
     whole: u128,

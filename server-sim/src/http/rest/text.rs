@@ -1,5 +1,6 @@
-//! JSON that is written piece by piece, so that a large record takes no more memory than it has. Written as a string it may be six times
-//! as long.
+//! JSON text that is encoded lazily, so that a large record takes no more memory than its stored size.
+//!
+//! Escaping can make a string six times as long.
 
 use crate::limits::Charge;
 use base64::Engine as _;
@@ -8,9 +9,9 @@ use bytes::{Buf as _, Bytes};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Shorter strings are written at once.
+/// Parts up to this size are encoded immediately.
 const MAX_INLINE_BYTES: usize = 64 * 1024;
-/// Bytes that become whole groups of four digits in base64.
+/// Number of bytes that encode to one group of four base64 digits.
 const BASE64_GROUP_BYTES: usize = 3;
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
@@ -18,38 +19,38 @@ const HEX: &[u8; 16] = b"0123456789abcdef";
 #[derive(Debug, Default)]
 pub(super) struct Text {
     parts: VecDeque<Part>,
-    /// What follows them.
+    /// Encoded bytes that follow `parts`.
     end: Vec<u8>,
     len: usize,
-    /// What the bytes of parts were charged.
+    /// Memory charges for the bytes that `parts` share with batches.
     charges: Vec<Arc<Charge>>,
 }
 
 #[derive(Debug)]
 enum Part {
-    /// As it is sent.
+    /// Bytes that are already encoded.
     Written(Bytes),
-    /// A JSON text that may have line ends between its values.
+    /// JSON text that may contain line breaks between values.
     Json(Bytes),
-    /// The inside of a string.
+    /// The content of a string, to be escaped.
     String(Bytes),
-    /// The same in base64.
+    /// The content of a string, to be encoded as base64.
     Base64(Bytes),
 }
 
 impl Text {
-    /// Bytes that are still to be taken.
+    /// Returns the number of encoded bytes that remain.
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// Adds text as it is.
+    /// Appends text unchanged.
     pub(super) fn push(&mut self, text: &str) {
         self.len += text.len();
         self.end.extend_from_slice(text.as_bytes());
     }
 
-    /// Adds a string, which is UTF-8.
+    /// Appends a JSON string. `text` must be UTF-8.
     pub(super) fn push_string(&mut self, text: impl Into<Bytes>) {
         let text = text.into();
         self.push("\"");
@@ -57,14 +58,15 @@ impl Text {
         self.push("\"");
     }
 
-    /// Adds a string with these bytes in base64.
+    /// Appends a JSON string with these bytes in base64.
     pub(super) fn push_base64(&mut self, bytes: Bytes) {
         self.push("\"");
         self.add(Part::Base64(bytes));
         self.push("\"");
     }
 
-    /// Adds a JSON text without its line ends, which stand between values only. They would cut a record into two lines.
+    /// Appends JSON text with its line breaks replaced by spaces. They occur only between values, and would
+    /// split a record across lines.
     pub(super) fn push_json(&mut self, json: Bytes) {
         self.add(Part::Json(json));
     }
@@ -94,7 +96,7 @@ impl Text {
         }
     }
 
-    /// Keeps what its bytes were charged until it is gone.
+    /// Holds `charge` for as long as this text shares bytes with a batch.
     pub(super) fn charged(mut self, charge: Option<&Arc<Charge>>) -> Text {
         if self.parts.iter().any(Part::is_shared) {
             self.charges.extend(charge.cloned());
@@ -102,7 +104,7 @@ impl Text {
         self
     }
 
-    /// Copies what it shares with a batch, which can go then.
+    /// Copies the bytes shared with a batch, so that the batch can be freed.
     pub(super) fn detach(&mut self) {
         for part in &mut self.parts {
             if let Part::Json(bytes) | Part::String(bytes) | Part::Base64(bytes) = part {
@@ -112,7 +114,7 @@ impl Text {
         self.charges.clear();
     }
 
-    /// Moves its beginning behind `into`, until that has `max_bytes` bytes or a few more; true if nothing is left.
+    /// Moves encoded bytes to `into` until it has at least `max_bytes` bytes. Returns true if none remain.
     pub(super) fn take(&mut self, into: &mut Vec<u8>, max_bytes: usize) -> bool {
         let before = into.len();
         self.finish();
@@ -128,7 +130,7 @@ impl Text {
         self.parts.is_empty()
     }
 
-    /// All of it.
+    /// Encodes the whole text.
     pub(super) fn whole(mut self) -> Vec<u8> {
         if self.parts.is_empty() {
             return self.end;
@@ -150,7 +152,7 @@ impl Part {
         !matches!(self, Part::Written(_))
     }
 
-    /// Bytes that it will have.
+    /// Returns the encoded length.
     fn written_len(&self) -> usize {
         match self {
             Part::String(text) => text.iter().fold(0, |len, byte| len + written_len(*byte)),
@@ -197,7 +199,7 @@ impl Part {
     }
 }
 
-/// Bytes that a byte of a string takes.
+/// Returns the length of a byte after JSON escaping.
 fn written_len(byte: u8) -> usize {
     match byte {
         b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,

@@ -1,4 +1,4 @@
-//! Batches as they come over the wire, taken apart.
+//! Decompresses received batches and splits them into records, within the memory budget.
 
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
@@ -12,32 +12,32 @@ use prost_types::Timestamp;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Content up to this size is not charged, and is unpacked at once.
+/// Content up to this size is unpacked inline and is not charged to the memory budget.
 const MAX_UNCHARGED_BYTES: usize = 256 * 1024;
-/// A buffer that grows takes twice what it holds.
+/// A growing buffer takes up to twice its length.
 const GROWTH: usize = 2;
 
 /// The records of a batch.
 #[derive(Debug)]
 pub(super) struct Unpacked {
     pub(super) time: Option<Timestamp>,
-    /// Each as it was stored.
+    /// The encoded records with their ids.
     pub(super) records: VecDeque<(RecordId, Bytes)>,
-    /// Of a large content. It is needed for as long as any of its records.
+    /// The memory charge of large content. It must be held as long as any of the records.
     pub(super) charge: Option<Arc<Charge>>,
 }
 
-/// Why a batch was not taken apart.
+/// The reason why a batch was not unpacked.
 #[derive(Debug)]
 pub(super) enum UnpackError {
-    /// That is not possible, as a clause.
+    /// The batch is damaged. Contains the reason, as a clause.
     Damaged(String),
-    /// There is no memory for it now.
+    /// No memory is available now.
     NoRoom(Problem),
 }
 
 impl Unpacked {
-    /// Takes a batch apart.
+    /// Unpacks a batch.
     ///
     /// # Errors
     /// See [`UnpackError`].
@@ -53,7 +53,7 @@ impl Unpacked {
         let split = move |content: &Bytes| split_exactly(content, count).map_err(damaged);
         let (records, charge) = match decompress(kind, &payload, MAX_UNCHARGED_BYTES) {
             Ok(content) => (split(&content)?, None),
-            // It is in memory as it is.
+            // Uncompressed content is already in memory.
             Err(CompressionError::TooLarge { .. }) if kind == CompressionType::None => {
                 (split(&payload)?, None)
             }
@@ -65,7 +65,7 @@ impl Unpacked {
                     let charge = memory.content(GROWTH * max_bytes).await.map_err(UnpackError::NoRoom)?;
                     let packed = payload.clone();
                     let unpack = move || match decompress(kind, &packed, max_bytes) {
-                        // It holds more than it says.
+                        // The batch is larger than its declared size.
                         Err(CompressionError::TooLarge { .. }) if max_bytes < MAX_CONTENT => Ok(None),
                         content => split(&content.map_err(damaged)?).map(Some),
                     };
@@ -82,7 +82,7 @@ impl Unpacked {
 }
 
 impl Unpacked {
-    /// Whether its records may be written at once.
+    /// Returns whether the records are small enough to encode immediately.
     pub(super) fn is_small(&self) -> bool {
         self.records.iter().map(|(_, stored)| stored.len()).sum::<usize>() <= MAX_UNCHARGED_BYTES
     }
@@ -124,7 +124,7 @@ mod tests {
             assert_eq!(large.charge.as_ref().unwrap().bytes() >> 20, 4, "{kind:?}");
             assert_eq!(large.records.len(), 1);
         }
-        // A gzip file ends with its length, and this one says less than it has.
+        // A gzip file ends with its uncompressed length, and this one understates it.
         let mut liar = packed(CompressionType::Gzip, 2 << 20);
         let record = liar.record.as_mut().unwrap();
         let said = record.payload.len() - 4;

@@ -1,4 +1,4 @@
-// Addresses of views: everything that a link has to bring back stands behind the `#`.
+// Routing: the URL fragment holds all the state that a link must restore.
 
 /**
  * @typedef {object} Address
@@ -23,7 +23,7 @@ export function parse(hash) {
 
 /**
  * @param {string[]} path
- * @param {{ [name: string]: string | number | boolean | null }} [query] what is empty is left out
+ * @param {{ [name: string]: string | number | boolean | null }} [query] empty values are omitted
  * @returns {string} the address for a link
  */
 export function link(path, query = {}) {

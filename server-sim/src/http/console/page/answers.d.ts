@@ -1,4 +1,4 @@
-// What the server answers, as `overview.rs`, `streams.rs` and the files beside them write it.
+// Types of the JSON responses, as defined in `overview.rs`, `streams.rs` and the files beside them.
 
 /** Rates per second. */
 export interface Traffic {

@@ -1,4 +1,4 @@
-// Connectors: what they do, and why not.
+// Connector views: status, progress and errors.
 
 import { address, link } from './address.js'
 import { element, facts, fill } from './elements.js'
@@ -26,8 +26,7 @@ function status(connector) {
 }
 
 /**
- * What it does, behind its status, which that may begin with.
- *
+ * Renders the progress line after the status, without repeating the status if the line starts with it.
  * @param {Connector} connector
  */
 function line(connector) {
@@ -102,7 +101,7 @@ export function connector(name) {
       const isAtEnd = log.scrollTop + log.clientHeight >= log.scrollHeight - 20
       last = end.last
       fill(log, end.text === '' ? 'It has said nothing yet.' : stored(end.text.trimEnd()))
-      // A reader who has gone back keeps the place.
+      // Keep the scroll position if the user has scrolled up.
       if (isAtEnd) log.scrollTop = log.scrollHeight
     },
     show: (place, answer) => detail(place, answer, log),

@@ -1,2 +1,2 @@
-/** What an element of the page can hold. */
+/** The content that an element accepts. */
 export type Content = Node | string | number | null | undefined | Content[]

@@ -1,11 +1,11 @@
-// Elements of the page. Text is only ever set as text: nothing here reads markup.
+// DOM helpers. Text is always set as text and never parsed as markup.
 
 /** @import { Content } from './content.js' */
 
 /**
  * @template {keyof HTMLElementTagNameMap} Name
  * @param {Name} name
- * @param {{ [attribute: string]: string | boolean | null | undefined }} attributes those that are null, undefined or false are left out
+ * @param {{ [attribute: string]: string | boolean | null | undefined }} attributes null, undefined and false values are omitted
  * @param {...Content} content
  * @returns {HTMLElementTagNameMap[Name]}
  */
@@ -30,8 +30,7 @@ function nodes(content) {
 }
 
 /**
- * Shows other content in an element, and touches nothing if it is the same: what a reader has selected or focused stays.
- *
+ * Updates an element's content in place. Unchanged nodes stay, which preserves selection and focus.
  * @param {Element} place
  * @param {...Content} content
  */
@@ -40,15 +39,15 @@ export function fill(place, ...content) {
   wanted.append(...nodes(content))
   const focused = document.activeElement
   match(place, wanted)
-  // A row that has moved has lost it.
+  // Moving a row removes its focus, so restore it.
   if (focused instanceof HTMLElement && focused !== document.activeElement && place.contains(focused)) {
     focused.focus({ preventScroll: true })
   }
 }
 
 /**
- * Makes the children of one element equal to those of another one. Children with a `data-key` are the same wherever they stand.
- *
+ * Patches the children of `place` to match those of `wanted`. Children with a `data-key` are matched by key,
+ * not by position.
  * @param {Element} place
  * @param {Element} wanted
  */
@@ -96,7 +95,7 @@ function update(known, next) {
     if (known.nodeValue !== next.nodeValue) known.nodeValue = next.nodeValue
     return
   }
-  // What its view keeps up to date itself.
+  // The view updates this element itself.
   if (known.hasAttribute('data-own')) return
   for (const { name } of [...known.attributes]) if (!next.hasAttribute(name)) known.removeAttribute(name)
   for (const { name, value } of next.attributes) if (known.getAttribute(name) !== value) known.setAttribute(name, value)
@@ -104,8 +103,7 @@ function update(known, next) {
 }
 
 /**
- * Names with what is known of each.
- *
+ * Renders a list of labels and values.
  * @param {[string, Content][]} known
  */
 export function facts(known) {
@@ -115,8 +113,7 @@ export function facts(known) {
 }
 
 /**
- * A line over the last values.
- *
+ * Renders a sparkline of recent values.
  * @param {number[]} values
  * @returns {SVGElement}
  */
@@ -136,8 +133,7 @@ export function line(values) {
 }
 
 /**
- * A line to copy.
- *
+ * Renders a shell command with a copy button.
  * @param {string} text
  */
 export function command(text) {
@@ -151,8 +147,7 @@ export function command(text) {
 }
 
 /**
- * Browsers give pages the clipboard only over TLS and from this machine.
- *
+ * Copies text to the clipboard, which browsers allow only over TLS or on localhost.
  * @param {string} text
  */
 async function copied(text) {

@@ -1,4 +1,4 @@
-// The frame around the views: which one is shown, when the server is asked, and what is said if it does not answer.
+// The application shell: selects the view, polls the server and reports connection errors.
 
 import { address } from './address.js'
 import { connector, connectors } from './connectors.js'
@@ -16,15 +16,15 @@ import { moment, stored } from './text.js'
 /**
  * @typedef {object} View
  * @property {string} title
- * @property {() => string} path what the server is asked for
+ * @property {() => string} path the path to poll
  * @property {(place: Element, answer: any) => void} show
- * @property {(signal: AbortSignal) => Promise<void>} [also] what else is asked for, after the view is shown
- * @property {boolean} [isFixed] it never changes
+ * @property {(signal: AbortSignal) => Promise<void>} [also] additional request, sent after rendering
+ * @property {boolean} [isFixed] the content never changes, so it is not polled
  */
 
-/** Between two questions about a view. */
+/** Poll interval of the current view. */
 const VIEW_MS = 2000
-/** Between two questions about the nodes, whatever is shown. */
+/** Poll interval of the node states, in every view. */
 const NODES_MS = 5000
 
 const place = /** @type {HTMLElement} */ (document.getElementById('content'))
@@ -35,12 +35,11 @@ const pause = /** @type {HTMLButtonElement} */ (document.getElementById('pause')
 
 let isPaused = false
 /**
- * Questions without an answer, about the view and about the nodes: since when, and why.
- *
+ * Failing polls of the view and of the nodes, with the time of the first failure and the reason.
  * @type {Map<'view' | 'nodes', { since: number, why: string }>}
  */
 const lost = new Map()
-/** The nodes that need a look, as they were told last. */
+/** The unhealthy nodes of the last response. */
 let nodes = /** @type {Overview['nodes']} */ ([])
 let shown = new AbortController()
 let shownPath = ''
@@ -64,7 +63,7 @@ function chosen() {
   }
 }
 
-/** Resolves after this time, and not before the page is looked at. */
+/** Resolves after `ms`, once the page is visible and not paused. */
 function next(/** @type {number} */ ms, /** @type {AbortSignal} */ signal) {
   return new Promise((resolve) => {
     let isDue = false
@@ -94,10 +93,10 @@ function bad(node) {
   return element('p', { class: 'bad', 'data-key': String(node.id) }, text, since, '.')
 }
 
-/** Says what is wrong. What stays the same is not said again to those who listen. */
+/** Shows current problems. Screen readers do not announce unchanged text again. */
 function complain() {
   const [first] = [...lost.values()].sort((one, other) => one.since - other.since)
-  // The overview has a place for nodes.
+  // The overview lists the nodes itself.
   const told = address().path.length === 0 ? [] : nodes.map(bad)
   const text = () =>
     element('p', { class: 'bad' }, 'No answer since ', moment(first.since), first.why, ' The page goes on by itself.')
@@ -106,14 +105,13 @@ function complain() {
 }
 
 /**
- * Asks the server, and notes whether there is an answer.
- *
+ * Sends a request and records whether the server responded.
  * @template T
  * @param {'view' | 'nodes'} about
  * @param {AbortSignal} signal
  * @param {() => Promise<T>} question
  * @returns {Promise<T | undefined>}
- * @throws {Refused} what the server says about this question alone
+ * @throws {Refused} if the server rejects this request
  */
 async function heard(about, signal, question) {
   try {
@@ -134,7 +132,7 @@ async function heard(about, signal, question) {
   }
 }
 
-/** Shows the view of the address until there is another one. */
+/** Shows and polls the view of the current address until the address changes. */
 async function show() {
   shown.abort()
   shown = new AbortController()
@@ -159,7 +157,7 @@ async function show() {
         view.show(place, answer)
         if (isOther) arrive()
         isOther = false
-        // What is shown stands also without it.
+        // The view stays usable if the additional request fails.
         await heard('view', signal, async () => view.also?.(signal)).catch(() => undefined)
         if (view.isFixed) return
       } else if (place.childElementCount === 0) {
@@ -175,14 +173,14 @@ async function show() {
 
 let isOpening = true
 
-/** Readers who do not see the page learn that another view is there. */
+/** Moves the focus to the heading, so that screen readers announce the new view. */
 function arrive() {
   if (!isOpening) place.querySelector('h1')?.focus({ preventScroll: true })
   if (!isOpening) scrollTo(0, 0)
   isOpening = false
 }
 
-/** Follows the nodes: one that is lost is told whatever is shown. */
+/** Polls the node states, so that every view reports a lost node. */
 async function follow() {
   const { signal } = new AbortController()
   let before = ''
@@ -211,7 +209,7 @@ pause.addEventListener(
   { capture: true },
 )
 document.getElementById('skip')?.addEventListener('click', (event) => {
-  // The address behind the `#` is that of the view.
+  // The URL fragment selects the view and must not change.
   event.preventDefault()
   place.focus()
 })

@@ -1,4 +1,4 @@
-// The first view: what needs a look, how much goes through, and the nodes.
+// The overview: alerts, traffic and nodes.
 
 import { link } from './address.js'
 import { command, element, fill, line } from './elements.js'
@@ -8,9 +8,9 @@ import { bytes, count, counted, duration, moment, rate, stored } from './text.js
 /** @import { Node, Overview, Traffic, Troubles } from './answers.js' */
 /** @import { Content } from './content.js' */
 
-/** Room for records, in bytes, that needs a look. */
+/** Free log space, in bytes, at which an alert is raised. */
 const LITTLE = 1e9
-/** Values of a line. */
+/** Number of values in a sparkline. */
 const KEPT = 60
 
 /** @type {{ [name: string]: number[] }} */
@@ -28,8 +28,7 @@ export function condition({ state, phase, missing, is_read_only: isReadOnly }) {
 }
 
 /**
- * A word with a sign, so that colour is not all that tells it.
- *
+ * Renders a status word with a marker, so that the status is not conveyed by colour alone.
  * @param {string} mark `good`, `warn`, `bad` or `off`
  * @param {Content} word
  */

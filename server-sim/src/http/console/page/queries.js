@@ -1,4 +1,4 @@
-// Queries: how far they are, what they dropped, and why they wait.
+// Query views: lag, dropped records and errors.
 
 import { address, link } from './address.js'
 import { element, facts, fill } from './elements.js'

@@ -1,4 +1,4 @@
-// Records: the newest ones of a stream as they come, and one as a whole.
+// Record views: the live tail of a stream, and a single record.
 
 import { address, link } from './address.js'
 import { element, facts, fill } from './elements.js'

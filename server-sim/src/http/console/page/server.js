@@ -1,9 +1,9 @@
-// Questions to the server that has served the page.
+// Requests to the server that served the page.
 
-/** How long an answer may take. */
+/** Request timeout. */
 const WITHIN_MS = 10_000
 
-/** The server has answered that it cannot do what was asked. */
+/** The server responded with an error. */
 export class Refused extends Error {
   /**
    * @param {number} status
@@ -16,10 +16,10 @@ export class Refused extends Error {
 }
 
 /**
- * @param {string} path behind `/console/`
+ * @param {string} path relative to `/console/`
  * @param {AbortSignal} signal
- * @returns {Promise<any>} the answer; undefined if there is nothing new
- * @throws {Refused} what the server says
+ * @returns {Promise<any>} the response; undefined if there is nothing new
+ * @throws {Refused} if the server responds with an error
  */
 export async function ask(path, signal) {
   const both = AbortSignal.any([signal, AbortSignal.timeout(WITHIN_MS)])

@@ -1,4 +1,4 @@
-// Streams: all of them, and one with its newest records and its shards.
+// Stream views: the list, and one stream with its newest records and its shards.
 
 import { address, link } from './address.js'
 import { element, facts, fill } from './elements.js'

@@ -1,4 +1,4 @@
-// Subscriptions: how far they are behind, and who reads them.
+// Subscription views: lag and consumers.
 
 import { address, link } from './address.js'
 import { element, facts, fill } from './elements.js'

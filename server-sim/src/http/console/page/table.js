@@ -1,4 +1,4 @@
-// Lists that the server filters, sorts and cuts into pages. What they show stands in the address.
+// Tables that the server filters, sorts and paginates. Their state is in the URL fragment.
 
 import { address, link } from './address.js'
 import { element } from './elements.js'
@@ -6,25 +6,25 @@ import { count, counted } from './text.js'
 
 /** @import { Content } from './content.js' */
 
-/** How long after the last key a filter is applied. */
+/** Debounce delay of the filter field. */
 const PAUSE_MS = 250
 
 /**
  * @template Row
  * @typedef {object} Column
  * @property {string} title
- * @property {string} [sort] how the server calls the order
- * @property {boolean} [isNumber] shown to the right, and largest first
- * @property {'wide' | 'wider'} [needs] how much room the page must have for it to show
+ * @property {string} [sort] the server's name of the sort key
+ * @property {boolean} [isNumber] right-aligned, and sorted descending first
+ * @property {'wide' | 'wider'} [needs] the page width needed to show the column
  * @property {(row: Row) => Content} cell
  */
 
 /**
  * @template Row
- * @param {string} caption for readers who do not see the heading
+ * @param {string} caption for screen readers
  * @param {Column<Row>[]} columns
  * @param {Row[]} rows
- * @param {(row: Row) => string} key what tells a row from the others
+ * @param {(row: Row) => string} key returns the unique key of a row
  */
 export function table(caption, columns, rows, key) {
   const head = columns.map((column) =>
@@ -95,7 +95,7 @@ export function filter(label) {
     timer = setTimeout(() => {
       const { path, query } = address()
       const order = { sort: query.get('sort'), descending: query.get('descending') }
-      // Going back is to leave the list, not to take letters off the filter.
+      // Replace the history entry, so that Back leaves the list instead of undoing keystrokes.
       location.replace(link(path, { filter: field.value.trim(), ...order }))
     }, PAUSE_MS)
   })
@@ -103,8 +103,7 @@ export function filter(label) {
 }
 
 /**
- * How much of a list is shown, and the way to the rest.
- *
+ * Renders the range of rows shown and the links to other pages.
  * @param {import('./answers.js').Page<any>} page
  * @param {string} one
  * @param {string} [many]

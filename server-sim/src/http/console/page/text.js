@@ -1,4 +1,4 @@
-// Numbers, times and what users stored, as people read them.
+// Formats numbers, times and user data for display.
 
 import { element } from './elements.js'
 
@@ -7,13 +7,15 @@ const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
 const clock = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
 const day = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'medium' })
 
-/** Characters that no font shows or that move others: controls, marks of direction, blanks without width. Joiners stay: scripts need them. */
+/**
+ * Invisible or reordering characters: controls, direction marks and zero-width spaces. Joiners are excluded,
+ * because some scripts need them.
+ */
 const UNSEEN =
   /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u00ad\u061c\u115f\u1160\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\u3164\ufeff\uffa0\ufff0-\ufffb]/g
 
 /**
- * What a user stored. Every character shows, and none changes how the text around it reads.
- *
+ * Renders user data so that every character is visible and none affects the surrounding text.
  * @param {string} text
  */
 export function stored(text) {
@@ -77,14 +79,13 @@ export function duration(ms) {
   return seconds < 172800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86400)} days`
 }
 
-/** @param {number | null} oldest when the oldest record was appended that waits */
+/** @param {number | null} oldest append time of the oldest pending record */
 export function age(oldest) {
   return oldest === null ? '0 s' : duration(Date.now() - oldest)
 }
 
 /**
- * A moment on the reader's own clock, with its day unless that is today.
- *
+ * Renders a time in the local time zone, with the date unless it is today.
  * @param {number} ms
  */
 export function moment(ms) {
@@ -95,8 +96,7 @@ export function moment(ms) {
 }
 
 /**
- * JSON on several lines. The text is not read as numbers and back: large ones would change.
- *
+ * Indents JSON text without parsing it, because parsing would round large numbers.
  * @param {string} text
  */
 export function indented(text) {

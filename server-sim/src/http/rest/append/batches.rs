@@ -1,7 +1,7 @@
-//! Records of a request on their way into the shards of a stream.
+//! Appends the records of an HTTP request to the shards of a stream.
 //!
-//! How they become batches is the business of [`Lanes`]. What is here bounds what is in memory, and tells the client what became of
-//! its lines.
+//! [`Lanes`] groups the records into batches. This module bounds the memory in use and reports which lines
+//! were stored.
 
 use super::outcome::{AppendFailure, Span, Stored};
 use crate::auth::Right;
@@ -25,55 +25,55 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 use tonic::Code;
 
-/// Most bytes of records that were read and are not durable.
+/// Maximum bytes of records that were read but are not yet durable.
 const MAX_PENDING_BYTES: usize = 8 << 20;
-/// Bytes that are read in a row before batches leave.
+/// Batches are sent after this many bytes were read without a delay.
 const FLUSH_BYTES: usize = 512 * 1024;
-/// Batches that are appended side by side.
+/// Maximum concurrent appends.
 const MAX_CONCURRENT_APPENDS: usize = 16;
-/// How long an append may take.
+/// Timeout of one append.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A batch that was appended, or not.
+/// The outcome of appending one batch.
 type Outcome = (LaneId, ShardId, Result<Appended, ServerError>);
 
-/// See the module.
+/// The batches of one append request, queued or in flight.
 #[derive(Debug)]
 pub(super) struct Batches {
     node: Access,
     stream: Arc<Stream>,
     lanes: Lanes<()>,
-    /// Bytes that were read since batches left.
+    /// Bytes read since batches were last sent.
     read: usize,
-    /// Tasks of their own: what has begun is brought to its end, whether or not the client waits for it.
+    /// Appends run as separate tasks, so they complete even if the client disconnects.
     appends: FuturesUnordered<JoinHandle<Outcome>>,
     stored: u64,
     spans: BTreeMap<ShardId, (RecordId, RecordId)>,
-    /// Unless there may be any number.
+    /// `None` if the number of records is unbounded.
     ids: Option<Ids>,
 }
 
-/// Where the ids of records come from, whose batches are stored in any order.
+/// Restores the request order of record ids, because batches are stored in any order.
 #[derive(Debug, Default)]
 struct Ids {
-    /// The lane of each record.
+    /// The shard queue of each record.
     lanes: Vec<LaneId>,
-    /// What each lane has stored.
+    /// The stored ids of each shard queue.
     stored: HashMap<LaneId, VecDeque<RecordId>>,
 }
 
 impl Ids {
-    /// In the order of the records.
+    /// Returns the ids in request order.
     fn in_order(mut self) -> Vec<RecordId> {
         self.lanes.iter().filter_map(|lane| self.stored.get_mut(lane)?.pop_front()).collect()
     }
 }
 
 impl Batches {
-    /// For records of a stream.
+    /// Starts appending to a stream.
     ///
     /// # Errors
-    /// 404 if there is no such stream; 403 if the caller may not write into it.
+    /// 404 if the stream does not exist; 403 if the caller may not write to it.
     pub(super) async fn open(calls: &Calls, name: &str) -> Result<Batches, Problem> {
         let node = calls.access()?;
         let stream = find(&node, name).await.map_err(problem)?;
@@ -83,7 +83,7 @@ impl Batches {
         Ok(Batches { node, stream, lanes, read: 0, appends, stored: 0, spans, ids })
     }
 
-    /// The same for so many records that their ids are not kept.
+    /// Disables collecting record ids, for requests of unbounded size.
     pub(super) fn without_ids(self) -> Batches {
         Batches { ids: None, ..self }
     }
@@ -91,7 +91,7 @@ impl Batches {
     /// Adds the record of a line.
     ///
     /// # Errors
-    /// What became of earlier ones.
+    /// Fails if this record is too large or an earlier append has failed.
     pub(super) async fn push(&mut self, line: u64, record: HStreamRecord) -> Result<(), AppendFailure> {
         let key = record.header.as_ref().map_or("", |header| header.key.as_str());
         let Some(shard) = self.stream.shard_of_key(key).map(|shard| shard.id) else {
@@ -122,7 +122,7 @@ impl Batches {
         Ok(())
     }
 
-    /// Lets the batches go that have nothing to wait for.
+    /// Starts appending the batches that are ready.
     fn send_ready(&mut self) {
         while self.appends.len() < MAX_CONCURRENT_APPENDS
             && let Some(Parcel { lane, shard, batch, .. }) = self.lanes.leave()
@@ -154,7 +154,8 @@ impl Batches {
 
     fn count(&mut self, outcome: Result<Outcome, JoinError>) -> Result<(), ServerError> {
         let (lane, shard_id, appended) = outcome.map_err(|error| {
-            let text = format!("the append failed inside, and some records may be stored: {error}");
+            let text =
+                format!("the append failed inside the server, and some records may be stored: {error}");
             ServerError::plain(Code::Internal, text)
         })?;
         let Appended { lsn, records, .. } = appended?;
@@ -169,13 +170,15 @@ impl Batches {
         Ok(())
     }
 
-    /// What the client is told of a failure. Nothing more leaves, and what is under way is waited for, so that the line is right.
+    /// Builds the failure response. Sends no more batches and waits for those in flight, so that the reported
+    /// line is correct.
     async fn refused(&mut self, error: ServerError) -> AppendFailure {
         while let Some(outcome) = self.appends.next().await {
-            // The first failure is told.
+            // Only the first failure is reported.
             let _ = self.count(outcome);
         }
-        // An append to a stream that is gone says what published servers say: that its shard is not found.
+        // An append to a deleted stream fails with the upstream "shard not found" error. Report the stream
+        // instead.
         let error = find(&self.node, &self.stream.name).await.err().unwrap_or(error);
         AppendFailure {
             problem: problem(error),
@@ -184,10 +187,10 @@ impl Batches {
         }
     }
 
-    /// Waits until everything is stored.
+    /// Waits until all records are stored.
     ///
     /// # Errors
-    /// What became of the rest.
+    /// The first failed append.
     pub(super) async fn settle(&mut self) -> Result<(), AppendFailure> {
         while self.lanes.held() > 0 {
             self.wait().await?;
@@ -195,10 +198,10 @@ impl Batches {
         Ok(())
     }
 
-    /// Stores everything, and tells what was stored, with the ids in the order of the records.
+    /// Stores all records, and returns a summary and the ids in request order.
     ///
     /// # Errors
-    /// What became of the rest.
+    /// The first failed append.
     pub(super) async fn finish(mut self) -> Result<(Stored, Vec<RecordId>), AppendFailure> {
         self.settle().await?;
         let span = |(shard, (first, last)): (ShardId, (RecordId, RecordId))| {
@@ -209,7 +212,7 @@ impl Batches {
         Ok((Stored { stored: self.stored, ids: Vec::new(), shards }, ids))
     }
 
-    /// Stores what came before a line that is wrong, and tells both.
+    /// Stores the records before an invalid line, and reports their number with the error.
     pub(super) async fn stop(self, line: u64, problem: Problem) -> AppendFailure {
         match self.finish().await {
             Ok((Stored { stored, .. }, _)) => AppendFailure { problem, stored, line: Some(line) },

@@ -1,4 +1,4 @@
-//! Records on lines, stored as they come.
+//! Appends newline-delimited JSON records while the request body streams in.
 
 use super::batches::Batches;
 use super::outcome::{AppendFailure, Stored};
@@ -12,12 +12,13 @@ use hstreamdb_proto::written::{encoding, lines};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// What has come is stored after such a pause, not only once there is more.
+/// Pending records are stored once the body has been idle this long.
 const FLUSH_DELAY: Duration = Duration::from_millis(50);
-/// The next line may take so long. A program that sends what happens may have nothing to tell for a while.
+/// Timeout between lines. A program that streams events may be idle for a while.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Appends the record of every line of at most `max_bytes` bytes, with this key if it has none. Empty lines are passed over.
+/// Appends one record per line, skipping empty lines. A line has at most `max_bytes` bytes, and `key` is the
+/// default key.
 pub(super) async fn append(
     batches: Batches,
     body: Body,
@@ -69,19 +70,19 @@ pub(super) async fn append(
     Ok(batches.finish().await?.0)
 }
 
-/// Lines of a text that comes in pieces.
+/// Splits a chunked body into lines.
 #[derive(Debug, Default)]
 struct Lines {
-    /// What has come and was not given out.
+    /// Bytes received but not yet returned.
     text: BytesMut,
-    /// So many bytes of it have no line end.
+    /// Length of the prefix of `text` that is known to contain no line end.
     searched: usize,
-    /// Lines that were given out.
+    /// Number of lines returned.
     given: u64,
 }
 
 impl Lines {
-    /// The next whole line with its end, and its number from 1.
+    /// Returns the next complete line, including its line end, with its number from 1.
     fn take(&mut self) -> Option<(u64, BytesMut)> {
         let Some(end) = memchr::memchr(b'\n', self.text.get(self.searched..).unwrap_or_default()) else {
             self.searched = self.text.len();
@@ -92,16 +93,17 @@ impl Lines {
         Some((self.given, line))
     }
 
-    /// What is left when nothing more comes: a line without an end; or all lines, if they end with CR, as some old programs write them.
+    /// Returns what remains at the end of the body: an unterminated line, or all lines if they end with a
+    /// bare CR.
     fn last(&self) -> impl Iterator<Item = (u64, &[u8])> {
         (self.given + 1..).zip(lines::split(&self.text))
     }
 }
 
-/// The record of a line, if it has one.
+/// Parses the record of a line. Returns `None` for an empty line.
 fn record(line: u64, text: &[u8], key: &str) -> Result<Option<hstreamdb_proto::api::HStreamRecord>, String> {
     let text = match encoding::detect(text).filter(|_| line == 1) {
-        // Some editors mark the beginning of a file.
+        // Some editors write a byte order mark.
         Some((encoding, mark)) if encoding == UTF_8 => text.get(mark..).unwrap_or_default(),
         Some((encoding, _)) => return Err(format!("the body is in {}; send it in UTF-8", encoding.name())),
         None => text,
@@ -111,7 +113,7 @@ fn record(line: u64, text: &[u8], key: &str) -> Result<Option<hstreamdb_proto::a
     }
     let several = "a line holds one record; curl joins lines unless they are sent with --data-binary";
     let record: NewRecord = read(text, several).map_err(|reason| match encoding::decode(text) {
-        // The text is a line of its own there.
+        // The decoder sees only this line, and calls it line 1.
         Err(reason) => reason.replacen("line 1 ", &format!("line {line} "), 1),
         Ok(_) if text.trim_ascii_start().starts_with(b"[") => {
             format!("line {line} is wrong: a list begins there; send it as application/json, or each record on a line")
@@ -135,7 +137,7 @@ mod tests {
         for (text, said) in [
             (&b"{\"data\":}"[..], "line 7 is wrong at data: expected value at column 9"),
             (b"{\"data\":1,\"keys\":2}", "line 7 is wrong at keys: unknown field `keys`"),
-            (b"{\"data\":1} {", "more behind the JSON value"),
+            (b"{\"data\":1} {", "more data after the JSON value"),
             (b"{\"data\":1} {\"data\":2}", "--data-binary"),
             (b"\xef\xbb\xbf{}", "line 7 is wrong"),
             (b"{\"data\":\"Z\xfcrich\"}", "line 7 is not in UTF-8 (byte FC), but probably in a code page"),
@@ -151,7 +153,7 @@ mod tests {
         }
     }
 
-    /// Bytes that matter to lines and JSON more often than others.
+    /// Generates bytes, favouring those that are significant for lines and JSON.
     fn texts() -> impl Strategy<Value = Vec<u8>> {
         let pieces: [&[u8]; 8] = [
             b"\n",
@@ -190,7 +192,7 @@ mod tests {
             found.extend(lines.last().map(|(line, text)| (line, text.to_vec())));
             let without_end = |text: &[u8]| text.strip_suffix(b"\n").map(|text| text.strip_suffix(b"\r").unwrap_or(text).to_vec());
             let found: Vec<_> = found.into_iter().map(|(line, text)| (line, without_end(&text).unwrap_or(text))).collect();
-            // Where lines end with LF, the rest behind the last one may still have lines of its own.
+            // With LF line ends, the rest after the last LF may still contain CR-terminated lines.
             let whole = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
             let expected = lines::split(&text[..whole]).chain(lines::split(&text[whole..]));
             let expected: Vec<_> = (1_u64..).zip(expected.map(<[u8]>::to_vec)).collect();

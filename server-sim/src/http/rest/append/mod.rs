@@ -1,4 +1,4 @@
-//! Appending: one record, several, or lines without end.
+//! REST endpoints for appending one record, an array or a stream of lines.
 
 mod batches;
 mod lines;
@@ -25,11 +25,11 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(append_record)).routes(routes!(append))
 }
 
-/// The id of a record as the published gateway gives it.
+/// The id of an appended record, in the format of the upstream gateway.
 #[derive(Debug, Serialize, ToSchema)]
 struct Appended {
     rid: Rid,
-    /// The same as text: the numbers have more digits than those of JavaScript.
+    /// The same id as a string, because JavaScript numbers lack the precision.
     id: String,
 }
 
@@ -42,7 +42,7 @@ struct Rid {
     shard_id: u64,
 }
 
-/// Appends one record, as with the published gateway.
+/// Appends one record. Compatible with the upstream gateway.
 #[utoipa::path(post, path = "/v1/streams/{stream}", tag = "Records", params(("stream" = String, Path)),
     request_body = NewRecord, responses((status = OK, body = Appended)))]
 async fn append_record(
@@ -65,12 +65,12 @@ async fn append_record(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct Key {
-    /// Key of records that say none.
+    /// Key for records that have none.
     #[serde(default)]
     key: String,
 }
 
-/// What a body in JSON holds.
+/// A JSON body: one record or an array of records.
 #[derive(Debug, ToSchema)]
 #[serde(untagged)]
 #[allow(dead_code, reason = "it is there for the document")]
@@ -79,10 +79,11 @@ enum OneOrMore {
     More(Vec<NewRecord>),
 }
 
-/// Appends records: one, an array, one on each line (`application/x-ndjson`, any number), or the bytes of one
-/// (`application/octet-stream`).
+/// Appends records: one, an array, one per line (`application/x-ndjson`, any number), or one record of raw
+/// bytes (`application/octet-stream`).
 ///
-/// Records of one key are stored in their order. The lines are stored as they come, and the answer follows the last one.
+/// Records with the same key are stored in order. Lines are stored as they arrive, and the response follows
+/// the last line.
 #[utoipa::path(post, path = "/v1/streams/{stream}/records", tag = "Records", params(("stream" = String, Path), Key),
     request_body(content(
         (inline(OneOrMore) = "application/json"),

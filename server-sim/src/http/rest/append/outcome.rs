@@ -7,15 +7,15 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// What was stored.
+/// A summary of the stored records.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(super) struct Stored {
     /// Number of records.
     pub(super) stored: u64,
-    /// The id of each record, in the order of the request; not for `application/x-ndjson`.
+    /// The id of each record, in request order. Omitted for `application/x-ndjson`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) ids: Vec<String>,
-    /// By shard, the first and the last record.
+    /// The first and last record id of each shard.
     pub(super) shards: BTreeMap<String, Span>,
 }
 
@@ -25,21 +25,22 @@ pub(super) struct Span {
     pub(super) last: String,
 }
 
-/// Why not all records were stored.
+/// The error of an append that did not store all records.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct AppendProblem {
-    /// As in other errors.
+    /// The error code, as in other errors.
     pub(super) code: u32,
     pub(super) message: String,
-    /// Number of records that are stored all the same. Missing if the request was refused as a whole.
+    /// Number of records stored despite the error. Omitted if the whole request was rejected.
     #[schema(required = false)]
     pub(super) stored: u64,
-    /// The first record that is not, or perhaps not: its line, or its place in the array, from 1. All before it are stored.
+    /// The first record that may not have been stored: its line or array position, from 1. All earlier
+    /// records are stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) line: Option<u64>,
 }
 
-/// An append that failed half-way.
+/// An append that failed, possibly after storing some records.
 #[derive(Debug)]
 pub(super) struct AppendFailure {
     pub(super) problem: Problem,

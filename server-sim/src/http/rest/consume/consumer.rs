@@ -1,4 +1,4 @@
-//! A consumer that comes for a moment.
+//! The short-lived consumer behind one HTTP fetch.
 
 use super::lease::Lease;
 use crate::http::memory::{RESPONSE_BYTES, ResponseMemory};
@@ -24,23 +24,23 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use utoipa::ToSchema;
 
-/// Once there is a record, the next one has so long to come.
+/// Maximum wait for each further record once the first has arrived.
 const NEXT_RECORD_TIMEOUT: Duration = Duration::from_millis(10);
-/// A fetch ends with the batch that makes it larger.
+/// A fetch ends with the batch that exceeds this size.
 const MAX_FETCH_BYTES: usize = 4 << 20;
-/// How long the node may take to end the call. What it has sent until then belongs to the fetch.
+/// Time allowed for the node to end the call. Records received until then belong to the fetch.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Records for a consumer. They are written as they are sent.
+/// The records of a fetch. Large responses are streamed.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Fetched {
-    /// Acknowledges these records, at any node.
+    /// Token that acknowledges these records, on any node.
     lease: String,
-    /// Those of one shard are in order. None if nothing came in time.
+    /// The records, in order within each shard. Empty if none arrived in time.
     records: Vec<StoredRecord>,
 }
 
-/// A name that no other consumer has.
+/// Generates a unique consumer name.
 pub(super) fn new_consumer_name() -> String {
     format!("http-{:016x}", rand::random::<u64>())
 }
@@ -48,7 +48,7 @@ pub(super) fn new_consumer_name() -> String {
 /// Fetches up to `limit` records.
 ///
 /// # Errors
-/// What the node that serves the subscription refuses.
+/// The error of the node that serves the subscription.
 pub(super) async fn fetch(
     calls: Calls,
     subscription: String,
@@ -56,10 +56,10 @@ pub(super) async fn fetch(
     wait: Duration,
 ) -> Result<Response, Problem> {
     let (sender, receiver) = oneshot::channel();
-    // A task of its own: if the client goes, the records go to others at once.
+    // A separate task, so that it can release the records immediately if the client disconnects.
     background::spawn(take(calls, subscription, limit, wait, sender));
     receiver.await.unwrap_or_else(|_| {
-        let text = "the fetch failed inside; what it took comes again after the ack timeout";
+        let text = "the fetch failed inside the server; its records are redelivered after the ack timeout";
         Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
     })
 }
@@ -74,12 +74,12 @@ async fn take(
     let name = new_consumer_name();
     let first = StreamingFetchRequest { subscription_id, consumer_name: name.clone(), ack_ids: Vec::new() };
     let (requests, receiver) = mpsc::channel(2);
-    // There is room.
+    // The new channel has capacity.
     let _ = requests.try_send(first);
     let mut request = calls.request(ReceiverStream::new(receiver));
     let keys = request.metadata_mut();
     keys.insert(metadata::RECORD_LIMIT, limit.into());
-    // Nodes of earlier releases look at this one only.
+    // Nodes of earlier releases honour only the batch credit.
     keys.insert(metadata::BATCH_CREDIT, limit.into());
     if let Ok(name) = name.parse() {
         keys.insert(metadata::CONSUMER_INSTANCE, name);
@@ -109,11 +109,11 @@ async fn take(
         () = client.closed() => Ok(None),
     };
     if !matches!(outcome, Ok(Some(_))) {
-        // An empty message says that this consumer acknowledges nothing.
+        // An empty message tells the node that this consumer will acknowledge nothing.
         let _ = requests.try_send(StreamingFetchRequest::default());
     }
     drop(requests);
-    // What had left the node before it heard of the end comes still.
+    // Collect the records that the node sent before it saw the end of the call.
     let rest = async {
         while let Ok(Some(message)) = messages.message().await {
             taken.add(message)
@@ -125,11 +125,11 @@ async fn take(
         Ok(None) => return,
         Err(problem) => Err(problem),
     };
-    // Fails if the client has gone.
+    // Fails if the client has disconnected.
     let _ = client.send(fetched);
 }
 
-/// What has come.
+/// The batches received so far.
 #[derive(Debug, Default)]
 struct Received {
     limit: usize,
@@ -140,7 +140,7 @@ struct Received {
 
 impl Received {
     fn add(&mut self, message: StreamingFetchResponse) {
-        // Without a record it tells checkpoints.
+        // A message without a record only reports checkpoints.
         let Some(received) = message.received_records.filter(|received| received.record.is_some()) else {
             return;
         };
@@ -149,7 +149,7 @@ impl Received {
         self.batches.push(received);
     }
 
-    /// Waits for the first record until then.
+    /// Waits for the first record until `deadline`.
     async fn first(
         &mut self,
         messages: &mut Streaming<StreamingFetchResponse>,
@@ -165,18 +165,19 @@ impl Received {
         Ok(())
     }
 
-    /// Takes those that follow the first one at once.
+    /// Receives the records that follow the first without delay.
     async fn fill(&mut self, messages: &mut Streaming<StreamingFetchResponse>) {
         while !self.batches.is_empty() && self.records < self.limit && self.bytes < MAX_FETCH_BYTES {
             match timeout(NEXT_RECORD_TIMEOUT, messages.message()).await {
                 Ok(Ok(Some(message))) => self.add(message),
-                // What has come is given all the same.
+                // Return the records received so far, even after an error.
                 Ok(Ok(None) | Err(_)) | Err(_) => break,
             }
         }
     }
 
-    /// All records with their lease. Those of large batches are written once they are sent, one batch after the other.
+    /// Builds the response with all records and their lease. Large batches are encoded one at a time while
+    /// the response is sent.
     async fn answer(
         self,
         incarnation: Option<u64>,
@@ -193,15 +194,12 @@ impl Received {
                 }
                 Ok(_) => later.push(received),
                 Err(UnpackError::NoRoom(problem)) if ids.is_empty() => return Err(problem),
-                // They are not in the lease, so they come again, and those that are damaged go to the dead-letter stream if there is one.
+                // Skipped records are not in the lease, so they are redelivered. Damaged ones end up in the
+                // dead-letter stream, if there is one.
                 Err(UnpackError::NoRoom(_)) => break,
                 Err(UnpackError::Damaged(reason)) => {
                     let first = batch.first().map(ToString::to_string).unwrap_or_default();
-                    tracing::warn!(
-                        first,
-                        reason,
-                        "a fetch over HTTP passes over a batch that cannot be taken apart"
-                    );
+                    tracing::warn!(first, reason, "a fetch over HTTP skips a batch that cannot be unpacked");
                     continue;
                 }
             }
@@ -224,7 +222,7 @@ impl Received {
     }
 }
 
-/// What a [`Fetched`] ends with.
+/// The end of the JSON of a [`Fetched`].
 const JSON_SUFFIX: &str = "]}";
 
 /// Adds the records of a batch.
@@ -238,7 +236,7 @@ async fn add(records: &mut Text, mut open: Unpacked) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Writes an answer whose last batches are not unpacked yet. One that cannot be unpacked any more cuts it.
+/// Streams a response whose last batches are still packed. If one fails to unpack, the response is aborted.
 async fn write(
     text: Text,
     mut is_first: bool,

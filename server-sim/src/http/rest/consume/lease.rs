@@ -1,6 +1,6 @@
-//! The token that names what a fetch gave out.
+//! The lease token, which identifies the records of a fetch.
 //!
-//! It holds the ids themselves, so that any node takes it, whenever it comes back.
+//! The token contains the record ids, so any node accepts it at any time.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -8,29 +8,30 @@ use hstreamdb_proto::api::RecordId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Most records that a token may name: a node gives out fewer.
+/// Maximum records in a token. A node never issues that many.
 const MAX_LEASED_RECORDS: u64 = 1 << 20;
 
-/// What was given out.
+/// The records of one fetch.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Lease {
-    /// Incarnation of the subscription: acknowledgements mean nothing to another one of its name.
+    /// The subscription's incarnation. The acknowledgements do not apply to a later subscription with the
+    /// same name.
     pub(super) incarnation: Option<u64>,
-    /// By shard, runs of records in order.
+    /// The ordered runs of records of each shard.
     shards: BTreeMap<u64, Vec<IdRange>>,
 }
 
-/// Records behind each other in a batch. Small numbers make a short token.
+/// Consecutive records in one batch. Delta encoding keeps the token short.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct IdRange {
-    /// How far its batch is behind that of the run before.
+    /// The batch id minus that of the previous run.
     batches: u64,
     first: u32,
     count: u32,
 }
 
 impl Lease {
-    /// A token for these records.
+    /// Creates a lease for these records.
     pub(super) fn new(incarnation: Option<u64>, mut ids: Vec<RecordId>) -> Lease {
         ids.sort_unstable();
         ids.dedup();
@@ -48,13 +49,13 @@ impl Lease {
         Lease { incarnation, shards: shards.into_iter().map(|(shard, (_, runs))| (shard, runs)).collect() }
     }
 
-    /// As text.
+    /// Encodes the lease as a token.
     pub(super) fn token(&self) -> String {
-        // Nothing in it has a length that is not known.
+        // postcard fails only for sequences of unknown length, and there are none.
         BASE64_URL_SAFE_NO_PAD.encode(postcard::to_stdvec(self).unwrap_or_default())
     }
 
-    /// Reads a token; `None` if the text is not a token.
+    /// Decodes a token. Returns `None` if it is invalid.
     pub(super) fn parse(token: &str) -> Option<Lease> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
         let (lease, rest): (Lease, &[u8]) = postcard::take_from_bytes(&bytes).ok()?;
@@ -64,7 +65,7 @@ impl Lease {
         (rest.is_empty() && fits && records <= MAX_LEASED_RECORDS).then_some(lease)
     }
 
-    /// The records, in order.
+    /// Returns the record ids in order.
     pub(super) fn ids(&self) -> Vec<RecordId> {
         let mut ids = Vec::new();
         for (&shard_id, runs) in &self.shards {

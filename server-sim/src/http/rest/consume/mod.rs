@@ -1,7 +1,7 @@
-//! Consuming: a fetch gives records and a token, which acknowledges them.
+//! REST endpoints for consuming: a fetch returns records and a token that acknowledges them.
 //!
-//! No node keeps anything between two requests. Each fetch is a consumer that comes for a moment and takes so many records; what
-//! it took waits for its acknowledgement as with every consumer, and comes again when the ack timeout is over.
+//! The HTTP layer keeps no state between requests. Each fetch attaches a short-lived consumer with a record
+//! limit. As with any consumer, unacknowledged records are redelivered after the ack timeout.
 
 mod consumer;
 mod lease;
@@ -24,20 +24,20 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-/// Most records of a fetch.
+/// Maximum records per fetch.
 const MAX_FETCH_RECORDS: u32 = 10_000;
-/// Longest wait of a fetch.
+/// Maximum wait of a fetch.
 const MAX_WAIT_MS: u64 = 60_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(fetch)).routes(routes!(ack))
 }
 
-/// What a consumer wants.
+/// The options of a fetch.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Wanted {
-    /// Most records. Only what comes again together may be more.
+    /// Maximum number of records. Only records that are redelivered together may exceed it.
     #[serde(default = "default_limit", deserialize_with = "whole")]
     #[schema(minimum = 1, maximum = 10000, default = 100)]
     limit: u32,
@@ -55,9 +55,10 @@ fn default_wait_ms() -> u64 {
     1000
 }
 
-/// Gives the next records of a subscription.
+/// Fetches the next records of a subscription.
 ///
-/// Requests at the same time get different records. What is not acknowledged within the ack timeout of the subscription comes again.
+/// Concurrent requests get different records. Records that are not acknowledged within the subscription's ack
+/// timeout are redelivered.
 #[utoipa::path(post, path = "/v1/subscriptions/{subscription}/fetch", tag = "Consuming",
     params(("subscription" = String, Path)), request_body = Option<Wanted>, responses((status = OK, body = Fetched)))]
 async fn fetch(
@@ -75,24 +76,24 @@ async fn fetch(
     consumer::fetch(calls, subscription, limit, Duration::from_millis(wait_ms)).await
 }
 
-/// What was handled.
+/// The records to acknowledge.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Handled {
-    /// From the fetch that gave the records.
+    /// The lease returned by the fetch.
     lease: String,
-    /// Ids of records of that fetch. Without them all are acknowledged.
+    /// Ids of records of that fetch. If omitted, all its records are acknowledged.
     records: Option<Vec<String>>,
 }
 
-/// What is acknowledged.
+/// The result of an acknowledgement.
 #[derive(Debug, Serialize, ToSchema)]
 struct Acknowledged {
     /// Number of records.
     acknowledged: usize,
 }
 
-/// Acknowledges records, which then do not come again. The answer comes once that is stored.
+/// Acknowledges records, so that they are not redelivered. Responds once the acknowledgement is durable.
 #[utoipa::path(post, path = "/v1/subscriptions/{subscription}/ack", tag = "Consuming",
     params(("subscription" = String, Path)), request_body = Handled, responses((status = OK, body = Acknowledged)))]
 async fn ack(
@@ -108,7 +109,8 @@ async fn ack(
     };
     let (acknowledged, name) = (ack_ids.len(), new_consumer_name());
     let message = StreamingFetchRequest { subscription_id, consumer_name: name.clone(), ack_ids };
-    // A node of an earlier release would take this for a consumer. The second message says that it wants nothing.
+    // A node of an earlier release treats this call as a consumer. The second, empty message tells it that
+    // the consumer wants no records.
     let farewell = StreamingFetchRequest::default();
     let mut request = calls.request(futures::stream::iter([message, farewell]));
     let keys = request.metadata_mut();
@@ -126,7 +128,7 @@ async fn ack(
     Ok(Json(Acknowledged { acknowledged }))
 }
 
-/// Records of a lease by their ids.
+/// Parses record ids and checks that they belong to the lease.
 fn leased_ids(lease: &Lease, records: &[String]) -> Result<Vec<RecordId>, Problem> {
     let given: HashSet<RecordId> = lease.ids().into_iter().collect();
     let find = |(at, text): (usize, &String)| {

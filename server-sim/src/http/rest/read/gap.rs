@@ -7,15 +7,15 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Reason {
-    /// They were trimmed or outlived their retention.
+    /// The records were trimmed or are past their retention.
     Trimmed,
-    /// They were acknowledged and cannot be read any more.
+    /// The records were acknowledged but can no longer be read.
     Lost,
-    /// They cannot be taken out of their batch.
+    /// The records' batch cannot be unpacked.
     Unreadable,
 }
 
-/// Batches that are missing in a read.
+/// A range of batches that are missing from a read.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub(super) struct Gap {
     pub(super) shard: String,

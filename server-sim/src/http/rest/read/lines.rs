@@ -1,4 +1,4 @@
-//! A read as lines.
+//! Writes a read as newline-delimited JSON.
 
 use super::gap::Gap;
 use super::source::{ReadItem, Source};
@@ -60,7 +60,7 @@ fn text(line: &Line) -> Text {
         serde_json::to_string(&Line::Error { error })
     });
     let mut text = Text::default();
-    // An error of texts and numbers always has a JSON form.
+    // An error has only strings and numbers, so it always serialises.
     text.push(&written.unwrap_or_default());
     text
 }

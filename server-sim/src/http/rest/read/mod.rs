@@ -1,4 +1,4 @@
-//! Reading without a subscription: pages in JSON, or lines without end.
+//! The REST endpoint for reading without a subscription, as JSON pages or as a stream of lines.
 
 mod gap;
 mod lines;
@@ -27,35 +27,35 @@ use utoipa_axum::routes;
 
 pub(super) const NDJSON: &str = "application/x-ndjson";
 
-/// Records of a page unless the request says another number, and most of them.
+/// Default and maximum number of records in a page.
 const DEFAULT_PAGE_RECORDS: u64 = 100;
 const MAX_PAGE_RECORDS: u64 = 10_000;
-/// A page ends with the record that makes it larger.
+/// A page ends with the record that exceeds this size.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(read_records))
 }
 
-/// What a [`Page`] begins with.
+/// The start of the JSON of a [`Page`].
 const PAGE_PREFIX: &str = r#"{"records":["#;
 
-/// Records of a stream.
+/// One page of records of a stream.
 #[derive(Debug, Serialize, ToSchema)]
 struct Page {
     records: Vec<StoredRecord>,
-    /// What is missing between them.
+    /// Ranges of records that are missing from the page.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gaps: Vec<Gap>,
-    /// Where the next page begins, as `from`. Only where one shard was read.
+    /// The `from` value for the next page. Present only if a single shard was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
 
-/// Reads records, oldest first: as a page, or with `Accept: application/x-ndjson` one on each line.
+/// Reads records, oldest first: as a page, or one per line with `Accept: application/x-ndjson`.
 ///
-/// Records keep their order within a shard. `key`, `shard` and the id of a record choose one; otherwise those of all shards come
-/// mixed.
+/// Records keep their order within a shard. `key`, `shard` or a record id selects one shard; otherwise the
+/// records of all shards are interleaved.
 #[utoipa::path(get, path = "/v1/streams/{stream}/records", tag = "Records", params(("stream" = String, Path), Wanted),
     responses((status = OK, content((Page = "application/json"), (Line = "application/x-ndjson")))))]
 async fn read_records(
@@ -67,7 +67,7 @@ async fn read_records(
     let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let by_lines = wanted.follow || accept.contains("ndjson") || accept.contains("jsonl");
     let limit = match wanted.limit.map(u64::try_from) {
-        Some(Err(_) | Ok(0)) => return Err(bad_request("limit is 1 or more")),
+        Some(Err(_) | Ok(0)) => return Err(bad_request("limit must be 1 or more")),
         Some(Ok(limit)) => Some(limit),
         None => None,
     };
@@ -87,7 +87,7 @@ async fn read_records(
                 if records > 0 {
                     page.push(",");
                 }
-                // Before the next batch is unpacked the memory of this one is given back.
+                // Release this batch's memory before the next batch is unpacked.
                 if page.len() + record.len() < MAX_PAGE_BYTES {
                     record.detach();
                 }

@@ -1,4 +1,4 @@
-//! The records that a request wants, one after another.
+//! Yields the records that a read request selects, one at a time.
 
 use super::gap::{Gap, Reason};
 use super::params::Wanted;
@@ -27,7 +27,7 @@ use std::fmt;
 use tonic::metadata::MetadataValue;
 use tonic::{Response, Status};
 
-/// What a read meets.
+/// A record or a gap.
 #[derive(Debug)]
 pub(super) enum ReadItem {
     /// The JSON of a [`StoredRecord`](crate::http::rest::record::StoredRecord).
@@ -35,31 +35,31 @@ pub(super) enum ReadItem {
     Gap(Gap),
 }
 
-/// Messages up to this size are not charged.
+/// Messages up to this size are not charged to the memory budget.
 const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
-/// After so many bytes of records that were written at once, others have their turn.
+/// The task yields after encoding this many bytes of records.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
 type Messages = BoxStream<'static, Result<Vec<ReceivedRecord>, Status>>;
 
-/// See the module.
+/// A streaming gRPC read, unpacked and filtered record by record.
 pub(super) struct Source {
     messages: Messages,
-    /// What has come and was not taken apart yet.
+    /// Batches received but not yet unpacked.
     batches: VecDeque<ReceivedRecord>,
     open: Option<Unpacked>,
     key: Option<String>,
-    /// The first record and the last one, where the request names them. The node gives their whole batches.
+    /// The first and last record, if the request names them. The node sends their whole batches.
     first: Option<RecordId>,
     last: Option<RecordId>,
-    /// Where to go on, if one shard is read.
+    /// The position to continue from, if a single shard is read.
     next: Option<RecordId>,
     memory: ResponseMemory,
-    /// Whether messages are charged one by one, as of a read that may last.
+    /// Whether this is a long-running read, whose messages are charged individually.
     is_long: bool,
-    /// Of the message whose batches these are.
+    /// The memory charge of the current message.
     charge: Option<Charge>,
-    /// Bytes that were written since others had their turn.
+    /// Bytes encoded since the task last yielded.
     written: usize,
 }
 
@@ -69,7 +69,7 @@ impl fmt::Debug for Source {
     }
 }
 
-/// The shard that all conditions of a request allow.
+/// Narrows a read to the one shard that all request parameters agree on.
 struct ShardChoice<'a> {
     shards: &'a [Shard],
     stream: &'a str,
@@ -91,10 +91,11 @@ impl ShardChoice<'_> {
 }
 
 impl Source {
-    /// Begins to read; so many records will be taken, if that is known. What has come is charged if the read `is_long`.
+    /// Starts a read. `limit` is the number of records that will be taken, if known. With `is_long`, each
+    /// message is charged to the memory budget.
     ///
     /// # Errors
-    /// 400 for conditions that make no read, 404 if there is no such stream.
+    /// 400 for invalid or conflicting parameters, 404 if the stream does not exist.
     pub(super) async fn open(
         calls: &Calls,
         stream: &str,
@@ -124,7 +125,7 @@ impl Source {
         if let [only] = &shards[..] {
             choice.shard = Some(only.shard_id);
         }
-        // The batch of the first record may have nothing behind it.
+        // One extra batch, because the first may contain no records at or after the start.
         let max_batches = limit.filter(|_| wanted.key.is_none()).map_or(0, |limit| limit.saturating_add(1));
         let first = if let Position::Record(id) = from { Some(id) } else { None };
         let last = if let Some(Position::Record(id)) = until { Some(id) } else { None };
@@ -132,7 +133,7 @@ impl Source {
         let messages = match choice.shard {
             Some(shard_id) => {
                 if next.is_none() && !wanted.follow {
-                    // What comes after this moment comes after an empty page, too.
+                    // Remember the current tail, so that an empty page also has a `next` position.
                     let message = GetTailRecordIdRequest { stream_name: stream.to_owned(), shard_id };
                     let call = |mut client: super::super::calls::Client, request| async move {
                         client.get_tail_record_id(request).await
@@ -186,10 +187,10 @@ impl Source {
         })
     }
 
-    /// The next record or gap; `None` at the end.
+    /// Returns the next record or gap, or `None` at the end.
     ///
     /// # Errors
-    /// Why the read cannot go on.
+    /// The error that ended the read.
     pub(super) async fn next(&mut self) -> Result<Option<ReadItem>, Problem> {
         loop {
             if let Some(open) = &mut self.open
@@ -228,7 +229,7 @@ impl Source {
                         }
                         Err(UnpackError::NoRoom(problem)) => return Err(problem),
                         Err(UnpackError::Damaged(reason)) => {
-                            tracing::warn!(batch = %first, reason, "a read over HTTP passes over a batch that cannot be taken apart");
+                            tracing::warn!(batch = %first, reason, "a read over HTTP skips a batch that cannot be unpacked");
                             Reason::Unreadable
                         }
                     },
@@ -253,12 +254,12 @@ impl Source {
         }
     }
 
-    /// Whether the next record is here already, or was passed over.
+    /// Returns whether more records are already buffered. The filter may still skip them.
     pub(super) fn has_more_here(&self) -> bool {
         !self.batches.is_empty() || self.open.as_ref().is_some_and(|open| !open.records.is_empty())
     }
 
-    /// Where a read goes on behind what was read, if one shard was.
+    /// Returns the position after the records read so far, if a single shard is read.
     pub(super) fn next_position(&self) -> Option<String> {
         self.next.map(|id| id.to_string())
     }
@@ -275,10 +276,10 @@ impl Source {
     }
 }
 
-/// Name of the reader in calls that ask for one.
+/// The reader id for RPCs that require one.
 const READER: &str = "http";
 
-/// The first place behind a batch.
+/// Returns the first position after the batch of `id`.
 fn behind(id: RecordId) -> RecordId {
     RecordId { batch_id: id.batch_id.saturating_add(1), batch_index: 0, ..id }
 }
@@ -296,7 +297,7 @@ fn messages<T: Send + 'static>(
     Ok(answer?.into_inner().map_ok(batches).boxed())
 }
 
-/// Whether there is nothing between the two ends, as behind the newest record.
+/// Returns whether the error means an empty range, such as a start after the newest record.
 fn ends_before_it_begins(status: &Status) -> bool {
     let body = ErrorBody::parse(status.message());
     body.and_then(|body| body.code()) == Some(ErrorCode::ShardReaderConflictOffset)

@@ -1,4 +1,4 @@
-//! `SELECT … EMIT CHANGES` as lines.
+//! Streams the results of `SELECT … EMIT CHANGES` as newline-delimited JSON.
 
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
@@ -22,22 +22,23 @@ use std::pin::pin;
 use tonic::Status;
 use tower::{Layer as _, Service as _, service_fn};
 
-/// Results up to this size are not charged.
+/// Results up to this size are not charged to the memory budget.
 const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
-/// After so many bytes of lines that were written at once, others have their turn.
+/// The task yields after encoding this many bytes of lines.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
-/// The results of a query for as long as the answer is read. Nothing is left of it then.
+/// Runs a transient query and streams its results until the client disconnects. The query leaves no state
+/// behind.
 ///
 /// # Errors
-/// What is wrong with the statement; 429 if the node serves no more reads.
+/// The error for an invalid statement; 429 if the node is at its limit of reads.
 pub(super) async fn follow(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body, Problem> {
     let asked = (node.clone(), sql.to_owned(), memory);
     let lines = service_fn(move |_| {
         let (node, sql, memory) = asked.clone();
         async move { lines(&node, &sql, memory).await.map(Response::new) }
     });
-    // It takes its place among the reads over gRPC, and has it as long as its answer lasts.
+    // The query counts against the limit of gRPC reads for as long as the response lasts.
     let mut read = Request::new(tonic::body::Body::empty());
     *read.uri_mut() = Uri::from_static("/ReadStream");
     let answer = node.calls.layer(lines).call(read).await?;
@@ -64,11 +65,11 @@ async fn lines(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body,
     }))
 }
 
-/// Why no more results follow.
+/// The reason why the results end.
 enum End {
-    /// The client has gone.
+    /// The client disconnected.
     Gone,
-    /// The client is told this.
+    /// An error to send to the client.
     Told(Problem),
 }
 

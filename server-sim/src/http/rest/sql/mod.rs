@@ -1,4 +1,4 @@
-//! Statements of SQL: rows as one answer, or as lines for as long as the client stays.
+//! The REST endpoint for SQL statements, which returns rows as one array or as a stream of lines.
 
 mod changes;
 
@@ -31,13 +31,13 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Sql {
-    /// Any statement, with a semicolon at its end.
+    /// Any SQL statement, ending with a semicolon.
     sql: String,
 }
 
-/// Runs a statement of SQL, which may also be the body itself, and gives its rows.
+/// Runs a SQL statement and returns its rows. The body is JSON or the plain statement.
 ///
-/// `SELECT … EMIT CHANGES` gives each result on a line as soon as it is there, until the client closes the connection.
+/// `SELECT … EMIT CHANGES` streams one result per line until the client closes the connection.
 #[utoipa::path(post, path = "/v1/sql", tag = "Queries",
     request_body(content((Sql = "application/json"), (String = "text/plain"), (String = "application/sql"))),
     responses((status = OK, content((Vec<serde_json::Value> = "application/json"), (serde_json::Value = "application/x-ndjson")))))]
@@ -55,7 +55,8 @@ async fn run_sql(
     Ok(Json(execute(&calls, sql).await?).into_response())
 }
 
-/// The statement in a body. Tools that are given no type name one of forms, whatever they send.
+/// Extracts the statement from a body. Without a known content type the format is guessed, because many tools
+/// label any body as a form.
 async fn statement(request: Request, context: &HttpContext) -> Result<String, Problem> {
     check_encoding(request.headers())?;
     let kind = content_type(request.headers());
@@ -70,25 +71,26 @@ async fn statement(request: Request, context: &HttpContext) -> Result<String, Pr
     if is_json { parse::<Sql>(text.as_bytes()).map(|Sql { sql }| sql) } else { Ok(text.into_owned()) }
 }
 
-/// What a text says; `None` if it is no statement, or if this node does not know SQL. Whoever runs it is told why.
+/// Parses a statement. Returns `None` if it is invalid or the node has no SQL engine; running it then reports
+/// the error.
 pub(super) fn read(node: &Access, sql: &str) -> Option<Statement> {
     node.as_server().queries.context().engine().ok()?.read(sql).ok()
 }
 
-/// Runs a statement that comes to an end.
+/// Runs a statement that terminates.
 ///
 /// # Errors
-/// What the node refuses.
+/// The node's error.
 pub(super) async fn execute(calls: &Calls, sql: String) -> Result<Vec<Object>, Problem> {
     let message = CommandQuery { stmt_text: sql };
     let me = calls.context.node()?.me();
     let call = |mut client: Client, request| async move { client.execute_query(request).await };
-    // It may be about a connector.
+    // The statement may have to wait for a connector program.
     let answer = calls.at(me, CONNECTOR_CALL_TIMEOUT, message, call).await?;
     Ok(answer.result_set.into_iter().map(unwrapped).map(Object).collect())
 }
 
-/// A row of a view without the member that the published protocol puts around it.
+/// Removes the field in which the upstream protocol wraps each row of a view.
 fn unwrapped(mut row: Struct) -> Struct {
     match row.fields.get_mut(VIEW_ROW).and_then(|value| value.kind.as_mut()) {
         Some(Kind::StructValue(inner)) => std::mem::take(inner),
